@@ -11,6 +11,7 @@ from gateway.core.router import Router
 from gateway.mqtt import packets
 from gateway.mqtt.decode import Decoder
 from gateway.store.driver import STAMP_ALONE, STAMP_MS, StoreDriver
+from gateway.store.failure import Failure, Fatal
 from gateway.store.sqlite import Store
 from gateway.system.clock import KEY_BOOT_ID, KEY_GATEWAY_MS, boottime_ms
 from gateway.util.log import Log
@@ -164,10 +165,10 @@ async def test_damaged_database_stops_the_broker(tmp_path: Path) -> None:
     """Trying again is in vain; the next start salvages."""
     rig = Rig(tmp_path)
     await rig.until(lambda: rig.store.stats().commits > 0 and rig.pump.idle)
-    rig.pump.on_done(STAMP_ALONE, "disk full: database or disk is full")
+    rig.pump.on_done(STAMP_ALONE, Failure("disk full: database or disk is full"))
     await rig.until(lambda: "disk full" in rig.text.getvalue())
     assert rig.pump.fatal == ""
-    rig.pump.on_done(STAMP_ALONE, "database damaged: database disk image is malformed")
+    rig.pump.on_done(STAMP_ALONE, Fatal("database damaged: database disk image is malformed"))
     await rig.until(lambda: rig.pump.fatal.startswith("database damaged"))
     await rig.close()
 
