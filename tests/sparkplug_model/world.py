@@ -225,8 +225,8 @@ class World:
         return (
             all(edge.online for edge in self.edges)
             and all(node.live and not node.backlog for node in nodes)
-            and not self.bridge._asking._doubts
-            and not self.bridge._asking._rebirths.waiting
+            and not self.bridge._rebirths._doubts
+            and not self.bridge._rebirths._rebirths.waiting
         )
 
     def check(self):
