@@ -24,8 +24,8 @@ SMOKE: Final = (
     "browser/test_page.py::test_numbers_update_live",
     "conformance/test_delivery.py*",
     "conformance/test_parsing.py*",
-    "crash/test_power.py::test_power_cuts",
-    "system/storage/test_kill.py::test_real_clients_on_both_sides[device]",
+    "crash/test_power.py::test_acknowledged_messages_survive_power_cuts",
+    "system/storage/test_kill.py::test_real_clients_lose_no_message_when_the_broker_is_killed[device]",
     "system/install/test_readme.py*",
 )
 # Tests of the modules that mypyc compiles. They run a second time, interpreted, except over TCP.

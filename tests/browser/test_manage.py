@@ -21,7 +21,7 @@ from tests.support.process.status_page import status_of, wait_for
 
 @needs_rauc
 @pytest.mark.timeout(900)
-def test_from_the_setup_code_to_an_update(browser: Any, tmp_path: Path) -> None:
+def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path: Path) -> None:
     pages = visit(browser, 360, None, bypass_csp=True)  # for axe; the pages' own scripts are checked in test_page.py
     page, axe = next(pages), chromium.axe()
     page.on("dialog", lambda dialog: dialog.accept())

@@ -87,7 +87,7 @@ def test_queue_length_updates_live_and_keeps_the_focus(visitor: Any, stand: Stan
     see(visitor, "plant/#")
 
 
-def test_values_of_a_node_come_live_and_a_rebirth_reaches_it(visitor: Any, stand: Stand) -> None:
+def test_node_values_update_live_and_a_rebirth_request_reaches_the_node(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/sparkplug")
     visitor.get_by_role("link", name=NODE.partition("/")[2]).click()
     row = "[data-key='m-/Strokes'] b"
@@ -150,7 +150,7 @@ def test_page_shows_broker_down_and_up_again(browser: Any, tmp_path: Path) -> No
 # For everybody
 
 
-def test_by_keyboard_alone(stranger: Any, stand: Stand) -> None:
+def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> None:
     def focused() -> str:
         found: str = stranger.evaluate(
             "(e => e.getAttribute('aria-label') || e.labels?.[0]?.textContent || e.textContent.trim())"

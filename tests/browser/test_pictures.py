@@ -30,7 +30,7 @@ SOMETHING_HELD: Final = "() => Number(document.querySelector('.held b').textCont
 
 @pytest.mark.parametrize("width", WIDTHS)
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_a_picture_of_each_page(
+def test_screenshot_is_taken_of_each_page(
     browser: Any, stand: Stand, login: Any, width: int, scheme: str, tmp_path: Path
 ) -> None:
     folder = Path(WHERE or tmp_path)

@@ -66,7 +66,9 @@ def flashed(released: Path, folder: Path) -> None:
     assert boot(released, folder)[:2] == [[], True]
 
 
-def test_update_card_edit_and_rollback(released: Path, version: str, tmp_path: Path) -> None:
+def test_settings_survive_an_update_a_card_file_edit_and_a_rollback(
+    released: Path, version: str, tmp_path: Path
+) -> None:
     flashed(released, tmp_path)
     card, network = tmp_path / "fat/forebay.toml", tmp_path / "own/network/10-forebay.network"
     before, authority = network.read_text(), read_chain(tmp_path / "data/ca/ca.crt")
@@ -84,7 +86,7 @@ def test_update_card_edit_and_rollback(released: Path, version: str, tmp_path: P
     assert Passwords(tmp_path / "data/passwd").verify("plc", b"plc-secret")
 
 
-def test_backups_in_both_directions(released: Path, tmp_path: Path) -> None:
+def test_backups_restore_across_versions_in_both_directions(released: Path, tmp_path: Path) -> None:
     flashed(released, tmp_path)
     config, data = tmp_path / "etc/forebay.toml", tmp_path / "data"
     create(data / "forebay.db")

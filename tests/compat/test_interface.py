@@ -26,5 +26,5 @@ def test_released_interface_still_exists(released: Path, version: str) -> None:
         ("python f requires", "python f requires = a", False),
     ],
 )
-def test_comparison(pinned: str, current: str, compatible: bool) -> None:
+def test_comparison_flags_only_incompatible_interface_changes(pinned: str, current: str, compatible: bool) -> None:
     assert (not broken(pinned, current)) == compatible

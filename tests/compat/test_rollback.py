@@ -22,7 +22,7 @@ def copy(folder: Path) -> Path:
 
 
 @pytest.mark.parametrize(("creator", "stop"), [("old", "sigterm"), pytest.param("new", "kill", marks=pytest.mark.slow)])
-def test_rollback_and_second_upgrade(released: Path, tmp_path: Path, creator: str, stop: str) -> None:
+def test_rollback_and_second_upgrade_lose_no_data(released: Path, tmp_path: Path, creator: str, stop: str) -> None:
     folder = configure(tmp_path / "site")
     tokens: dict[str, str] = {}
 
@@ -67,7 +67,7 @@ def test_the_release_refuses_the_newest_format_and_its_backup(released: Path, tm
 
 
 @pytest.mark.slow
-def test_rollback_after_eviction_and_compaction(released: Path, tmp_path: Path) -> None:
+def test_rollback_works_after_eviction_and_compaction(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     alarms = [str(number).encode() for number in range(200)]
     bulk = [number.to_bytes(2) * 1500 for number in range(20 * len(alarms))]  # three times the quota
@@ -103,7 +103,7 @@ def test_rollback_after_eviction_and_compaction(released: Path, tmp_path: Path) 
 
 
 @pytest.mark.parametrize("version", ["0.1.0"])
-def test_the_release_does_not_start_with_imported_rules_that_it_would_ignore(released: Path, tmp_path: Path) -> None:
+def test_release_refuses_imported_rules_that_it_cannot_enforce(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     (folder / "acl").write_text("topic deny secret\npattern read #\n")  # it has no role for anonymous clients
     imported = mosquitto.convert("acl_file acl\n", folder)
@@ -114,7 +114,7 @@ def test_the_release_does_not_start_with_imported_rules_that_it_would_ignore(rel
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.2.0"])
-def test_dictionaries_and_the_retained_log_survive_an_update_and_its_rollback(released: Path, tmp_path: Path) -> None:
+def test_compression_dictionaries_and_log_survive_update_and_rollback(released: Path, tmp_path: Path) -> None:
     """Each version is killed in turn. The last one confirms the update, which switches the format."""
     folder = configure(tmp_path / "site")
     sent: list[bytes] = []

@@ -12,7 +12,7 @@ from tests.support.process.status_page import wait_for
 
 
 @pytest.mark.parametrize("stop", ["kill", pytest.param("sigterm", marks=pytest.mark.slow)])
-def test_data_directory(released: Path, tmp_path: Path, stop: str) -> None:
+def test_data_directory_of_a_release_opens_without_loss(released: Path, tmp_path: Path, stop: str) -> None:
     folder = configure(tmp_path / "site")
     with Gateway(released, folder) as old:
         token = fill(old, "old")
@@ -22,7 +22,7 @@ def test_data_directory(released: Path, tmp_path: Path, stop: str) -> None:
     verify(gateway_root(), folder, {"old": token})
 
 
-def test_backup(released: Path, tmp_path: Path) -> None:
+def test_backup_of_a_release_restores_without_loss(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     with Gateway(released, folder) as old:
         token = fill(old, "old")
@@ -39,7 +39,7 @@ def test_backup(released: Path, tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.1.0"])
 @pytest.mark.parametrize(("retained", "delayed"), [(50, 50), (95, 5), (5, 95)])
-def test_quota_mostly_taken_by_retained_and_delayed(
+def test_upgrade_keeps_retained_and_delayed_messages_above_their_quota(
     released: Path, tmp_path: Path, retained: int, delayed: int
 ) -> None:
     """Version 0.1.0 had no shares of the quota, so its data can be far above them."""

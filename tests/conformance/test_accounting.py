@@ -100,7 +100,7 @@ def test_a_drop_is_counted(peer: Peer, happen: Callable[[Peer], None], reason: s
     assert {got.topic: int(got.payload) for got in reader.recv_many("PUBLISH", len(wanted))} == wanted
 
 
-def test_nothing_is_counted_where_nothing_was_dropped(peer: Peer) -> None:
+def test_normal_deliveries_count_no_drops(peer: Peer) -> None:
     """Live, queued, resent and retained deliveries count no drop, and the session's counters add up."""
     before = peer.status()["drops"]
     client = peer.connect("s", expiry=1000, receive_maximum=2)

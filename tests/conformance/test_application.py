@@ -44,7 +44,7 @@ def test_backlog_drains_completely_at_its_rate_limit(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.shared_subscription_strategy": "hash_topic"})
-def test_a_topic_of_a_group_has_one_reader(peer: Peer) -> None:
+def test_each_topic_goes_to_one_member_of_a_shared_group(peer: Peer) -> None:
     members = [peer.connect(name, clean=False, expiry=1000) for name in ("a", "b")]
     for member in members:
         member.subscribe(f"$share/{peer.prefix}/{peer.topic}/#", qos=1)
@@ -67,7 +67,7 @@ EARLIEST = {"client_type": "*app*=application;start=earliest", "application_log.
 
 @pytest.mark.settings(EARLIEST)
 @pytest.mark.parametrize("crash", [False, True])
-def test_a_new_application_begins_with_the_earliest(peer: Peer, crash: bool) -> None:
+def test_new_application_session_starts_at_the_earliest_stored_message(peer: Peer, crash: bool) -> None:
     """This includes messages that all others have acknowledged, selected by the client's filter."""
     device = peer.connect("device", clean=False, expiry=1000)
     device.subscribe(f"{peer.topic}/#", qos=1)
@@ -89,7 +89,7 @@ def test_a_new_application_begins_with_the_earliest(peer: Peer, crash: bool) -> 
 
 
 @pytest.mark.settings(EARLIEST)
-def test_crash_during_replay_from_the_earliest_message(peer: Peer) -> None:
+def test_replay_from_the_earliest_message_resumes_after_a_crash(peer: Peer) -> None:
     device = peer.connect("device", clean=False, expiry=1000)
     device.subscribe(f"{peer.topic}/#", qos=1)
     giver = peer.connect("p")

@@ -46,7 +46,7 @@ def of(got: list[Got], topic: str) -> list[bytes]:
 
 @pytest.mark.settings({"mqtt.max_inflight": 2})
 @pytest.mark.parametrize("persistent", [False, True], ids=["memory", "persistent"])
-def test_qos_1_and_2_wait_at_a_full_window_and_go_on_with_a_free_slot(peer: Peer, persistent: bool) -> None:
+def test_qos_1_and_2_wait_at_a_full_window_until_a_slot_is_free(peer: Peer, persistent: bool) -> None:
     client = peer.connect("s", expiry=100 if persistent else None)
     client.subscribe(peer.topic, qos=2)
     publisher = peer.connect("p")
@@ -99,7 +99,7 @@ def test_messages_queued_during_congestion_are_delivered_in_order(peer: Peer) ->
 
 
 @drops
-def test_qos_0_is_dropped_and_counted_where_it_is_not_stored(peer: Peer) -> None:
+def test_qos_0_is_dropped_and_counted_if_storing_it_is_disabled(peer: Peer) -> None:
     """mqueue_store_qos0 = false: QoS 1 waits all the same."""
     client = stalled(peer)
     put(peer, "one", b"kept", 1)
@@ -155,7 +155,7 @@ def test_stored_qos_0_keeps_its_order_over_a_restart(peer: Peer, old: bool) -> N
 
 
 @keeps
-def test_free_slots_bound_what_a_congested_connection_is_sent(peer: Peer) -> None:
+def test_congested_connection_is_limited_by_its_free_inflight_slots(peer: Peer) -> None:
     """A congested client gets only what its inflight slots allow, whatever the QoS."""
     client = peer.connect("s")
     client.subscribe(f"{peer.prefix}/#", qos=1)
@@ -181,7 +181,7 @@ def test_free_slots_bound_what_a_congested_connection_is_sent(peer: Peer) -> Non
 @pytest.mark.settings(
     {"mqtt.max_inflight": 1, "mqtt.mqueue_priorities": PRIORITIES, "mqtt.max_mqueue_len": 5000, "sys_interval": 0}
 )
-def test_a_full_window_stops_at_the_priority_whose_turn_it_is(peer: Peer) -> None:
+def test_lower_priority_qos_0_does_not_overtake_at_a_full_window(peer: Peer) -> None:
     """Nothing is sent while only a lower priority has QoS 0 messages. An acknowledgement resumes delivery."""
     client = stalled(peer)
     for number in range(2):

@@ -232,7 +232,7 @@ def test_nothing_is_resent_on_a_live_connection(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.max_inflight": 65_535})
-def test_no_id_in_flight_is_reused_after_the_wrap(peer: Peer) -> None:
+def test_inflight_packet_ids_are_skipped_after_wraparound(peer: Peer) -> None:
     """Packet ids run from 1 to 65,535 and skip those still in flight [MQTT-2.2.1-4]."""
     client = peer.connect("s", receive_maximum=65_535)
     client.subscribe(peer.topic, qos=1)
@@ -262,7 +262,7 @@ def test_the_lower_qos_is_delivered(peer: Peer, publish: int, subscribe: int) ->
 
 
 @pytest.mark.settings({"mqtt.upgrade_qos": True})
-def test_upgrade_qos_delivers_the_higher(peer: Peer) -> None:
+def test_upgrade_qos_setting_delivers_at_the_higher_qos(peer: Peer) -> None:
     """With upgrade_qos, which is off by default, a subscription raises the published QoS."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(peer.topic, qos=1)
@@ -316,7 +316,7 @@ def test_a_subscription_is_kept_once_it_was_acknowledged(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize("answer", ["PUBACK", "PUBREC"])
-def test_a_late_acknowledgement_settles_nothing_else(peer: Peer, answer: str) -> None:
+def test_late_acknowledgement_does_not_match_another_message(peer: Peer, answer: str) -> None:
     """An acknowledgement from before a crash must not match another message after it [MQTT-2.2.1-4].
 
     The client still holds the ids of before the crash; its answers leave in one segment with its CONNECT.
@@ -366,7 +366,7 @@ def test_packet_ids_are_not_reused_after_a_crash(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_acknowledgements_leave_in_the_order_of_the_publishes(peer: Peer, version: int) -> None:
+def test_acknowledgements_are_sent_in_publish_order(peer: Peer, version: int) -> None:
     """One order for PUBACK, one for PUBREC; mixed targets do not change it [MQTT-4.6.0-2], [MQTT-4.6.0-3]."""
     subscriber(peer).disconnect()
     publisher = peer.connect("p", version=version)
@@ -380,7 +380,7 @@ def test_acknowledgements_leave_in_the_order_of_the_publishes(peer: Peer, versio
     assert [p.pid for p in got if p.type == "PUBREC"] == list(range(1, 41, 2))
 
 
-def test_dup_of_the_publisher_is_not_passed_on(peer: Peer) -> None:
+def test_dup_flag_of_the_publisher_is_not_forwarded(peer: Peer) -> None:
     """DUP of a delivery says only whether that delivery is a repeat [MQTT-3.3.1-3]."""
     client = subscriber(peer)
     publisher = peer.connect("p")
@@ -389,7 +389,7 @@ def test_dup_of_the_publisher_is_not_passed_on(peer: Peer) -> None:
     client.expect("PUBLISH", payload=b"x", dup=False)
 
 
-def test_qos_2_sequence_goes_on_after_expiry(peer: Peer) -> None:
+def test_qos_2_handshake_continues_after_message_expiry(peer: Peer) -> None:
     """A message that was sent is not expired any more: PUBREL follows its PUBREC [MQTT-4.3.3-7]."""
     client = subscriber(peer, qos=2)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=2, message_expiry_interval=1)

@@ -91,7 +91,7 @@ def test_no_commit_wait_without_persistent_sessions(peer: Peer, broker: MemoryBr
     client.take(payload=b"two")
 
 
-def test_the_incoming_id_is_durable_before_pubrec_though_nobody_subscribes(peer: Peer, broker: MemoryBroker) -> None:
+def test_incoming_qos_2_id_is_durable_before_pubrec_without_subscribers(peer: Peer, broker: MemoryBroker) -> None:
     """A persistent publisher's QoS 2 id must outlive a crash [MQTT-4.3.3-10]."""
     publisher = peer.connect("p", expiry=1000)
     broker.hold()
@@ -130,7 +130,7 @@ def test_pubcomp_waits_for_the_removal_of_the_id(peer: Peer, broker: MemoryBroke
     publisher.expect("PUBCOMP", pid=7, reason=0)
 
 
-def test_a_qos_2_publish_leaves_after_its_id_is_durable(peer: Peer, broker: MemoryBroker) -> None:
+def test_qos_2_publish_is_sent_after_its_packet_id_is_durable(peer: Peer, broker: MemoryBroker) -> None:
     """Message and packet id are on disk before the subscriber sees them; QoS 1 does not wait."""
     client = subscriber(peer)
     publisher = peer.connect("p")
@@ -142,7 +142,7 @@ def test_a_qos_2_publish_leaves_after_its_id_is_durable(peer: Peer, broker: Memo
     client.expect("PUBLISH", payload=b"two", qos=2)
 
 
-def test_pubrel_leaves_after_pubrec_is_durable(peer: Peer, broker: MemoryBroker) -> None:
+def test_pubrel_is_sent_after_pubrec_is_durable(peer: Peer, broker: MemoryBroker) -> None:
     """So that a crash never sends the PUBLISH again [MQTT-4.3.3-6]."""
     client = subscriber(peer)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=2)
@@ -195,7 +195,7 @@ def test_connack_of_a_clean_start_waits_until_the_old_session_is_gone(peer: Peer
 
 
 @pytest.mark.parametrize("expiry", [1000, None])
-def test_suback_and_unsuback_wait(peer: Peer, broker: MemoryBroker, expiry: int | None) -> None:
+def test_suback_and_unsuback_wait_for_the_commit(peer: Peer, broker: MemoryBroker, expiry: int | None) -> None:
     """For a persistent session; a memory session is answered at once [MQTT-3.8.4-1], [MQTT-3.10.4-4]."""
     client = peer.connect("s", expiry=expiry)
     for packet, answer in (("8206000100", "SUBACK"), ("a205000200", "UNSUBACK")):
@@ -224,7 +224,7 @@ def test_one_publisher_does_not_wait_for_another(peer: Peer, broker: MemoryBroke
     slow.expect("PUBACK", pid=2)
 
 
-def test_qos_2_never_holds_qos_1(peer: Peer, broker: MemoryBroker) -> None:
+def test_pending_pubrec_does_not_delay_a_puback(peer: Peer, broker: MemoryBroker) -> None:
     """PUBACK and PUBREC have each their own order [MQTT-4.6.0-2], [MQTT-4.6.0-3]."""
     publisher = peer.connect("p", expiry=1000)
     broker.hold()
@@ -255,7 +255,7 @@ def test_a_failed_commit_acknowledges_nothing_and_is_tried_again(peer: Peer, bro
 
 @pytest.mark.settings({"store.error_hold_s": 5})
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_disk_that_stays_broken_refuses_in_the_end(peer: Peer, broker: MemoryBroker, version: int) -> None:
+def test_lasting_disk_failure_refuses_the_publish(peer: Peer, broker: MemoryBroker, version: int) -> None:
     """After store.error_hold_s: 5.0 gets 0x97, 3.1.1 is closed so that it sends again; never an acknowledgement."""
     subscriber(peer).drop()
     publisher = peer.connect("p", version=version, clean=True)
@@ -293,7 +293,7 @@ def test_will_is_published_and_removed_in_one_transaction(peer: Peer, broker: Me
         peer.connect("m", clean=True).disconnect()
 
 
-def test_packet_ids_of_a_block_are_not_used_before_it_is_reserved(peer: Peer, broker: MemoryBroker) -> None:
+def test_packet_ids_are_not_used_before_their_reservation_is_committed(peer: Peer, broker: MemoryBroker) -> None:
     """No packet id from before a crash identifies another message after it [MQTT-2.2.1-4]."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")
@@ -321,7 +321,7 @@ def test_packet_ids_of_a_block_are_not_used_before_it_is_reserved(peer: Peer, br
 
 
 @pytest.mark.settings({"mqtt.receive_maximum": 3})
-def test_a_311_client_is_read_no_further_while_its_window_is_full(peer: Peer, broker: MemoryBroker) -> None:
+def test_reading_from_a_311_client_pauses_while_its_window_is_full(peer: Peer, broker: MemoryBroker) -> None:
     """Reading pauses at the receive maximum and goes on with the commit."""
     subscriber(peer).drop()
     publisher = peer.connect("p", version=4)
@@ -335,7 +335,7 @@ def test_a_311_client_is_read_no_further_while_its_window_is_full(peer: Peer, br
     assert not connection.blocked
 
 
-def test_a_new_router_finds_all_its_segments(peer: Peer, broker: MemoryBroker) -> None:
+def test_only_fully_acknowledged_segments_are_deleted(peer: Peer, broker: MemoryBroker) -> None:
     """Settled segments are deleted, and only those."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")
@@ -366,9 +366,7 @@ def test_message_acknowledged_by_all_subscribers_is_not_written(peer: Peer, brok
 
 
 @pytest.mark.parametrize("way", ["drop", "takeover", "disconnect"])
-def test_a_target_that_goes_away_before_its_acknowledgement_needs_the_disk(
-    peer: Peer, broker: MemoryBroker, way: str
-) -> None:
+def test_subscriber_disconnecting_before_its_puback_forces_a_commit(peer: Peer, broker: MemoryBroker, way: str) -> None:
     """A disconnecting subscriber's deferred messages are committed before the publisher is acknowledged."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")
@@ -390,7 +388,7 @@ def test_a_target_that_goes_away_before_its_acknowledgement_needs_the_disk(
     assert [got.payload for got in subscriber(peer, qos=1).take_all()] == [b"x"]
 
 
-def test_rows_only_for_the_targets_that_have_not_acknowledged(peer: Peer, broker: MemoryBroker) -> None:
+def test_message_is_stored_only_for_subscribers_that_have_not_acknowledged(peer: Peer, broker: MemoryBroker) -> None:
     """After a crash, a subscriber that has acknowledged a message does not get it again."""
     quick, slow = subscriber(peer, qos=1), peer.connect("slow", expiry=1000)
     slow.subscribe(f"{peer.topic}/#", qos=1)
@@ -403,7 +401,7 @@ def test_rows_only_for_the_targets_that_have_not_acknowledged(peer: Peer, broker
     peer.connect("slow", clean=False, expiry=1000).take(payload=b"x")
 
 
-def test_ending_the_last_target_counts_a_drop_and_acknowledges(peer: Peer, broker: MemoryBroker) -> None:
+def test_ending_the_last_subscriber_session_drops_and_acknowledges(peer: Peer, broker: MemoryBroker) -> None:
     """When a session ends, the publisher is acknowledged and the drop is counted."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")

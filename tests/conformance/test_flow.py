@@ -5,7 +5,7 @@ import pytest
 from tests.conformance.peer import Peer
 
 
-def test_receive_maximum_of_one_is_one_in_flight(peer: Peer) -> None:
+def test_receive_maximum_of_one_allows_one_inflight_message(peer: Peer) -> None:
     """Strictly, for QoS 1 and for QoS 2 until PUBCOMP [MQTT-3.3.4-9], [MQTT-4.9.0-2]."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=2)
@@ -25,7 +25,7 @@ def test_receive_maximum_of_one_is_one_in_flight(peer: Peer) -> None:
     client.take(payload=b"3")
 
 
-def test_the_window_counts_what_is_resent(peer: Peer) -> None:
+def test_resent_messages_count_against_the_receive_maximum(peer: Peer) -> None:
     """A reconnect with a smaller Receive Maximum gets no more than that at a time [MQTT-3.3.4-9]."""
     client = peer.connect("s", expiry=100, receive_maximum=10)
     client.subscribe(peer.topic, qos=1)
@@ -167,7 +167,7 @@ def test_a_message_too_large_for_one_client_is_dropped_for_it_alone(peer: Peer, 
     small.ping()
 
 
-def test_maximum_packet_size_holds_for_what_was_queued(peer: Peer) -> None:
+def test_maximum_packet_size_applies_to_queued_messages(peer: Peer) -> None:
     """The size is that of the connection that gets the message, not of the one that subscribed [MQTT-3.1.2-24]."""
     first = peer.connect("s", expiry=100)
     first.subscribe(peer.topic, qos=1)
@@ -194,7 +194,7 @@ def test_packet_of_exactly_the_maximum_size_is_delivered(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.max_packet_size": 1000})
-def test_a_packet_over_the_limit_of_the_broker(peer: Peer) -> None:
+def test_packet_above_the_broker_size_limit_closes_the_connection(peer: Peer) -> None:
     """The limit is announced in CONNACK, and 0x95 is sent as soon as the packet's length is known [MQTT-3.2.2-15]."""
     publisher = peer.connect("p")
     assert publisher.connack.props["maximum_packet_size"] == 1000
@@ -211,7 +211,7 @@ def test_a_packet_over_the_limit_of_the_broker(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.max_packet_size": 1000})
-def test_a_connect_over_the_limit_is_not_waited_for(peer: Peer) -> None:
+def test_oversized_connect_is_refused_without_waiting_for_its_body(peer: Peer) -> None:
     """256 MB announced as the first packet: closed at once."""
     client = peer.open(version=5)
     client.send(b"\x10\xff\xff\xff\x7f\x00\x04MQTT\x05")
@@ -260,7 +260,7 @@ def test_unlimited_keyword_disables_the_queue_limit(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 0})
-def test_zero_means_unlimited(peer: Peer) -> None:
+def test_queue_limit_of_zero_means_unlimited(peer: Peer) -> None:
     """The limit never discards the whole queue."""
     queue_beyond_the_default(peer)
 
@@ -292,7 +292,7 @@ def test_a_persistent_session_has_no_count_limit(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.server_keepalive": 1})
-def test_server_keep_alive_overrides(peer: Peer) -> None:
+def test_server_keep_alive_overrides_the_client_value(peer: Peer) -> None:
     """The keep alive is announced in CONNACK, and enforced at 1.5 times with 0x8D [MQTT-3.2.2-21], [MQTT-3.1.2-22]."""
     client = peer.connect("s", keep_alive=600)
     assert client.connack.props["server_keep_alive"] == 1
@@ -305,7 +305,7 @@ def test_server_keep_alive_overrides(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_silence_is_cut_at_one_and_a_half_times_keep_alive(peer: Peer, version: int) -> None:
+def test_silent_client_is_closed_at_one_and_a_half_times_keep_alive(peer: Peer, version: int) -> None:
     """As if the network had failed: the will is sent [MQTT-3.1.2-22]."""
     watcher = peer.connect("w")
     watcher.subscribe(f"{peer.topic}/will", qos=0)
@@ -331,7 +331,7 @@ def test_only_packets_from_the_client_reset_keep_alive(peer: Peer) -> None:
     assert got[-1].reason == 0x8D
 
 
-def test_keep_alive_zero_is_never_cut(peer: Peer) -> None:
+def test_keep_alive_zero_never_times_out(peer: Peer) -> None:
     """[MQTT-3.1.2.10]."""
     client = peer.connect("s", keep_alive=0)
     peer.advance(100_000, tcp=2)

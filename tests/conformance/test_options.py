@@ -16,7 +16,7 @@ FORWARDED: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("alias", [0, "above", 65_535])
-def test_an_alias_outside_the_range_is_0x94(peer: Peer, alias: int | str) -> None:
+def test_out_of_range_topic_alias_disconnects_with_0x94(peer: Peer, alias: int | str) -> None:
     """0, or more than the Topic Alias Maximum of CONNACK [MQTT-3.3.2-8], [MQTT-3.3.2-9]."""
     client = peer.connect("p")
     top = client.connack.props["topic_alias_maximum"]
@@ -25,7 +25,7 @@ def test_an_alias_outside_the_range_is_0x94(peer: Peer, alias: int | str) -> Non
 
 
 @pytest.mark.settings({"mqtt.max_topic_alias": 0})
-def test_no_alias_is_allowed_where_none_is_offered(peer: Peer) -> None:
+def test_topic_alias_is_refused_if_the_broker_offers_none(peer: Peer) -> None:
     """Topic Alias Maximum absent or 0 [MQTT-3.2.2-18]."""
     client = peer.connect("p")
     assert client.connack.props.get("topic_alias_maximum", 0) == 0
@@ -59,7 +59,7 @@ def test_aliases_can_be_set_used_and_redefined(peer: Peer) -> None:
     watcher.take(topic=f"{peer.topic}/new", payload=b"fourth")
 
 
-def test_aliases_die_with_the_connection(peer: Peer) -> None:
+def test_topic_aliases_end_with_the_connection(peer: Peer) -> None:
     """Aliases end with the connection, although the session continues [MQTT-3.3.2-7]."""
     client = peer.connect("p", expiry=100)
     client.put(peer.topic, b"x", topic_alias=1)
@@ -161,7 +161,7 @@ def test_properties_do_not_reach_a_311_client(peer: Peer) -> None:
     new.take(payload=b"from 4", props={})
 
 
-def test_no_problem_information_where_it_is_not_wanted(peer: Peer) -> None:
+def test_problem_information_is_omitted_if_the_client_declines_it(peer: Peer) -> None:
     """No reason string or user property outside CONNACK, DISCONNECT and PUBLISH [MQTT-3.1.2-29]."""
     client = peer.connect("s", request_problem_information=0)
     for packet in (
@@ -180,14 +180,14 @@ def test_no_problem_information_where_it_is_not_wanted(peer: Peer) -> None:
     client.take(payload=b"user", props={"user_property": [("a", "b")]})
 
 
-def test_no_response_information_where_it_was_not_asked_for(peer: Peer) -> None:
+def test_response_information_is_omitted_unless_requested(peer: Peer) -> None:
     """Absent or 0 [MQTT-3.1.2-28]."""
     for asked in (None, 0):
         assert "response_information" not in peer.connect("s", request_response_information=asked).connack.props
 
 
 @pytest.mark.parametrize("name", ["request_problem_information", "request_response_information"])
-def test_a_request_flag_is_0_or_1(peer: Peer, name: str) -> None:
+def test_request_information_flags_must_be_0_or_1(peer: Peer, name: str) -> None:
     """Another value is a protocol error [MQTT-3.1.2.11.6], [MQTT-3.1.2.11.7]."""
     client = peer.open()
     client.send_connect(f"{peer.prefix}-s", **{name: 2})

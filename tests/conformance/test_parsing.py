@@ -20,7 +20,7 @@ def cases() -> list[Any]:
 
 
 @pytest.mark.parametrize("case", cases())
-def test_byte_table(peer: Peer, case: dict[str, Any]) -> None:
+def test_raw_byte_cases_get_the_expected_response_or_close(peer: Peer, case: dict[str, Any]) -> None:
     """``send`` on a connection of ``version`` (0 = nothing sent before): ``expect`` comes, or ``close``.
 
     ``close`` is the list of the reasons that are right in a DISCONNECT, or in the CONNACK that refuses; [] is a close
@@ -45,7 +45,7 @@ def test_byte_table(peer: Peer, case: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_byte_by_byte(peer: Peer, version: int) -> None:
+def test_packets_sent_byte_by_byte_are_parsed(peer: Peer, version: int) -> None:
     """A packet may come in any pieces."""
     client = peer.open(version)
     data = client.wire.connect(f"{peer.prefix}-s", will=("w", b"will", 1, False))
@@ -57,7 +57,7 @@ def test_byte_by_byte(peer: Peer, version: int) -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_many_packets_in_one_segment(peer: Peer, version: int) -> None:
+def test_many_packets_in_one_tcp_segment_are_all_handled(peer: Peer, version: int) -> None:
     """CONNECT and everything behind it may come at once, before CONNACK is out [MQTT-3.1.4-5]."""
     client = peer.open(version)
     data = client.wire.connect(f"{peer.prefix}-s")
@@ -69,7 +69,7 @@ def test_many_packets_in_one_segment(peer: Peer, version: int) -> None:
     assert sum(got.type == "PINGRESP" for got in rest) == 1
 
 
-def test_a_split_at_every_place(peer: Peer) -> None:
+def test_packets_split_at_any_byte_are_parsed(peer: Peer) -> None:
     """Two pieces, cut at each byte of each packet."""
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=0)

@@ -53,7 +53,7 @@ def test_high_priority_is_delivered_first_and_in_order(peer: Peer, persistent: b
 
 @kinds
 @pytest.mark.settings(TABLE)
-def test_lower_priority_gets_its_turn(peer: Peer, persistent: bool) -> None:
+def test_lower_priorities_are_not_starved(peer: Peer, persistent: bool) -> None:
     """Each priority sends (priority + 1) * 10 messages per round: 30, 20 and 10."""
     client, pid = blocked(peer, persistent)
     for name in ("none", "low/a", "high"):
@@ -75,9 +75,7 @@ def test_unlisted_topics_can_default_to_highest_priority(peer: Peer, persistent:
 
 @kinds
 @pytest.mark.settings(TABLE)
-def test_a_topic_that_is_listed_wins_over_a_filter_and_the_first_filter_over_others(
-    peer: Peer, persistent: bool
-) -> None:
+def test_exact_topic_priority_wins_over_filters_and_the_first_filter_wins(peer: Peer, persistent: bool) -> None:
     client, pid = blocked(peer, persistent)
     fill(peer, "none", 1)
     fill(peer, "low/high", 1)  # the second of two filters would match with another priority
@@ -107,7 +105,7 @@ def test_each_priority_has_its_own_limit(peer: Peer) -> None:
 
 
 @pytest.mark.settings({**TABLE, "mqtt.persistent-session.device.persisted-messages.limit": 3})
-def test_the_limit_of_a_device_counts_for_each_priority(peer: Peer) -> None:
+def test_device_queue_limit_applies_per_priority(peer: Peer) -> None:
     client, pid = blocked(peer, True)
     fill(peer, "high", 3)
     fill(peer, "low/a", 5)
@@ -119,7 +117,7 @@ def test_the_limit_of_a_device_counts_for_each_priority(peer: Peer) -> None:
 
 
 @pytest.mark.settings(TABLE)
-def test_priorities_hold_over_a_restart(peer: Peer) -> None:
+def test_priorities_survive_a_restart(peer: Peer) -> None:
     """Stored messages are read by priority, each once, and the counts are restored."""
     client = peer.connect("s", receive_maximum=1, expiry=EXPIRY)
     client.subscribe(f"{peer.prefix}/#", qos=1)
@@ -144,7 +142,7 @@ def test_priorities_hold_over_a_restart(peer: Peer) -> None:
 
 
 @pytest.mark.settings(TABLE)
-def test_qos_2_of_all_priorities_is_there_once_after_a_restart(peer: Peer) -> None:
+def test_qos_2_of_all_priorities_is_delivered_once_after_a_restart(peer: Peer) -> None:
     client = peer.connect("s", receive_maximum=3, expiry=EXPIRY)
     client.subscribe(f"{peer.prefix}/#", qos=2)
     for name in ("none", "low/a", "high"):

@@ -51,7 +51,7 @@ def test_takeover_with_clean_start_drops_the_session(peer: Peer) -> None:
     new.expect_nothing()
 
 
-def test_session_present_only_when_state_is_held(peer: Peer) -> None:
+def test_session_present_is_set_only_if_a_session_exists(peer: Peer) -> None:
     """Also over a restart of the broker [MQTT-3.2.2-3], [MQTT-3.1.2-5], [MQTT-3.1.2-6]."""
     kept = peer.connect("kept", clean=False, expiry=1000)
     assert not kept.connack.session_present
@@ -90,7 +90,7 @@ def test_a_311_clean_session_ends_at_the_close(peer: Peer) -> None:
         assert peer.connect(name, version=4, clean=False).connack.session_present is present
 
 
-def test_expiry_of_all_ones_never_ends(peer: Peer) -> None:
+def test_session_with_expiry_0xffffffff_never_expires(peer: Peer) -> None:
     """0xFFFFFFFF is no number of seconds [MQTT-3.1.2.11.2]."""
     client = peer.connect("s", expiry=0xFFFFFFFF)
     client.subscribe(peer.topic, qos=1)
@@ -133,7 +133,7 @@ def test_disconnect_changes_expiry(peer: Peer) -> None:
     assert not peer.connect("shorter", clean=False).connack.session_present
 
 
-def test_expiry_runs_on_over_a_restart(peer: Peer) -> None:
+def test_session_expiry_keeps_counting_across_a_restart(peer: Peer) -> None:
     """The interval counts from the close of the connection, not from the start of the broker [MQTT-4.1.0-2]."""
     peer.connect("short", expiry=2).disconnect()
     peer.connect("long", expiry=100).disconnect()
@@ -154,7 +154,7 @@ def test_a_session_that_was_connected_at_the_crash_expires_after_it(peer: Peer) 
     assert peer.connect("long", clean=False).connack.session_present
 
 
-def test_a_session_lowered_to_zero_ends_at_the_crash(peer: Peer) -> None:
+def test_session_resumed_with_expiry_zero_ends_at_a_crash(peer: Peer) -> None:
     """A session resumed with expiry 0 ends with that connection [MQTT-3.1.2.11.2]."""
     peer.connect("s", expiry=100).disconnect()
     again = peer.connect("s", clean=False, expiry=0)
@@ -164,7 +164,7 @@ def test_a_session_lowered_to_zero_ends_at_the_crash(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize(("before", "after"), [(4, 5), (5, 4), (3, 5)])
-def test_a_session_moves_between_versions(peer: Peer, before: int, after: int) -> None:
+def test_session_is_resumed_with_another_protocol_version(peer: Peer, before: int, after: int) -> None:
     """Subscriptions and queue are kept when the client comes back with another protocol version [MQTT-3.1.2-5]."""
     first = peer.connect("s", version=before, clean=False, expiry=1000 if before == 5 else None)
     first.subscribe(f"{peer.topic}/+", qos=1)
@@ -225,7 +225,7 @@ def test_311_accepts_an_empty_identifier_with_clean_session(peer: Peer) -> None:
     two.ping()
 
 
-def test_5_is_given_an_identifier(peer: Peer) -> None:
+def test_mqtt_5_client_with_an_empty_id_is_assigned_one(peer: Peer) -> None:
     """An Assigned Client Identifier that is new and works as one [MQTT-3.2.2-16], [MQTT-3.1.3-7]."""
     one = peer.connect_raw("", version=5, clean=True, expiry=100)
     two = peer.connect_raw("", version=5, clean=True, expiry=100)
@@ -284,7 +284,7 @@ def test_mqtt_31_clients_are_accepted(peer: Peer) -> None:
     back.ping()
 
 
-def test_a_31_connack_carries_no_session_present(peer: Peer) -> None:
+def test_mqtt_31_connack_has_no_session_present_flag(peer: Peer) -> None:
     """Byte 1 is reserved in MQTT 3.1, table 'CONNACK variable header': 0."""
     peer.connect("old", version=3, clean=False).disconnect()
     assert not peer.connect("old", version=3, clean=False).connack.session_present
@@ -301,7 +301,7 @@ def test_311_sessions_expire_by_the_setting(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.max_session_expiry_interval": 50})
-def test_the_longest_expiry_is_told_in_connack(peer: Peer) -> None:
+def test_capped_session_expiry_is_announced_in_connack(peer: Peer) -> None:
     """The server may use another value than asked, and says so [MQTT-3.2.2.3.2]."""
     assert peer.connect("a", expiry=100).connack.props["session_expiry_interval"] == 50
     assert "session_expiry_interval" not in peer.connect("b", expiry=20).connack.props
@@ -347,7 +347,7 @@ def test_min_session_expiry_holds_for_311(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.connect_timeout": "500ms"})
-def test_a_silent_connection_is_cut(peer: Peer) -> None:
+def test_connection_without_a_connect_times_out(peer: Peer) -> None:
     """A missing or partial CONNECT is closed silently after the connect timeout [MQTT-3.1.4]."""
     silent, half = peer.open(version=5), peer.open(version=5)
     half.send(b"\x10\x20\x00\x04MQTT")

@@ -39,7 +39,7 @@ def test_each_message_goes_to_one_member(peer: Peer, expiry: int | None) -> None
     assert payloads(plain) == sent
 
 
-def test_the_granted_qos_of_the_member_counts(peer: Peer) -> None:
+def test_delivery_uses_the_granted_qos_of_the_member(peer: Peer) -> None:
     """[MQTT-4.8.2-3]."""
     client = member(peer, "a", qos=0)
     peer.connect("p").put(peer.topic, b"x", qos=1)
@@ -48,7 +48,7 @@ def test_the_granted_qos_of_the_member_counts(peer: Peer) -> None:
 
 @pytest.mark.parametrize("expiry", [None, 1000])
 @pytest.mark.parametrize("flag", [False, True])
-def test_the_options_of_the_member_count(peer: Peer, flag: bool, expiry: int | None) -> None:
+def test_delivery_uses_the_subscription_options_of_the_member(peer: Peer, flag: bool, expiry: int | None) -> None:
     """Retain As Published and the identifier are the member's own [MQTT-3.3.1-12], [MQTT-3.3.1-13]."""
     client = peer.connect("a", expiry=expiry)
     client.subscribe(f"$share/g/{peer.topic}", qos=1, as_published=flag, identifier=12)
@@ -56,7 +56,7 @@ def test_the_options_of_the_member_count(peer: Peer, flag: bool, expiry: int | N
     client.take(payload=b"x", retain=flag, props={"subscription_identifier": [12]})
 
 
-def test_connected_members_come_first(peer: Peer) -> None:
+def test_connected_members_are_preferred(peer: Peer) -> None:
     """Messages go to an online member rather than wait for an offline one."""
     member(peer, "away").disconnect()
     here = member(peer, "here")
@@ -67,7 +67,7 @@ def test_connected_members_come_first(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize("restart", [False, True])
-def test_messages_are_kept_while_all_members_are_away(peer: Peer, restart: bool) -> None:
+def test_messages_are_queued_while_all_members_are_offline(peer: Peer, restart: bool) -> None:
     """A group with a persistent member is durable; the first that comes back gets them."""
     member(peer, "a").disconnect()
     member(peer, "b").disconnect()
@@ -89,7 +89,7 @@ def test_nothing_is_queued_for_a_group_of_non_persistent_members(peer: Peer) -> 
     member(peer, "a", expiry=None).expect_nothing()
 
 
-def test_a_mere_disconnect_keeps_the_delivery_with_its_member(peer: Peer) -> None:
+def test_disconnect_keeps_an_inflight_message_with_its_member(peer: Peer) -> None:
     """QoS 2 that was sent is completed with that client when it reconnects [MQTT-4.8.2-4]."""
     first = member(peer, "a", qos=2)
     peer.connect("p").put(peer.topic, b"x", qos=2)
@@ -128,7 +128,7 @@ def test_qos_1_of_a_session_that_ended_goes_to_another_member(peer: Peer, expiry
     assert sorted(payloads(second)) == [b"1", b"2"]
 
 
-def test_qos_2_of_a_session_that_ended_goes_to_nobody(peer: Peer) -> None:
+def test_inflight_qos_2_of_an_ended_session_is_not_redelivered(peer: Peer) -> None:
     """Sent and not received by PUBREC: no other member gets it [MQTT-4.8.2-5]."""
     first = member(peer, "a", qos=2)
     peer.connect("p").put(peer.topic, b"x", qos=2)
@@ -150,7 +150,7 @@ def test_a_refused_message_is_discarded(peer: Peer, qos: int, answer: str) -> No
     second.expect_nothing()
 
 
-def test_a_durable_group_keeps_what_a_memory_member_did_not_acknowledge(peer: Peer) -> None:
+def test_durable_group_keeps_messages_unacknowledged_by_a_transient_member(peer: Peer) -> None:
     """A message given to a non-persistent member stays until that member acknowledges: over its end and a crash."""
     memory = member(peer, "memory", expiry=None)
     member(peer, "persistent").disconnect()
@@ -165,7 +165,7 @@ def test_a_durable_group_keeps_what_a_memory_member_did_not_acknowledge(peer: Pe
     assert payloads(member(peer, "persistent")) == [b"not"]
 
 
-def test_an_overlap_of_shared_and_plain_is_two_copies(peer: Peer) -> None:
+def test_overlapping_shared_and_plain_subscriptions_deliver_two_copies(peer: Peer) -> None:
     """A shared subscription is independent of the client's other subscriptions (section 4.8.2)."""
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=1, identifier=1)
@@ -192,7 +192,7 @@ def test_a_bad_share_name_is_refused(peer: Peer, name: str) -> None:
         assert got.reason in (0x81, 0x82, 0x8F)
 
 
-def test_leaving_the_group_ends_the_share(peer: Peer) -> None:
+def test_unsubscribed_member_gets_no_more_messages(peer: Peer) -> None:
     """UNSUBSCRIBE names the whole $share filter [MQTT-3.10.4-1]."""
     first, second = member(peer, "a"), member(peer, "b")
     assert first.unsubscribe(f"$share/g/{peer.topic}") == [0]
@@ -203,7 +203,7 @@ def test_leaving_the_group_ends_the_share(peer: Peer) -> None:
     first.expect_nothing()
 
 
-def test_a_member_with_a_full_window_does_not_hold_the_group_up(peer: Peer) -> None:
+def test_member_with_a_full_inflight_window_does_not_block_the_group(peer: Peer) -> None:
     """Messages that one member cannot take go to the others."""
     slow = member(peer, "slow", receive_maximum=1)
     quick = member(peer, "quick")

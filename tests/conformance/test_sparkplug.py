@@ -40,7 +40,7 @@ def envelope(got: Got) -> dict[str, str]:
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("away", [False, True])
-def test_qos_0_of_a_node_comes_at_qos_1_births_first_and_untouched(peer: Peer, version: int, away: bool) -> None:
+def test_node_qos_0_is_delivered_unchanged_at_qos_1_with_births_first(peer: Peer, version: int, away: bool) -> None:
     client = collector(peer, version=version)
     if away:
         client.drop()
@@ -106,7 +106,7 @@ def test_a_subscription_of_qos_0_stays_at_qos_0(peer: Peer) -> None:
     assert "user_property" not in got.props
 
 
-def test_a_shared_group_of_persistent_sessions_gets_it_at_qos_1(peer: Peer) -> None:
+def test_shared_group_of_persistent_sessions_gets_sparkplug_data_at_qos_1(peer: Peer) -> None:
     members = [peer.connect(f"m{n}", clean=False, expiry=1000) for n in range(2)]
     for member in members:
         member.subscribe(f"$share/{peer.prefix}/spBv1.0/{peer.prefix}/#", qos=1)
@@ -129,7 +129,7 @@ def test_disabled_bridge_behaves_as_a_plain_broker(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"bridge.death_timestamp": True})
-def test_the_death_may_get_the_time_of_its_publication(peer: Peer) -> None:
+def test_ndeath_timestamp_can_be_set_to_its_publish_time(peer: Peer) -> None:
     """[tck-id-conformance-mqtt-aware-ndeath-timestamp]"""
     client = collector(peer)
     node(peer).drop()

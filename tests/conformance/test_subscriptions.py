@@ -31,7 +31,7 @@ def test_sys_topics_match_an_explicit_filter(peer: Peer) -> None:
     assert all(topic.startswith("$SYS/") for topic in topics)
 
 
-def test_a_client_cannot_write_sys(peer: Peer) -> None:
+def test_client_cannot_publish_to_sys_topics(peer: Peer) -> None:
     """The broker's own figures cannot be forged; the connection is kept."""
     watcher = peer.connect("w")
     watcher.subscribe(f"$SYS/{peer.prefix}", qos=0)
@@ -65,7 +65,7 @@ def test_a_client_cannot_write_sys(peer: Peer) -> None:
         ("a/\ufeff", "a/", False),
     ],
 )
-def test_matching(peer: Peer, filter: str, topic: str, matches: bool) -> None:
+def test_filters_match_topics_as_specified(peer: Peer, filter: str, topic: str, matches: bool) -> None:
     """Levels, empty levels, parents of #, no normalisation [MQTT-4.7.1-1], [MQTT-4.7.1-2], [MQTT-4.7.3-4]."""
     client = peer.connect("s")
     client.subscribe(f"{peer.prefix}/{filter}", qos=0)
@@ -84,7 +84,7 @@ def test_a_leading_separator_is_an_empty_level(peer: Peer, filter: str) -> None:
     client.expect("PUBLISH", topic=f"/{peer.prefix}")
 
 
-def test_overlapping_subscriptions_are_one_copy(peer: Peer) -> None:
+def test_overlapping_subscriptions_deliver_one_copy(peer: Peer) -> None:
     """With the highest QoS and every identifier [MQTT-3.3.4-2], [MQTT-3.3.4-3], [MQTT-3.3.4-4]."""
     client = peer.connect("s")
     client.subscribe(f"{peer.topic}/#", qos=1, identifier=1)
@@ -98,7 +98,7 @@ def test_overlapping_subscriptions_are_one_copy(peer: Peer) -> None:
     client.expect_nothing()
 
 
-def test_identifiers_are_kept_with_queue_and_restart(peer: Peer) -> None:
+def test_subscription_identifiers_survive_queueing_and_a_restart(peer: Peer) -> None:
     """They belong to the subscription, and go along with queued messages [MQTT-3.3.4-3]."""
     client = peer.connect("s", expiry=100)
     client.subscribe(f"{peer.topic}/#", qos=1, identifier=7)
@@ -152,7 +152,7 @@ def test_no_message_is_lost_while_a_subscription_is_replaced(peer: Peer) -> None
     client.expect_nothing()
 
 
-def test_unsubscribe_stops_new_and_completes_what_was_sent(peer: Peer) -> None:
+def test_unsubscribe_stops_new_messages_and_completes_inflight_ones(peer: Peer) -> None:
     """0x11 for what was not there [MQTT-3.10.4-2], [MQTT-3.10.4-3], [MQTT-3.11.3-1]."""
     client = peer.connect("s", receive_maximum=10)
     client.subscribe(f"{peer.topic}/a", f"{peer.topic}/+", qos=2)
@@ -176,7 +176,7 @@ def test_suback_answers_each_filter_in_order(peer: Peer, version: int) -> None:
     assert client.subscribe(*names, qos=1) == [1, 1, 1]
 
 
-def test_retain_handling(peer: Peer) -> None:
+def test_retain_handling_controls_when_retained_messages_are_sent(peer: Peer) -> None:
     """0 always, 1 only for a new subscription, 2 never [MQTT-3.3.1-9], [-10], [-11]."""
     peer.connect("p").put(peer.topic, b"kept", retain=True)
     client = peer.connect("s")
@@ -194,7 +194,7 @@ def test_retain_handling(peer: Peer) -> None:
     client.expect_nothing()
 
 
-def test_retain_handling_1_knows_subscriptions_of_before_the_restart(peer: Peer) -> None:
+def test_retain_handling_1_recognizes_subscriptions_from_before_a_restart(peer: Peer) -> None:
     """The subscription did exist [MQTT-3.3.1-10]."""
     peer.connect("p").put(peer.topic, b"kept", retain=True)
     client = peer.connect("s", expiry=100)
@@ -226,7 +226,7 @@ def test_retained_messages_match_every_kind_of_filter(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize("qos", [0, 1])
-def test_no_local(peer: Peer, qos: int) -> None:
+def test_no_local_suppresses_the_messages_of_the_client_itself(peer: Peer, qos: int) -> None:
     """The client receives others' messages, but not its own [MQTT-3.8.3-3]."""
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=qos, no_local=True)
@@ -250,7 +250,7 @@ def test_no_local_survives_takeover_and_restart(peer: Peer) -> None:
     again.expect_nothing()
 
 
-def test_no_local_holds_in_the_stored_queue(peer: Peer) -> None:
+def test_no_local_applies_to_the_stored_queue(peer: Peer) -> None:
     """The client's own messages are not queued for it, so none arrives after a crash [MQTT-3.8.3-3]."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=1, no_local=True)
@@ -269,7 +269,7 @@ def test_no_local_with_a_shared_subscription_is_a_protocol_error(peer: Peer) -> 
 
 
 @pytest.mark.parametrize("way", ["live", "queued", "restart"])
-def test_retain_as_published(peer: Peer, way: str) -> None:
+def test_retain_as_published_controls_the_retain_flag(peer: Peer, way: str) -> None:
     """1 keeps the flag, 0 clears it, for queued messages too [MQTT-3.3.1-12], [MQTT-3.3.1-13]."""
     names = {True: "as", False: "cleared"}
     clients: dict[bool, Client] = {}
@@ -289,7 +289,7 @@ def test_retain_as_published(peer: Peer, way: str) -> None:
         client.take(payload=b"plain", retain=False)
 
 
-def test_an_empty_retained_payload_clears(peer: Peer) -> None:
+def test_empty_retained_payload_clears_the_retained_message(peer: Peer) -> None:
     """The empty message is forwarded but not retained, also after a restart [MQTT-3.3.1-6], [MQTT-3.3.1-7]."""
     watcher = peer.connect("w")
     publisher = peer.connect("p")
@@ -340,7 +340,7 @@ def test_message_expiry_counts_down_in_the_queue(peer: Peer) -> None:
     back.expect_nothing()
 
 
-def test_message_expiry_behind_a_full_window(peer: Peer) -> None:
+def test_messages_expire_while_waiting_for_a_full_inflight_window(peer: Peer) -> None:
     """Also while the client is connected and busy [MQTT-3.3.2-5]."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=1)
@@ -354,7 +354,7 @@ def test_message_expiry_behind_a_full_window(peer: Peer) -> None:
     client.expect_nothing()
 
 
-def test_message_expiry_runs_on_over_a_restart(peer: Peer) -> None:
+def test_message_expiry_continues_across_a_restart(peer: Peer) -> None:
     """In the queue and in the retained store [MQTT-3.3.2-6]."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(f"{peer.topic}/#", qos=1)
@@ -374,7 +374,7 @@ def test_message_expiry_runs_on_over_a_restart(peer: Peer) -> None:
     reader.expect_nothing()
 
 
-def test_message_expiry_of_retained_messages(peer: Peer) -> None:
+def test_retained_messages_expire(peer: Peer) -> None:
     """[MQTT-3.3.2-6]."""
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/short", b"short", retain=True, message_expiry_interval=1)

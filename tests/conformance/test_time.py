@@ -113,7 +113,7 @@ def sessions(peer: Peer) -> list[dict[str, object]]:
 
 
 @pytest.mark.parametrize("jump", JUMPS)
-def test_wall_clock_jump_at_run_time(peer: Peer, machine: Machine, jump: int) -> None:
+def test_wall_clock_jump_at_run_time_does_not_affect_expiry(peer: Peer, machine: Machine, jump: int) -> None:
     queue(peer, machine, 100)
     machine.wall += jump
     machine.save_stamp()
@@ -138,7 +138,7 @@ def test_within_a_boot_expiry_is_exact(peer: Peer, machine: Machine, jump: int, 
 
 
 @pytest.mark.parametrize("restarts", [1, 5])
-def test_time_goes_on_over_many_restarts(peer: Peer, machine: Machine, restarts: int) -> None:
+def test_expiry_time_accumulates_over_many_restarts(peer: Peer, machine: Machine, restarts: int) -> None:
     queue(peer, machine, 1000)
     for _ in range(restarts):
         machine.wall += JUMPS[0]
@@ -170,7 +170,7 @@ def test_unsynchronised_clock_never_shortens_expiry(peer: Peer, machine: Machine
     check(peer, 2400)
 
 
-def test_a_clock_that_went_back_counts_nothing(peer: Peer, machine: Machine) -> None:
+def test_downtime_is_not_counted_if_the_clock_went_back(peer: Peer, machine: Machine) -> None:
     queue(peer, machine, 3600)
     machine.wall -= 365 * DAY
     machine.restart(5 * HOUR, machine=True)
@@ -178,7 +178,7 @@ def test_a_clock_that_went_back_counts_nothing(peer: Peer, machine: Machine) -> 
     check(peer, 3000)
 
 
-def test_power_cut_loses_only_the_time_since_the_last_stamp(peer: Peer, machine: Machine) -> None:
+def test_power_cut_loses_only_the_time_since_the_last_saved_timestamp(peer: Peer, machine: Machine) -> None:
     queue(peer, machine, 3600)
     machine.synced = False
     machine.pass_time(1000 * SECOND)

@@ -73,7 +73,7 @@ def test_a_will_is_retained_and_expires_as_asked(peer: Peer) -> None:
     late.expect_nothing()
 
 
-def test_the_delay_is_waited_for(peer: Peer) -> None:
+def test_will_is_published_only_after_its_delay(peer: Peer) -> None:
     """The will is published when its delay has passed, and not before [MQTT-3.1.3.2.2]."""
     watcher = watch(peer)
     mortal(peer, expiry=100, will={"will_delay_interval": 1}).drop()
@@ -94,7 +94,7 @@ def test_a_reconnect_cancels_a_delayed_will(peer: Peer) -> None:
     watcher.expect_nothing()
 
 
-def test_the_end_of_the_session_ends_the_delay(peer: Peer) -> None:
+def test_session_expiry_cuts_the_will_delay_short(peer: Peer) -> None:
     """The earlier of the two counts; expiry 0 is at once [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     mortal(peer, expiry=0, will={"will_delay_interval": 100}).drop()
@@ -188,7 +188,7 @@ def test_a_crash_of_the_broker_sends_the_will(peer: Peer, expiry: int, delay: in
     watcher.expect_nothing()
 
 
-def test_a_will_reaches_a_persistent_session_that_is_away(peer: Peer) -> None:
+def test_will_reaches_an_offline_persistent_session(peer: Peer) -> None:
     """It is a message like any other: kept until its receiver comes [MQTT-4.5.0-1]."""
     watch(peer).disconnect()
     mortal(peer, qos=1).drop()
@@ -199,7 +199,7 @@ def test_a_will_reaches_a_persistent_session_that_is_away(peer: Peer) -> None:
     watcher.expect_nothing()
 
 
-def test_no_local_holds_for_the_will(peer: Peer) -> None:
+def test_no_local_applies_to_the_will(peer: Peer) -> None:
     """The client's own will does not come to its own subscription [MQTT-3.8.3-3]."""
     client = peer.connect("m", expiry=100, will=(f"{peer.topic}/will", b"gone", 1, False))
     client.subscribe(f"{peer.topic}/#", qos=1, no_local=True)

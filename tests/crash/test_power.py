@@ -62,7 +62,7 @@ def early_answers(traffic: Traffic, records: list[Record]) -> list[str]:
 
 
 @pytest.mark.timeout(120 + 15 * CUTS)
-def test_power_cuts(shim: Path, tmp_path: Path) -> None:
+def test_acknowledged_messages_survive_power_cuts(shim: Path, tmp_path: Path) -> None:
     traffic, records = record(shim, tmp_path, 5, ("-m", "gateway"))
     early = early_answers(traffic, records)
     assert not early, "\n".join(early[:20])
@@ -102,7 +102,7 @@ def test_a_power_cut_keeps_the_sparkplug_data_that_a_pingresp_has_confirmed(shim
 
 @pytest.mark.timeout(120 + 15 * CUTS)
 @pytest.mark.parametrize("release", [3, 4])
-def test_power_cuts_during_the_migration(shim: Path, tmp_path: Path, release: int) -> None:
+def test_data_survives_power_cuts_during_the_store_migration(shim: Path, tmp_path: Path, release: int) -> None:
     """A released format gets its tables, the new format and a journal. Its own release reads all or refuses."""
     base, data, log = tmp_path / "base", tmp_path / "data", tmp_path / "shim.log"
     backlog = [payload("old", number) for number in range(20)]
@@ -173,7 +173,7 @@ def publish_all(broker: Broker, count: int) -> None:
 
 
 @pytest.mark.timeout(120 + 30 * FAILS)
-def test_any_call_may_fail(shim: Path, tmp_path: Path) -> None:
+def test_failure_of_any_disk_call_loses_no_acknowledged_message(shim: Path, tmp_path: Path) -> None:
     """Each disk call fails in turn. Either the start is refused, or nothing is lost."""
     chance = random.Random(SEED)
     numbers = range(1, 201) if FAILS >= 200 else sorted(chance.sample(range(1, 201), FAILS))
@@ -201,7 +201,7 @@ def test_any_call_may_fail(shim: Path, tmp_path: Path) -> None:
             assert not lost, f"call {number} ({errno}): {lost} lost\n{broker.log()[-2000:]}"
 
 
-def test_a_full_disk_holds_acknowledgements_and_recovers(shim: Path, tmp_path: Path) -> None:
+def test_full_disk_delays_acknowledgements_until_it_recovers(shim: Path, tmp_path: Path) -> None:
     data, full = tmp_path / "data", tmp_path / "full"
     env = shim_env(data, fail_while=full, errno="ENOSPC", fail_op="write")
     with Broker(data, env=env, preload=[shim]) as broker, join(broker.port, "away") as away:

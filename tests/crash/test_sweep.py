@@ -87,7 +87,7 @@ def check(broker: Broker, sent: Sent, risk: Risk, bounded: bool) -> None:
 @pytest.mark.timeout(7200 if BLOCKS == "all" else 600)
 @pytest.mark.parametrize("format", ["auto", "compatible"])
 @pytest.mark.parametrize("stop", ["sigterm", "kill9"])
-def test_a_destroyed_block_costs_only_what_it_held(tmp_path: Path, stop: str, format: str) -> None:
+def test_destroyed_block_loses_only_the_messages_stored_in_it(tmp_path: Path, stop: str, format: str) -> None:
     base, settings, chance = tmp_path / "base", {"store.format": format, "sys_interval": 0}, random.Random(SEED)
     with Broker(base, settings) as broker:
         sent = populate(broker)

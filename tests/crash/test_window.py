@@ -43,7 +43,7 @@ def killed(broker: Broker, chance: random.Random, first: int) -> Window:
 
 
 @pytest.mark.timeout(120 + 30 * ROUNDS)
-def test_kill_9_in_the_window(tmp_path: Path) -> None:
+def test_kill_9_in_the_commit_window_loses_no_acknowledged_message(tmp_path: Path) -> None:
     chance = random.Random(SEED)
     acknowledged, first = 0, 1
     with Broker(tmp_path / "data") as broker:
@@ -78,7 +78,7 @@ def answers(records: list[Record], window: Window) -> list[int]:
 
 
 @pytest.mark.timeout(120 + 30 * ROUNDS)
-def test_power_cuts_in_the_window(shim: Path, tmp_path: Path) -> None:
+def test_power_cut_in_the_commit_window_loses_no_acknowledged_message(shim: Path, tmp_path: Path) -> None:
     """Cut right behind an acknowledgement, or anywhere between the first and the last."""
     window, records = record(shim, tmp_path, 300, SANE)
     told = answers(records, window)
@@ -96,7 +96,7 @@ def test_power_cuts_in_the_window(shim: Path, tmp_path: Path) -> None:
         shutil.rmtree(data)
 
 
-def test_a_broker_that_answers_for_held_messages_too_early_is_caught(shim: Path, tmp_path: Path) -> None:
+def test_broker_that_acknowledges_deferred_writes_too_early_is_caught(shim: Path, tmp_path: Path) -> None:
     """A power cut right after an acknowledgement must reveal this mutant's loss at least once."""
     window, records = record(shim, tmp_path, 100, HASTY)
     told = answers(records, window)

@@ -12,7 +12,7 @@ SHORT = Plan(nodes=3, interval_s=200, pace_s=0.02, keep_alive_s=5, keeps_every=3
 
 
 @pytest.mark.timeout(400)
-async def test_a_collector_away_for_ten_hours_loses_nothing_that_was_ingested(tmp_path: Path) -> None:
+async def test_collector_offline_for_ten_hours_loses_no_ingested_message(tmp_path: Path) -> None:
     drill = Drill(SHORT, tmp_path, print)
     told = await drill.run()
     found, strange = accounts(told)

@@ -56,7 +56,7 @@ def broken(told: Observations) -> list[str]:
     return [line.what for line in judge(told, found, strange) if line.faults]
 
 
-def test_nothing_is_wrong() -> None:
+def test_correct_run_has_no_violations() -> None:
     found, _ = accounts(told())
     assert broken(told()) == []
     assert [(one.why, one.lost) for one in found[0].windows] == [("seq_gap", 2), ("restart", 2), ("connection", 1)]

@@ -141,7 +141,7 @@ def test_a_time_server_that_has_lost_its_clock_is_not_trusted(box: Box, built: B
     box.ok("systemctl restart chrony.service")
 
 
-def test_the_first_sync_moves_the_clock_by_ten_years(box: Box, built: Built) -> None:
+def test_ten_year_clock_step_at_the_first_sync_has_no_effect_on_clients(box: Box, built: Built) -> None:
     """A clock step from a time server affects neither expiry nor connections."""
     was_s = int(box.ok(f"date -s @{built.manifest['epoch'] + HOUR_S - TEN_YEARS_S} >/dev/null; date +%s"))
     assert box.ok("ls /run/systemd/timesync").split() == []

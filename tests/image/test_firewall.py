@@ -15,7 +15,9 @@ REPO = Path(__file__).parents[2]
 BREAK = "mount -o bind /root/usr/bin/false /root/usr/sbin/nft"
 
 
-def test_the_ports_stay_down_until_the_rules_are_loaded(gateway: Machine, built: Built, tmp_path: Path) -> None:
+def test_network_ports_stay_down_until_the_firewall_rules_are_loaded(
+    gateway: Machine, built: Built, tmp_path: Path
+) -> None:
     agent = Agent(tmp_path / "agent.sock")
     init = (REPO / "images/initramfs/init").read_text().replace(HANDOVER, f"{BREAK}\n{HANDOVER}")
     gateway.write("a/initrd.img", with_agent((built.folder / "slot/initrd.img").read_bytes(), init, {}), "boot")

@@ -144,7 +144,7 @@ def test_the_setup_code_is_used_up_and_ssh_is_off(plant: Plant) -> None:
         assert ssh.recv(100) == b""
 
 
-def test_an_uplink_with_a_client_certificate(plant: Plant) -> None:
+def test_uplink_forwards_messages_with_a_client_certificate(plant: Plant) -> None:
     with plant.in_the_cloud(present=0) as reader:
         reader.subscribe("line4/#", qos=1)
     plant.cli(
@@ -155,7 +155,7 @@ def test_an_uplink_with_a_client_certificate(plant: Plant) -> None:
     plant.laptop.until("--gateway line-4 status", lambda status: status["uplinks"][0]["queue_messages"] == 0)
 
 
-def test_a_power_cut_while_publishing(plant: Plant) -> None:
+def test_gateway_recovers_from_a_power_cut_during_publishing(plant: Plant) -> None:
     def publish() -> None:
         with pytest.raises((OSError, WireError)):
             plant.publish(1_000_000)
@@ -173,7 +173,7 @@ def test_a_power_cut_while_publishing(plant: Plant) -> None:
     assert "listening on" in plant.cli("logs")
 
 
-def test_an_update(plant: Plant) -> None:
+def test_update_is_installed_and_confirmed(plant: Plant) -> None:
     (plant.laptop.folder / "short.raucb").write_bytes(plant.bundle.read_bytes()[:100_000])
     refused = plant.laptop.attempt("--gateway line-4 update install short.raucb")
     assert refused.returncode and "signature" in refused.stderr.lower(), refused

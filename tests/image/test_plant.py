@@ -142,7 +142,7 @@ def eventually(condition: Callable[[], object]) -> None:
         time.sleep(2)
 
 
-def test_each_side_has_its_services_and_no_others(plant: Plant) -> None:
+def test_each_network_reaches_only_its_allowed_services(plant: Plant) -> None:
     assert "applied, 0 errors" in plant.gateway.said()
     plant.publish()
     assert ssh(plant.gateway, "systemctl list-units --state=failed --plain --no-legend") == ""
@@ -154,7 +154,7 @@ def test_the_vlan_is_tagged(plant: Plant) -> None:
     assert [vlan for vlan in (0, 20, 21) if plant.resolve(vlan)] == [20]
 
 
-def test_the_clock_starts_at_the_build_and_is_served_once_it_is_set(plant: Plant, built: Built) -> None:
+def test_clock_starts_at_the_build_time_and_ntp_is_served_once_it_is_set(plant: Plant, built: Built) -> None:
     clock = json.loads(plant.cli("time show --json"))
     assert 0 < clock["time_ms"] // 1000 - built.manifest["epoch"] < 3600 and not clock["synchronised"]
     assert not plant.ntp_time(20)
@@ -176,7 +176,7 @@ def test_the_firewall_follows_the_listeners(plant: Plant) -> None:
     plant.laptop.until("--gateway line status")
 
 
-def test_changes_through_the_api(plant: Plant) -> None:
+def test_network_changes_apply_through_the_api(plant: Plant) -> None:
     refused = plant.laptop.attempt("--gateway line network set --interface enp0s7 --allow mqtt")
     assert refused.returncode and "no such port" in refused.stderr, refused
     refused = plant.laptop.attempt("--gateway line network set --interface enp0s8 --address 10.0.2.50/24")

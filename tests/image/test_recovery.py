@@ -119,7 +119,7 @@ def test_an_mqtt_listener_cannot_take_the_management_port(gateway: Machine, lapt
     publish(gateway)
 
 
-def test_management_stays_until_its_new_address_exists(gateway: Machine, laptop: Laptop) -> None:
+def test_management_keeps_its_old_address_until_the_new_one_exists(gateway: Machine, laptop: Laptop) -> None:
     laptop.run("--gateway line config set http.confirm_within=20s")
     ssh(gateway, f"sed -i 's/0.0.0.0:8443/192.0.2.9:9443/' {SETTINGS} && systemctl restart forebay")
     assert "does not have that address" in faults(laptop)

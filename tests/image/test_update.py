@@ -129,7 +129,7 @@ def from_the_web(box: Appliance) -> None:
     ("bundle", "version", "said"),
     [("unhealthy", "98.0.0", "cannot write to /var/lib/forebay"), ("dead", "95.0.0", "every boot attempt failed")],
 )
-def test_automatic_rollback(
+def test_faulty_update_is_rolled_back_automatically(
     tmp_path: Path, bundles: Bundles, stick: Path, bundle: str, version: str, said: str
 ) -> None:
     """The rollback is automatic, reports its reason and keeps the queue."""
@@ -152,7 +152,7 @@ def comes_back(box: Appliance, bundle: str, version: str, said: str) -> None:
     assert f"{version}: rolled back: {last['reason']}" in box.ok("forebay update status")
 
 
-def test_rollback_after_boot_failures(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
+def test_update_is_rolled_back_after_boot_failures(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
     """The failures: broker or system does not start, kernel panic, unloadable program, invalid kernel."""
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()
@@ -176,7 +176,7 @@ def test_rollback_after_boot_failures(tmp_path: Path, bundles: Bundles, stick: P
         box.drain()
 
 
-def test_power_cut_during_installation(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
+def test_power_cut_during_installation_boots_the_previous_system(tmp_path: Path, bundles: Bundles, stick: Path) -> None:
     """After a power cut at any point of an installation, the previous system boots with its queue."""
     with appliance(tmp_path / "vm", bundles, stick) as box:
         box.start()

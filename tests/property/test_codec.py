@@ -174,7 +174,7 @@ def shown(found: list[Packet]) -> list[object]:
 
 @settings(deadline=None)
 @given(st.data(), VERSION)
-def test_round_trip(data: st.DataObject, version: int) -> None:
+def test_every_packet_round_trips(data: st.DataObject, version: int) -> None:
     packet = data.draw(any_packet(version))
     assert shown(decoded(encode(packet, version), version)) == shown([packet])
 
@@ -227,7 +227,7 @@ def test_garbage_raises_nothing_but_packet_errors(raw: bytes, version: int) -> N
 
 @settings(deadline=None)
 @given(st.data(), VERSION)
-def test_mutated_packets(data: st.DataObject, version: int) -> None:
+def test_mutated_packets_are_refused_or_round_trip(data: st.DataObject, version: int) -> None:
     """Only PacketError is raised, and an accepted packet survives a round trip."""
     raw = bytearray(encode(data.draw(any_packet(version)), version)[:500])
     for _ in range(data.draw(st.integers(1, 4))):

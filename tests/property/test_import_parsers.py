@@ -97,7 +97,7 @@ def test_a_database_that_parses_can_be_copied(version: int) -> None:
     survives(sample(version), load)
 
 
-def test_mosquitto_conf_and_acl(tmp_path: Path) -> None:
+def test_mutated_mosquitto_conf_and_acl_files_are_parsed_or_refused(tmp_path: Path) -> None:
     (tmp_path / "users").write_text(f"ann:{hashed('x')}\n")
 
     def load(conf: bytes, acl: bytes) -> None:
@@ -108,13 +108,13 @@ def test_mosquitto_conf_and_acl(tmp_path: Path) -> None:
     survives(ACL, lambda acl: load(CONF, acl))
 
 
-def test_emqx_tbmq_and_toml() -> None:
+def test_mutated_emqx_tbmq_and_toml_files_are_parsed_or_refused() -> None:
     survives(EMQX, lambda data: convert(emqx.EMQX, hocon.read(decode(data).content, emqx.MAPS)))
     survives(TBMQ, lambda data: convert(tbmq.TBMQ, environment.read(decode(data).content)))
     survives(TOML, typed_toml.load)
 
 
-def test_certificate_files(tmp_path: Path) -> None:
+def test_mutated_certificate_files_are_parsed_or_refused(tmp_path: Path) -> None:
     authority = Authority(tmp_path, read_clocks().wall_ms)
     authority.create("plant")
     text = b"".join(path.read_bytes() for path in (*authority.issue("gateway", server=True), authority.revocations))

@@ -29,7 +29,7 @@ def _converted(origin: SourceBroker, items: list[FileSetting]) -> None:
 
 
 @given(_TEXTS)
-def test_hocon(text: str) -> None:
+def test_arbitrary_hocon_is_imported_or_refused(text: str) -> None:
     try:
         items = hocon.read(text, emqx.MAPS)
     except ImportFileError as error:
@@ -39,7 +39,7 @@ def test_hocon(text: str) -> None:
 
 
 @given(_TEXTS)
-def test_environment(text: str) -> None:
+def test_arbitrary_environment_file_is_imported_or_refused(text: str) -> None:
     try:
         items = environment.read(text)
     except ImportFileError as error:
@@ -49,10 +49,10 @@ def test_environment(text: str) -> None:
 
 
 @given(st.sampled_from([row.key for row in emqx.EMQX.rows]), st.text())
-def test_values_of_emqx(key: str, text: str) -> None:
+def test_arbitrary_emqx_values_are_converted_without_crashing(key: str, text: str) -> None:
     _converted(emqx.EMQX, [FileSetting(key, text, 1)])
 
 
 @given(st.sampled_from([row.key for row in tbmq.TBMQ.rows]), st.text())
-def test_values_of_tbmq(key: str, text: str) -> None:
+def test_arbitrary_tbmq_values_are_converted_without_crashing(key: str, text: str) -> None:
     _converted(tbmq.TBMQ, [FileSetting(key, text, 1)])

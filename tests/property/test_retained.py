@@ -16,7 +16,9 @@ STEP = st.tuples(st.sampled_from(["set", "set", "remove", "tick"]), TOPIC, st.in
 
 
 @given(st.lists(STEP, max_size=60), st.lists(FILTER.filter(lambda f: check_filter(f, 0)), min_size=1, max_size=5))
-def test_retained_is_a_dict_with_filters(steps: list[tuple[str, str, int]], filters: list[str]) -> None:
+def test_retained_store_behaves_like_a_dict_with_filter_lookup(
+    steps: list[tuple[str, str, int]], filters: list[str]
+) -> None:
     retained = Retained()
     model: dict[str, Message] = {}
     for what, topic, number in steps:

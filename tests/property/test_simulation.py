@@ -21,7 +21,7 @@ def test_acknowledged_messages_are_delivered_or_counted(seeds: range) -> None:
 
 
 @pytest.mark.parametrize("seeds", CHUNKS[::3], ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
-def test_in_the_compressed_format(seeds: range) -> None:
+def test_simulation_passes_with_the_compressed_format(seeds: range) -> None:
     for seed in seeds:
         disk = CompressedDisk()
         with closing(disk.index):
@@ -30,7 +30,7 @@ def test_in_the_compressed_format(seeds: range) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", CHUNKS[::6], ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
-def test_in_the_format_with_a_journal(seeds: range, tmp_path: Path) -> None:
+def test_simulation_passes_with_the_journaled_format(seeds: range, tmp_path: Path) -> None:
     for seed in seeds:
         with closing(JournaledDisk(tmp_path)) as disk:
             Simulation(seed, disk=disk, row_bytes=ROW_BYTES).run()
@@ -38,7 +38,7 @@ def test_in_the_format_with_a_journal(seeds: range, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("seeds", CHUNKS[1::6], ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
-def test_with_commits_that_are_split_into_rows(seeds: range) -> None:
+def test_simulation_passes_with_commits_split_into_rows(seeds: range) -> None:
     for seed in seeds:
         disk = CompressedDisk()
         with closing(disk.index):
@@ -54,14 +54,14 @@ def test_a_seed_always_gives_the_same_trace(capsys: pytest.CaptureFixture[str]) 
 
 
 @pytest.mark.parametrize("seed", [6240, 6854, 8754])
-def test_seeds_that_found_faults_in_log_gaps(seed: int) -> None:
+def test_seeds_that_found_log_gap_faults_pass(seed: int) -> None:
     Simulation(seed).run()
 
 
 @pytest.mark.parametrize("seed", [499, 568])
-def test_seeds_with_dead_letters_that_nobody_reads(seed: int) -> None:
+def test_seeds_with_unread_dead_letters_pass(seed: int) -> None:
     Simulation(seed).run()
 
 
-def test_seed_with_an_unanswered_connect_of_an_uplink() -> None:
+def test_seed_with_an_unanswered_uplink_connect_passes() -> None:
     Simulation(684).run()

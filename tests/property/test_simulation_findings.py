@@ -22,7 +22,7 @@ def test_a_retried_commit_stores_no_cursor_without_its_drop_count():
     assert collect(b, "collector") == [0, 1, 2]
 
 
-def test_the_puback_of_a_dropped_message_waits_for_its_count():
+def test_puback_of_a_dropped_message_waits_until_the_drop_count_is_stored():
     b = broker()
     offline(b, "collector", "t")
     publisher = connect(b, "p", clean=True, expiry=0)
@@ -83,7 +83,7 @@ def test_queued_bytes_are_not_negative_after_corruption():
     assert status(b)["queue"]["bytes"] == 0
 
 
-def test_a_returned_message_that_was_never_stored_does_not_hide_later_ones():
+def test_requeued_message_that_was_never_stored_does_not_hide_later_ones():
     b = broker(error_hold_ms=1000, max_inflight=1)
     offline(b, "second", "$share/g/t")
     connect(b, "first").subscribe("$share/g/t", qos=1)

@@ -15,11 +15,11 @@ ROOT = Path(__file__).parents[2]
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_in_memory(seed: int) -> None:
+def test_uplink_scenarios_pass_in_memory(seed: int) -> None:
     in_memory(seed)
 
 
-def test_a_kill_while_the_publisher_has_many_open_handshakes() -> None:
+def test_uplink_survives_a_kill_with_many_open_publisher_handshakes() -> None:
     in_memory(608)
 
 
@@ -30,7 +30,7 @@ def test_a_repeated_pubrel_ends_the_alarm() -> None:
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
 @pytest.mark.parametrize("topology", ["one broker", "balancer"])
 @pytest.mark.parametrize("between", ["nothing", "kill"])
-def test_cuts_after_a_lost_connack(topology: str, version: str, between: str) -> None:
+def test_uplink_survives_connection_cuts_after_a_lost_connack(topology: str, version: str, between: str) -> None:
     """One broker gets each message once, and the session that a balancer has hidden loses none."""
     scenario = Scenario(0, (topology,))
     scenario.version, scenario.qos, scenario.heartbeat_s = version, 2, 2
@@ -45,7 +45,7 @@ def test_cuts_after_a_lost_connack(topology: str, version: str, between: str) ->
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_against_mosquitto() -> None:
+def test_uplink_scenario_passes_against_mosquitto() -> None:
     against_mosquitto(1)
 
 

@@ -24,13 +24,13 @@ def test_init_files_hold_no_code() -> None:
             assert not text or re.fullmatch(r'__version__ = "\d+\.\d+\.\d+"', text)
 
 
-def test_no_marker_is_left_over() -> None:
+def test_no_leftover_work_markers_are_in_the_code() -> None:
     marker = re.compile(r"\b(TO" + r"DO|FIX" + r"ME|XX" + r"X|HA" + r"CK)\b")
     for module in modules(*PACKAGES, "tests"):
         assert not marker.search((ROOT / module).read_text()), module
 
 
-def test_no_build_is_left_in_the_tree() -> None:
+def test_no_compiled_modules_are_in_the_source_tree() -> None:
     """A compiled file in the tree would be imported in place of the source beside it, unseen."""
     assert [str(path) for folder in PACKAGES for path in (ROOT / folder).rglob("*.so")] == []
 
@@ -41,7 +41,7 @@ def test_make_help_lists_every_target() -> None:
     assert re.findall(r"^  make ([a-z-]+) +\S", shown, re.MULTILINE) == targets
 
 
-def test_the_pins_name_no_address() -> None:
+def test_requirements_pin_versions_and_contain_no_urls() -> None:
     for path in (ROOT / "requirements").glob("*.txt"):
         text = path.read_text()
         assert "://" not in text
@@ -49,5 +49,5 @@ def test_the_pins_name_no_address() -> None:
         assert all("==" in line for line in text.splitlines() if line and not line.startswith(" "))
 
 
-def test_the_ci_script_runs_lint_and_both_tiers() -> None:
+def test_ci_script_runs_lint_and_the_fast_and_slow_tests() -> None:
     assert {"make lint", "make test", "make test-slow"} <= set((ROOT / ".ci" / "run").read_text().splitlines())

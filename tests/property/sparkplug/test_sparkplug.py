@@ -225,7 +225,7 @@ def damaged(draw: st.DrawFn) -> bytes:
 
 @settings(max_examples=10 * WALKS, deadline=None)
 @given(st.lists(st.tuples(st.sampled_from(WHERE), damaged(), st.integers(0, 3000), st.booleans()), max_size=30))
-def test_nothing_that_a_peer_sends_raises(messages: list[tuple[str, bytes, int, bool]]) -> None:
+def test_no_peer_input_raises_an_exception(messages: list[tuple[str, bytes, int, bool]]) -> None:
     host, node = Host("h"), EdgeNode(NodeId("g", "e"), metrics(), primary_host="h")
     node.add_device("d", metrics(), T0)
     now = T0

@@ -40,7 +40,7 @@ def test_an_ordinary_plant_has_no_dead_letters(first):
 
 
 @pytest.mark.parametrize("seed", [17, 40])
-def test_retransmissions_from_before_a_restart_and_a_rebirth_are_named(seed):
+def test_retransmissions_from_before_a_restart_and_rebirth_resolve_aliases(seed):
     World(seed, ordinary=True).run()
 
 
@@ -49,7 +49,7 @@ def test_republish_does_not_trust_one_matching_seq(seed):
     World(seed).run()
 
 
-def test_a_retransmission_from_before_a_restart_an_alias_change_and_several_clock_steps():
+def test_retransmission_survives_a_restart_alias_change_and_clock_steps():
     World(516).run()
 
 

@@ -143,7 +143,7 @@ PAYLOADS = st.builds(
 )
 
 
-def test_every_datatype_is_drawn() -> None:
+def test_every_datatype_is_generated() -> None:
     assert len(SCALARS) + len(ARRAY_VALUES) + len({"DataSet", "Template"}) == len(DataType) - 3
     assert ARRAY_VALUES.keys() == ARRAYS
 
@@ -158,7 +158,7 @@ def test_payload_round_trip(payload: Payload) -> None:
 
 @pytest.mark.parametrize("datatype", [*SCALARS, *ARRAY_VALUES], ids=lambda datatype: datatype.name)
 @given(st.data())
-def test_every_datatype_comes_back(datatype: DataType, data: st.DataObject) -> None:
+def test_every_datatype_round_trips(datatype: DataType, data: st.DataObject) -> None:
     """With its datatype on the wire or known from the birth, and UInt32 in either field."""
     value = data.draw(value_of(datatype, 0))
     payload = Payload(metrics=[Metric("m", 7, 1, datatype, value)])
@@ -192,12 +192,12 @@ def decodes_or_is_refused(raw: bytes) -> None:
 
 @given(st.binary(max_size=200))
 @example(b"\x12\x00")
-def test_random_bytes(raw: bytes) -> None:
+def test_random_bytes_decode_or_raise_payload_error(raw: bytes) -> None:
     decodes_or_is_refused(raw)
 
 
 @given(st.sampled_from(EVERY), st.data())
-def test_mutated_vectors(raw: bytes, data: st.DataObject) -> None:
+def test_mutated_vectors_decode_or_raise_payload_error(raw: bytes, data: st.DataObject) -> None:
     changed = bytearray(raw)
     for _ in range(data.draw(st.integers(1, 4))):
         at = data.draw(st.integers(0, len(changed)))
@@ -207,5 +207,5 @@ def test_mutated_vectors(raw: bytes, data: st.DataObject) -> None:
 
 
 @given(st.sampled_from(EVERY), st.data())
-def test_truncated_vectors(raw: bytes, data: st.DataObject) -> None:
+def test_truncated_vectors_decode_or_raise_payload_error(raw: bytes, data: st.DataObject) -> None:
     decodes_or_is_refused(raw[: data.draw(st.integers(0, len(raw)))])

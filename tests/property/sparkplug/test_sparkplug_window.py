@@ -113,7 +113,7 @@ class Walk:
 
 
 @pytest.mark.parametrize("elide", ["auto", "true", "false"])
-def test_a_crash_loses_only_what_is_recent_and_unconfirmed(elide: str) -> None:
+def test_crash_loses_only_recent_unconfirmed_messages(elide: str) -> None:
     for seed in range(10):
         walk = Walk(seed, elide)
         for _ in range(200):

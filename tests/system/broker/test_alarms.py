@@ -79,7 +79,7 @@ def test_a_filling_buffer_gives_one_alarm_and_one_recovery(tmp_path: Path, foreb
     assert notices[0]["id"] == raised["id"]
 
 
-def test_an_offline_collector_and_uplink_reach_a_secret_url(tmp_path: Path, forebay: Forebay) -> None:
+def test_offline_collector_and_uplink_alarms_reach_a_webhook_url_kept_secret(tmp_path: Path, forebay: Forebay) -> None:
     port, file = free_port(), tmp_path / "url"
     file.write_text(f"http://ann:s%40cret@127.0.0.1:{port}/hooks/t0ken\r\n", encoding="utf-16")
     rules = [{"direction": "out", "filter": "a"}]
@@ -108,7 +108,7 @@ def test_an_offline_collector_and_uplink_reach_a_secret_url(tmp_path: Path, fore
 
 @pytest.mark.parametrize("reloaded", [False, True])
 @pytest.mark.parametrize("failing", ["url", "ca.pem"])
-def test_a_notice_arrives_when_the_disk_with_the_webhook_files_has_failed(
+def test_notice_is_sent_even_if_the_disk_with_the_webhook_files_has_failed(
     tmp_path: Path, forebay: Forebay, failing: str, reloaded: bool
 ) -> None:
     """No notice came before the failure. A reload keeps the content, but a removed file is forgotten."""
@@ -166,7 +166,7 @@ def test_an_unusable_url_file_is_reported_before_a_notice_is_due(tmp_path: Path,
     assert [one["state"] for one in notices] == ["test"]
 
 
-def test_the_buffer_of_an_offline_collector_with_a_client_id_pattern(tmp_path: Path) -> None:
+def test_buffer_alarm_names_an_offline_collector_matched_by_client_id_pattern(tmp_path: Path) -> None:
     port = free_port()
     settings = {
         "alarms.webhook": f"http://127.0.0.1:{port}/in",

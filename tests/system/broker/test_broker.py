@@ -114,7 +114,7 @@ def test_invalid_data_directory_gives_a_one_line_error(tmp_path: Path) -> None:
     assert str(tmp_path / "file") in refusal(Broker(tmp_path / "file" / "data"), tmp_path / "log")
 
 
-def test_foreign_address_gives_a_one_line_error(tmp_path: Path) -> None:
+def test_non_local_listen_address_gives_a_one_line_error(tmp_path: Path) -> None:
     line = refusal(Broker(tmp_path / "data", arguments=["--listen", "192.0.2.1:1883"]), tmp_path / "log")
     assert "192.0.2.1:1883" in line
 
@@ -160,7 +160,7 @@ def test_garbage_closes_only_its_own_connection(broker: Broker) -> None:
         steady.ping()
 
 
-def test_half_a_packet_and_silence_ends_with_the_connect_timeout(impatient: Broker) -> None:
+def test_incomplete_connect_is_closed_at_the_connect_timeout(impatient: Broker) -> None:
     started = time.monotonic()
     with Wire.open(impatient.port) as half:
         half.send(mqtt.connect("half", 4)[:9])
@@ -181,7 +181,7 @@ def test_flood_of_bad_packets_is_logged_as_a_count(tmp_path: Path) -> None:
         assert told and lines + sum(told) == 200
 
 
-def test_silent_connections_disturb_nobody(impatient: Broker) -> None:
+def test_thousands_of_silent_connections_do_not_affect_other_clients(impatient: Broker) -> None:
     broker, count = impatient, 3000
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < count + 200:
@@ -279,7 +279,7 @@ def test_sigterm_does_not_wait_for_a_peer_that_does_not_read(tmp_path: Path) -> 
 
 
 @pytest.mark.skipif(shutil.which("cc") is None, reason="the shim needs a C compiler")
-def test_sigterm_waits_for_no_hanging_disk(tmp_path: Path) -> None:
+def test_sigterm_does_not_wait_forever_for_a_hanging_disk(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with Broker(data) as broker:
         assert broker.sigterm() == 0
@@ -324,7 +324,7 @@ def test_sighup_applies_valid_settings_and_ignores_invalid_ones(tmp_path: Path) 
 # Who may come in
 
 
-def test_users_and_anonymous(tmp_path: Path) -> None:
+def test_added_users_need_their_password_and_anonymous_access_still_works(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         with Wire.connect(broker.port, "anonymous"), Wire.connect(broker.port, "named", username="x", password="y"):
             pass
@@ -338,7 +338,7 @@ def test_users_and_anonymous(tmp_path: Path) -> None:
         Wire.connect(broker.port, "d").close()
 
 
-def test_other_than_loopback_listeners_refuse_anonymous_clients(tmp_path: Path) -> None:
+def test_non_loopback_listeners_refuse_anonymous_clients(tmp_path: Path) -> None:
     port = free_port()
     with Broker(tmp_path / "data", arguments=["--listen", f"0.0.0.0:{port}"]) as broker:
         assert "rejects all clients: no users" in broker.log()
@@ -368,7 +368,7 @@ def shown_certificate(wire: Wire) -> bytes:
     return wire.sock.getpeercert(binary_form=True) or b""
 
 
-def test_tls_with_a_certificate_changed_while_serving(tmp_path: Path) -> None:
+def test_tls_certificate_can_be_replaced_while_serving(tmp_path: Path) -> None:
     authority, port = trustme.CA(), free_port()
     certificate(tmp_path, authority)
     settings = {

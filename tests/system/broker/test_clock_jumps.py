@@ -116,7 +116,7 @@ class Queued:
         self.check("late", expired=True)
 
 
-def test_expiry_is_exact_over_jumps_while_it_serves(tmp_path: Path) -> None:
+def test_expiry_stays_exact_over_clock_jumps_while_the_broker_runs(tmp_path: Path) -> None:
     with Broker(tmp_path / "data", faketime="+0") as broker:
         queued = Queued(broker)
         for offset in JUMPS:
@@ -140,7 +140,7 @@ def test_expiry_is_exact_over_a_jump_and_a_restart(tmp_path: Path, offset: str, 
         queued.check_the_end()
 
 
-def test_connections_and_keep_alive_do_not_notice_jumps(tmp_path: Path) -> None:
+def test_clock_jumps_do_not_affect_connections_and_keep_alive(tmp_path: Path) -> None:
     """A jump disconnects no client, and a silent one still times out after 1.5 times its keep alive."""
     with Broker(tmp_path / "data", faketime="+0") as broker:
         long = Wire.connect(broker.port, "long", keepalive=3600)
@@ -162,7 +162,7 @@ def test_connections_and_keep_alive_do_not_notice_jumps(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("offset", ["-1y"])
-def test_messages_held_for_their_acknowledgement_do_not_notice_a_jump(tmp_path: Path, offset: str) -> None:
+def test_clock_jump_does_not_affect_deferred_writes(tmp_path: Path, offset: str) -> None:
     """The window in which a receiver may answer ends 20 ms later, whatever the wall clock says."""
     with Broker(tmp_path / "data", faketime="+0") as broker:
         with (

@@ -32,7 +32,7 @@ def wait_until_below(broker: Broker, most: int) -> int:
     return broker.rss_bytes()
 
 
-def test_long_topics_are_not_remembered(broker: Broker) -> None:
+def test_long_topics_do_not_accumulate_in_memory(broker: Broker) -> None:
     before = broker.rss_bytes()
     with Wire.connect(broker.port, "long") as wire:
         for i in range(1500):
@@ -42,7 +42,7 @@ def test_long_topics_are_not_remembered(broker: Broker) -> None:
 
 
 @pytest.mark.parametrize("qos", [0, 1])
-def test_more_retained_messages_than_a_queue_holds_all_come(broker: Broker, qos: int) -> None:
+def test_all_retained_messages_arrive_even_beyond_the_queue_limit(broker: Broker, qos: int) -> None:
     count = 12_000
     with Wire.connect(broker.port, "source") as source:
         source.send(b"".join(mqtt.publish(f"r/{i}", b"x" * 300, 1, True, pid=i + 1) for i in range(count)))
@@ -60,7 +60,7 @@ def test_more_retained_messages_than_a_queue_holds_all_come(broker: Broker, qos:
         assert len(topics) == count
 
 
-def test_large_messages_leave_no_memory_behind(broker: Broker) -> None:
+def test_memory_is_released_after_large_messages(broker: Broker) -> None:
     before = broker.rss_bytes()
     slow = [Wire.connect(broker.port, f"slow{i}", clean=i % 2 == 0) for i in range(40)]
     for i, wire in enumerate(slow):
@@ -75,7 +75,7 @@ def test_large_messages_leave_no_memory_behind(broker: Broker) -> None:
 
 
 @pytest.mark.parametrize("what", ["database", "directory"])
-def test_nothing_is_acknowledged_into_a_file_that_is_gone(tmp_path: Path, what: str) -> None:
+def test_broker_exits_without_acknowledging_if_its_database_file_is_deleted(tmp_path: Path, what: str) -> None:
     broker = Broker(tmp_path / "data").start()
     with Wire.connect(broker.port, "away", version=5, clean=False, props=[(mqtt.SESSION_EXPIRY, 1000)]) as away:
         away.subscribe("t", qos=1)
@@ -93,7 +93,7 @@ def test_nothing_is_acknowledged_into_a_file_that_is_gone(tmp_path: Path, what: 
     assert "database gone" in broker.log()
 
 
-def test_whole_session_in_one_tcp_segment(broker: Broker) -> None:
+def test_whole_session_sent_in_one_tcp_segment_is_processed(broker: Broker) -> None:
     with Wire.connect(broker.port, "sink", clean=False) as sink:
         sink.subscribe("whole", qos=2)
         want = []

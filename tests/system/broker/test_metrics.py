@@ -104,7 +104,7 @@ def settle(broker: Broker) -> None:
         wire.expect_closed()
 
 
-def test_counters_agree_with_the_ledger_after_a_chaotic_run(tmp_path: Path) -> None:
+def test_metrics_agree_with_the_status_counters_after_a_chaotic_run(tmp_path: Path) -> None:
     broker, page = broker_with_page(tmp_path / "data", {"store.max_bytes": "2MiB", "store.push_back_s": 1})
     with broker:
         page.wait()

@@ -142,7 +142,7 @@ def test_write_and_flush_sends_each_message_immediately(tmp_path: Path, path: st
 
 @paths
 @levels
-def test_only_the_count_flushes_and_one_read_brings_all(broker: Broker, path: str, qos: int) -> None:
+def test_buffer_is_flushed_in_one_write_when_the_message_count_is_reached(broker: Broker, path: str, qos: int) -> None:
     taker, giver = Taker(broker, path, qos), Giver(broker)
     giver.give(taker, 0, 1, 2, 3)
     assert taker.silent()
@@ -194,7 +194,7 @@ def test_messages_of_one_iteration_share_a_write(tmp_path: Path, flush: bool) ->
 
 @paths
 @levels
-def test_idle_time_flushes_once_it_has_passed(restless: Broker, path: str, qos: int) -> None:
+def test_buffer_is_flushed_after_the_idle_time(restless: Broker, path: str, qos: int) -> None:
     begin = time.monotonic()  # it counts from the last flush on
     taker, giver = Taker(restless, path, qos), Giver(restless)
     giver.wire.send(b"".join(mqtt.publish(taker.topic, b"%d" % n, qos, pid=n + 1, version=5) for n in range(2)))
@@ -250,7 +250,7 @@ def test_pubrel_flushes_buffered_messages(broker: Broker, path: str) -> None:
 
 @paths
 @levels
-def test_retained_messages_after_a_subscribe_leave_at_once(broker: Broker, path: str, qos: int) -> None:
+def test_retained_messages_are_sent_at_once_after_a_subscribe(broker: Broker, path: str, qos: int) -> None:
     taker, giver = Taker(broker, path, qos), Giver(broker)
     giver.wire.publish(taker.topic + "/kept", b"7", qos, retain=True)
     giver.wire.ping()
@@ -264,7 +264,7 @@ def test_retained_messages_after_a_subscribe_leave_at_once(broker: Broker, path:
 
 
 @paths
-def test_a_full_window_flushes(tmp_path: Path, path: str) -> None:
+def test_full_inflight_window_flushes_the_buffer(tmp_path: Path, path: str) -> None:
     counts = {"mqtt.buffered-msg-count": 50, "mqtt.persistent-session.device.persisted-messages.buffered-msg-count": 50}
     with Broker(tmp_path / "data", {**GATHER, **counts, "mqtt.max_inflight": 3}) as started:
         taker, giver = Taker(started, path, 1), Giver(started)
@@ -290,7 +290,7 @@ def test_eviction_by_size_flushes_the_least_recent_and_logs_it(tmp_path: Path, p
 
 @paths
 @levels
-def test_eviction_by_expiry_flushes(tmp_path: Path, path: str, qos: int) -> None:
+def test_session_cache_expiry_flushes_the_buffer(tmp_path: Path, path: str, qos: int) -> None:
     times = {"session-cache-expiration-ms": 600, "idle-session-flush-timeout-ms": LONG_MS}
     with Broker(
         tmp_path / "data", {**GATHER, **{f"mqtt.buffered-delivery.{k}": v for k, v in times.items()}}
@@ -334,7 +334,7 @@ def test_buffered_messages_do_not_leak_to_the_next_connection(broker: Broker, pa
     assert taker.silent()
 
 
-def test_the_end_of_a_batch_flushes_whatever_the_count(broker: Broker) -> None:
+def test_end_of_a_batch_flushes_regardless_of_the_message_count(broker: Broker) -> None:
     """25 queued messages are sent as 10, 10 and 5, long before the idle time."""
     taker, giver = Taker(broker, APPLICATION, 1), Giver(broker)
     taker.wire.disconnect()

@@ -135,7 +135,7 @@ def answered(qos: int) -> list[str]:
 DIFFERENCES: Final = {
     # the tests of retries, delays and dead letters above check the order
     "a copy is published": "before the original is acknowledged, and the broker has acknowledged it",
-    # test_a_copy_that_waits_outlives_the_consumer
+    # test_delayed_retry_copy_survives_a_consumer_restart
     "a copy waits for its delay": (
         "on disk: with the broker ([`$delayed`](delayed.md), where its CONNACK offers that), else in the journal"
     ),
@@ -166,7 +166,7 @@ async def test_ack_and_drop_both_acknowledge(
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_undeclared_retry_is_redelivered_on_resume(
+async def test_retry_without_a_retry_policy_is_redelivered_on_session_resume(
     case: Case, qos: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     case.subscribe(qos=qos)
@@ -223,7 +223,7 @@ async def test_retry_after_publishes_a_delayed_copy(case: Case, qos: int) -> Non
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_a_batch_let_go_sends_nothing_and_comes_back_on_resume(
+async def test_let_go_batch_is_not_acknowledged_and_is_redelivered_on_resume(
     case: Case, qos: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     case.subscribe(qos=qos, batch=2)
@@ -241,7 +241,7 @@ async def test_a_batch_let_go_sends_nothing_and_comes_back_on_resume(
         assert again == ([b"a", b"b"] if qos else [])
 
 
-async def test_the_outcomes_of_a_batch_are_those_of_its_elements(case: Case) -> None:
+async def test_each_message_of_a_batch_is_settled_by_its_own_outcome(case: Case) -> None:
     case.subscribe(batch=4, max_attempts=2, dead_letter=f"{case.name}/dead")
     case.says = [ack(), drop(), let_go(), retry()]
     async with case.running():
@@ -278,7 +278,7 @@ async def test_unsettled_deliveries_fill_the_window_until_the_session_resumes(
         assert [message.payload for message in case.got[4:]] == [b"%d" % number for number in range(6)]
 
 
-async def test_acknowledgements_leave_in_the_order_of_receipt(case: Case) -> None:
+async def test_acknowledgements_are_sent_in_the_order_of_receipt(case: Case) -> None:
     """[MQTT-4.6.0-2]: a handler that takes its time holds those behind it; one left unsettled does not."""
     going = {b"slow": asyncio.Event()}
 
@@ -319,7 +319,7 @@ async def test_the_attempt_is_read_from_the_user_property(case: Case, said: str 
         assert f"out PUBLISH {case.topic} #{attempt}" in case.recorder.of("c1")
 
 
-async def test_the_property_may_have_another_name(case: Case) -> None:
+async def test_retry_count_property_name_is_configurable(case: Case) -> None:
     case.consumer(retry_count="x-tries")
     case.subscribe(max_attempts=3)
     case.says = [retry()]
@@ -363,7 +363,7 @@ async def test_retry_copy_of_a_shared_topic_goes_to_the_original_topic(case: Cas
         assert case.recorder.of("c1")[0] == f"out PUBLISH {case.topic} #1"
 
 
-async def test_a_filter_names_the_topic_of_its_copies(case: Case) -> None:
+async def test_filter_subscription_sends_retry_copies_to_its_retry_topic(case: Case) -> None:
     case.subscribe(MqttFilter(f"{case.name}/+", retry_to=f"{case.name}-retry"), max_attempts=3)
     case.says = [retry(), retry()]
     async with case.running():
@@ -419,7 +419,7 @@ async def test_last_attempt_without_dead_letter_topic_is_acknowledged(
         assert any("had its last attempt" in record.getMessage() for record in caplog.records)
 
 
-async def test_dead_letter_topic_alone_takes_the_first_failure(case: Case) -> None:
+async def test_first_failure_is_dead_lettered_if_max_attempts_is_not_set(case: Case) -> None:
     dead = f"{case.name}-dead"
     case.subscribe(dead_letter=dead)
     case.says = [retry(), retry_after(60)]
@@ -441,7 +441,7 @@ async def test_a_copy_reaches_every_subscription_whose_filter_matches(case: Case
         assert [dict(packet.props).get(mqtt.USER_PROPERTY) for packet in reader.take(2)] == [None, (RETRY_COUNT, "1")]
 
 
-async def test_a_copy_that_waits_outlives_the_consumer(case: Case) -> None:
+async def test_delayed_retry_copy_survives_a_consumer_restart(case: Case) -> None:
     """A delayed copy is on the broker's disk or in the journal, not only in memory."""
     case.subscribe()
     case.says = [retry_after(2)]
@@ -499,7 +499,7 @@ async def test_overlapping_filters_are_told_apart_by_their_identifiers(case: Cas
         await until(lambda: case.app.stats.slots == 0)
 
 
-async def test_overlapping_filters_are_refused_on_311(case: Case) -> None:
+async def test_overlapping_filters_are_refused_on_mqtt_3_1_1(case: Case) -> None:
     case.consumer(version="3.1.1")
     case.subscribe()
     case.app.subscribe(MqttFilter(f"{case.name}/#"))(print)
@@ -507,7 +507,7 @@ async def test_overlapping_filters_are_refused_on_311(case: Case) -> None:
         await asyncio.wait_for(case.app.run(), TIMEOUT_S)
 
 
-async def test_settlement_on_mqtt_311(broker: Server, tmp_path: Path) -> None:
+async def test_delayed_retry_and_dead_lettering_work_on_mqtt_3_1_1(broker: Server, tmp_path: Path) -> None:
     """Without user properties nothing is counted; retry_after and a dead letter alone need no count."""
     async with Recorder(broker.port, 4) as recorder:
         case = Case(broker, recorder, tmp_path, "old")
@@ -531,7 +531,7 @@ def errors(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [record.getMessage().partition("AckError unsupported: ")[2] for record in found]
 
 
-def test_the_differences_are_documented() -> None:
+def test_differences_from_ruststream_are_documented() -> None:
     page = (REPO / "docs/reference/consumer.md").read_text()
     section = page[page.index("## Two differences") :]
     rows = [

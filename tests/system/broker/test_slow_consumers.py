@@ -89,7 +89,7 @@ paths = pytest.mark.parametrize("path", PATHS)
 
 
 @paths
-def test_consumer_that_stops_acknowledging(broker: Broker, path: str) -> None:
+def test_consumer_that_stops_acknowledging_does_not_affect_others(broker: Broker, path: str) -> None:
     """It gets its window and no more; its queue is bounded; the publisher is answered."""
     before = broker.rss_bytes()
     healthy, silent = consumer(broker, path, "ack.good", 1), consumer(broker, path, "ack.bad", 1)
@@ -114,7 +114,7 @@ def test_consumer_that_stops_acknowledging(broker: Broker, path: str) -> None:
 
 @paths
 @pytest.mark.parametrize("qos", [0, 1])
-def test_consumer_that_reads_byte_by_byte(broker: Broker, path: str, qos: int) -> None:
+def test_consumer_that_reads_byte_by_byte_does_not_affect_others(broker: Broker, path: str, qos: int) -> None:
     """What its socket does not take waits within the limits, or on disk, or is dropped and counted (QoS 0)."""
     before = broker.rss_bytes()
     name = f"slow{qos}"
@@ -134,7 +134,9 @@ def flood(kind: int) -> bytes:
 
 @paths
 @pytest.mark.parametrize("reads", [True, False], ids=["reading its answers", "reading nothing"])
-def test_consumer_that_floods_acknowledgements_of_unknown_ids(broker: Broker, path: str, reads: bool) -> None:
+def test_flood_of_acknowledgements_with_unknown_ids_does_not_affect_others(
+    broker: Broker, path: str, reads: bool
+) -> None:
     """Each is answered or ignored as the standard says. Reading pauses for a client that reads no responses."""
     before = broker.rss_bytes()
     name = f"flood{reads}"

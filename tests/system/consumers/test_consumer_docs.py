@@ -52,7 +52,7 @@ async def test_the_first_example_archives_retries_and_dead_letters(tmp_path: Pat
             assert process.wait(TIMEOUT_S) == 0
 
 
-def test_the_test_of_the_example_passes(tmp_path: Path) -> None:
+def test_tutorial_test_of_the_first_example_passes(tmp_path: Path) -> None:
     (tmp_path / "presses.py").write_text(EXAMPLES[0])
     (tmp_path / "test_presses.py").write_text(EXAMPLES[1])
     (tmp_path / "pytest.ini").write_text("[pytest]\nasyncio_mode = auto\npythonpath = .\n")

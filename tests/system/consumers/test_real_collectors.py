@@ -96,7 +96,7 @@ def check_outage(
     assert received() - sent == {("sparkplug", 0)}, "the value in the births"
 
 
-def test_telegraf(gateway: Installed, tmp_path: Path) -> None:
+def test_telegraf_receives_all_messages_across_an_outage(gateway: Installed, tmp_path: Path) -> None:
     program, missing = telegraf.binary()
     if missing:
         pytest.skip(missing)
@@ -126,7 +126,7 @@ def test_telegraf(gateway: Installed, tmp_path: Path) -> None:
     check_outage(gateway, line, tmp_path / "telegraf.log", received)
 
 
-def test_node_red(gateway: Installed, tmp_path: Path) -> None:
+def test_node_red_receives_all_messages_across_an_outage(gateway: Installed, tmp_path: Path) -> None:
     if missing := install_npm("node-red"):
         pytest.skip(missing)
     printed, output = add(gateway, "node-red"), tmp_path / "messages.jsonl"

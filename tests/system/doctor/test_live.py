@@ -70,42 +70,42 @@ def crooked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
         yield broker
 
 
-def test_finding_for_a_permanently_full_window(crooked: Broker) -> None:
+def test_doctor_reports_a_permanently_full_inflight_window(crooked: Broker) -> None:
     (found,) = wait_found(crooked, "window_small")["window_small"]
     assert (found["collector"], found["setting"], found["where"]) == ("slow", "mqtt.max_inflight = 1000", "gateway")
 
 
-def test_finding_for_a_queue_with_drops(crooked: Broker) -> None:
+def test_doctor_reports_a_queue_with_drops(crooked: Broker) -> None:
     (found,) = wait_found(crooked, "messages_dropped")["messages_dropped"]
     assert (found["collector"], "5 queue_full" in found["what"]) == ("away", True)
 
 
-def test_finding_for_a_small_application_log_limit(crooked: Broker) -> None:
+def test_doctor_reports_a_small_application_log_limit(crooked: Broker) -> None:
     (found,) = wait_found(crooked, "retention_bytes")["retention_bytes"]
     assert found["collector"] == "app"
     assert found["setting"].startswith('max_bytes = "') and "app" in found["setting"]
 
 
-def test_finding_for_the_sparkplug_crash_window(crooked: Broker) -> None:
+def test_doctor_reports_that_a_crash_can_lose_sparkplug_data(crooked: Broker) -> None:
     found = wait_found(crooked, "bridge_elide", "sparkplug_qos0")
     assert [one["setting"] for one in found["bridge_elide"]] == ["bridge.elide = false"]
     assert found["sparkplug_qos0"][0]["severity"] == "note"
 
 
-def test_findings_for_unmatched_topics_and_an_unsynchronised_clock(crooked: Broker) -> None:
+def test_doctor_reports_unmatched_topics_and_an_unsynchronised_clock(crooked: Broker) -> None:
     found = wait_found(crooked, "no_subscriber")
     assert [one["publisher"] for one in found["no_subscriber"]] == ["plc-nobody"]
     assert ("clock_unsynchronised" in found) is not status_of(crooked)["clock"]["synchronised"]
 
 
-def test_finding_for_a_disk_smaller_than_the_quota(crooked: Broker) -> None:
+def test_doctor_reports_a_disk_smaller_than_the_quota(crooked: Broker) -> None:
     wait_until(lambda: "disk_free" in findings(crooked, AGES_S), "a rate")
     (found,) = findings(crooked, AGES_S)["disk_free"]
     assert found["setting"] == "data_dir on a larger disk"
     assert "disk_free" not in findings(crooked)
 
 
-def test_finding_for_silent_connections(crooked: Broker) -> None:
+def test_doctor_reports_silent_connections(crooked: Broker) -> None:
     for _ in range(3):
         assert "connection_silent" not in findings(crooked)
         with Wire.connect(crooked.port, "mute", keepalive=1) as wire:
@@ -114,7 +114,7 @@ def test_finding_for_silent_connections(crooked: Broker) -> None:
     assert found["where"] == "network" and "mute" in found["machine"]
 
 
-def test_finding_for_a_store_that_rejects_writes(tmp_path: Path) -> None:
+def test_doctor_reports_a_store_that_rejects_writes(tmp_path: Path) -> None:
     with small_disk(tmp_path / "disk", 8 * MIB) as disk:
         with Broker(disk / "data") as broker, Wire.connect(broker.port, "plc") as plc:
             with Wire.connect(broker.port, "historian", clean=False) as historian:
@@ -148,7 +148,7 @@ def linked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
         yield here
 
 
-def test_findings_for_uplinks_that_do_not_forward(linked: Broker) -> None:
+def test_doctor_reports_uplinks_that_do_not_forward(linked: Broker) -> None:
     found = wait_found(linked, "uplink_heartbeat", "uplink_denied", "uplink_refused")
     for code, name in (("uplink_heartbeat", "deaf"), ("uplink_denied", "blind"), ("uplink_refused", "shut")):
         assert [f"uplink {name} " in f"{one['what']} " for one in found[code]] == [True], found[code]

@@ -25,7 +25,7 @@ def publish(plc: Wire, count: int) -> None:
         plc.expect(mqtt.PUBACK, pid=plc.publish("t", b"x", 1, retain=True))
 
 
-def test_a_new_store_is_not_paced_and_a_restart_keeps_its_allowance(tmp_path: Path) -> None:
+def test_new_store_is_not_throttled_and_keeps_its_write_allowance_on_restart(tmp_path: Path) -> None:
     with Broker(tmp_path / "data", {"board": "pi-4"}) as broker:
         with Wire.connect(broker.port, "plc") as plc:
             publish(plc, 20)
@@ -39,7 +39,7 @@ def test_a_new_store_is_not_paced_and_a_restart_keeps_its_allowance(tmp_path: Pa
     ("settings", "why"),
     [({"store.wear_allowance": 0}, "allowance is spent"), ({"store.commit_interval_ms": 100}, "interval_ms is set")],
 )
-def test_doctor_names_the_publisher_that_pacing_limits(tmp_path: Path, settings: dict[str, int], why: str) -> None:
+def test_doctor_names_the_publisher_slowed_by_commit_pacing(tmp_path: Path, settings: dict[str, int], why: str) -> None:
     with Broker(tmp_path / "data", {"board": "pi-4", **settings}) as broker, Wire.connect(broker.port, "plc") as plc:
         for _ in range(100):
             publish(plc, 7)
@@ -50,7 +50,7 @@ def test_doctor_names_the_publisher_that_pacing_limits(tmp_path: Path, settings:
         assert why in finding.why and finding.setting.startswith("store.retained_interval")
 
 
-def test_pacing_is_announced_and_spares_an_outage(tmp_path: Path) -> None:
+def test_commit_pacing_is_reported_and_suspended_during_a_collector_outage(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with Broker(data, {"board": "pi-4"}) as broker:
         leave_behind(broker, "queued")

@@ -63,7 +63,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 @pytest.mark.parametrize(
     ("together", "payload", "groups", "compression"), [(1, 64, 2500, 1), (1, 1000, 900, 1), (20, 1200, 500, 6)]
 )
-def test_disk_and_bytes_written_while_the_collector_is_away(
+def test_disk_usage_and_writes_match_the_model_while_the_collector_is_offline(
     broker: Broker, together: int, payload: int, groups: int, compression: int
 ) -> None:
     before = settled(broker)
@@ -92,7 +92,7 @@ def test_disk_and_bytes_written_while_the_collector_is_away(
 
 
 @pytest.mark.parametrize("kind", ["sparkplug", "json"])
-def test_the_default_compression_covers_sensor_data(broker: Broker, kind: str) -> None:
+def test_default_compression_estimate_holds_for_sensor_data(broker: Broker, kind: str) -> None:
     devices = [Sensors(number) for number in range(35)]
     payloads = [
         device.sparkplug(1_800_000_000_000 + 70 * step, step) if kind == "sparkplug" else reading(35 * step + number)
@@ -124,7 +124,7 @@ def drain(broker: Broker, count: int) -> int:
     return int(settled(broker)["bytes_written"])
 
 
-def test_nothing_is_written_for_a_collector_that_answers_at_once(broker: Broker) -> None:
+def test_nothing_is_written_for_a_collector_that_acknowledges_at_once(broker: Broker) -> None:
     broker.settings["store.commit_window_ms"] = 1000  # at once, as far as a busy machine goes
     broker.restart()
     stop = threading.Event()
@@ -153,7 +153,7 @@ def test_nothing_is_written_for_a_collector_that_answers_at_once(broker: Broker)
     assert after["bytes_written"] - before["bytes_written"] < slow + STAMP_PAGES * FRAME
 
 
-def test_ram(broker: Broker) -> None:
+def test_ram_usage_matches_the_model(broker: Broker) -> None:
     load = Load(rate=1000, payload=200, topic=len(TOPIC), connections=CLIENTS, outage_s=20)
     clients = [Wire.connect(broker.port, f"c{number}") for number in range(CLIENTS)]
     for number, client in enumerate(clients):

@@ -88,7 +88,7 @@ def firsts(numbers: list[int]) -> list[int]:
 
 
 @pytest.mark.timeout(300 + 3 * SECONDS)
-def test_killed_servers_and_gateways_cost_nothing_that_was_acknowledged(tmp_path: Path) -> None:
+def test_killing_servers_and_gateways_loses_no_acknowledged_message(tmp_path: Path) -> None:
     chance = random.Random(SEED)
     with cluster(tmp_path, 1) as site:
         gateway, kills = site.gateways[0], 0

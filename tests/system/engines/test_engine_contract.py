@@ -145,7 +145,7 @@ def test_unacknowledged_message_does_not_block_others(site: Site) -> None:
             assert numbers(slow.take(49, WAIT_S)) == list(range(1, 50))
 
 
-def test_a_message_arrives_as_it_was_sent(site: Site) -> None:
+def test_message_arrives_with_its_topic_and_payload_unchanged(site: Site) -> None:
     topics = ["plant/$x/a.b", "plant//*/>", "plant/ space / é", "plant/" + "l/" * 60 + "end", "plant/%25"]
     props = [(mqtt.CONTENT_TYPE, "text/x"), (mqtt.USER_PROPERTY, ("k", "v")), (mqtt.USER_PROPERTY, ("k", "w"))]
     with site.application() as wire, Wire.connect(site.gateway.port, "publisher", 5, timeout=WAIT_S) as publisher:
@@ -159,7 +159,7 @@ def test_a_message_arrives_as_it_was_sent(site: Site) -> None:
         assert wire.take(1, WAIT_S)[0]["payload"] == b"two"
 
 
-def test_an_expired_message_does_not_come(site: Site) -> None:
+def test_expired_message_is_not_delivered(site: Site) -> None:
     site.application().close()
     with Wire.connect(site.gateway.port, "publisher", 5, timeout=WAIT_S) as publisher:
         publisher.publish_done("plant/a", b"1", props=[(mqtt.MESSAGE_EXPIRY, 1)])

@@ -198,7 +198,9 @@ def test_nats_limits_that_delete_are_removed_and_others_reported(server: NatsSer
         assert "max_msg_size is 5000" in findings(site)
 
 
-def test_nats_trims_behind_an_absent_application_and_counts_a_purge(server: NatsServer, tmp_path: Path) -> None:
+def test_nats_is_trimmed_while_an_application_is_offline_and_purges_are_counted(
+    server: NatsServer, tmp_path: Path
+) -> None:
     server.start()
     with gateway(tmp_path, nats_settings([server])) as site, site.application() as wire:
         site.application("app-2", "alarm/#").close()
@@ -317,7 +319,7 @@ def test_kafka_topic_limits_are_reported_and_poison_is_dead_lettered(kafka: Kafk
         assert "retention.ms is 3600000" in findings(site)
 
 
-def test_kafka_closing_on_a_message_dead_letters_it(kafka: Kafka, tmp_path: Path) -> None:
+def test_message_that_makes_kafka_close_the_connection_is_dead_lettered(kafka: Kafka, tmp_path: Path) -> None:
     settings = {**kafka_settings(kafka, "close."), "application_log.engine_timeout": "2s"}
     with gateway(tmp_path, settings) as site, site.application("app1") as wire:
         with Wire.connect(site.gateway.port, "odd", 5, timeout=WAIT_S) as odd:  # both in one batch
@@ -351,7 +353,7 @@ def test_kafka_denying_one_topic_does_not_stop_the_others(kafka: Kafka, tmp_path
         assert "app2 gets no messages" in findings(site)
 
 
-def test_kafka_counts_retention_while_the_application_is_away(kafka: Kafka, tmp_path: Path) -> None:
+def test_kafka_retention_losses_are_counted_while_the_application_is_offline(kafka: Kafka, tmp_path: Path) -> None:
     with gateway(tmp_path, kafka_settings(kafka, "away.")) as site:
         site.application("app1").close()
         site.publish(0, 10)
@@ -365,7 +367,7 @@ def test_kafka_counts_retention_while_the_application_is_away(kafka: Kafka, tmp_
         assert site.gateway.log().count("fell off") == 1
 
 
-def test_kafka_skips_the_backlog_of_an_ended_session_whose_topic_stays(kafka: Kafka, tmp_path: Path) -> None:
+def test_kafka_skips_the_backlog_of_an_ended_session_whose_topic_remains(kafka: Kafka, tmp_path: Path) -> None:
     with gateway(tmp_path, kafka_settings(kafka, "ended.")) as site:
         site.application("app1").close()
         site.publish(0, 10)

@@ -95,7 +95,7 @@ async def test_record_round_trip(engine: KafkaEngine) -> None:
     await cursor.close()
 
 
-async def test_no_more_than_a_pack_is_read_and_not_committed(engine: KafkaEngine) -> None:
+async def test_at_most_one_batch_is_read_ahead_of_the_committed_offset(engine: KafkaEngine) -> None:
     """An unacknowledged message blocks reading beyond its pack, so a crash repeats at most one pack."""
     cursor = await engine.open("app", ["#"], False, False)
     await append(engine, 1, records(0, 3 * PACK))
@@ -163,7 +163,7 @@ async def test_foreign_records_are_skipped(engine: KafkaEngine, kafka: Kafka) ->
     await cursor.close()
 
 
-async def test_session_end_during_a_kafka_outage_blocks_nobody(engine: KafkaEngine, kafka: Kafka) -> None:
+async def test_session_end_during_a_kafka_outage_blocks_no_other_session(engine: KafkaEngine, kafka: Kafka) -> None:
     """Its topic is deleted while something is on its way there."""
     await engine.declare("gone", ["#"], False)
     await engine.declare("stays", ["#"], False)
@@ -207,7 +207,7 @@ async def test_records_deleted_unread_are_counted(
     await cursor.close()
 
 
-async def test_an_absent_application_keeps_its_offset_fresh_after_a_restart(
+async def test_offset_of_an_offline_application_is_refreshed_after_a_restart(
     kafka: Kafka, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = engine_of(kafka, "refresh")
@@ -265,7 +265,7 @@ async def test_record_rejected_by_its_topic_is_reported(kafka: Kafka) -> None:
     await engine.close()
 
 
-async def test_kafka_is_killed_under_load_and_nothing_is_lost_or_doubled(
+async def test_killing_kafka_under_load_loses_and_duplicates_nothing(
     engine: KafkaEngine, kafka: Kafka, caplog: pytest.LogCaptureFixture
 ) -> None:
     """FOREBAY_KAFKA_KILLS is how often (1)."""

@@ -40,7 +40,7 @@ def settings(kafka: Kafka) -> dict[str, object]:
 
 
 @pytest.mark.timeout(3 * PATIENCE_S + 2 * SECONDS)
-def test_kafka_and_the_gateway_are_killed_under_load(tmp_path: Path) -> None:
+def test_no_message_is_lost_when_kafka_and_the_gateway_are_killed(tmp_path: Path) -> None:
     print("seed", SEED)
     chance = random.Random(SEED)
     with ExitStack() as stack:

@@ -393,7 +393,7 @@ def remote(authority: Authority, folder: Path, port: int) -> Iterator[None]:
 # paho leaves the socket of a handshake that failed to the garbage collector
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("name", CASES)
-def test_a_file_is_imported_starts_and_behaves(name: str, authority: Authority, tmp_path: Path) -> None:
+def test_imported_configuration_starts_and_behaves_as_expected(name: str, authority: Authority, tmp_path: Path) -> None:
     case = CASES[name]
     site = Site(tmp_path, authority, free_port(), free_port(), free_port(), Gateway(tmp_path, 0, not case.listens))
     site.gateway.port = site.port

@@ -80,7 +80,9 @@ def logins(port: int) -> set:
     ],
     ids=["CRLF", "empty password", "user name required", "no users", "duplicate", "space"],
 )
-def test_password_files(tmp_path: Path, content: str, lines: str, outcome: str) -> None:
+def test_imported_password_files_admit_no_more_than_mosquitto(
+    tmp_path: Path, content: str, lines: str, outcome: str
+) -> None:
     (tmp_path / "passwd").write_bytes(content.encode())
     assert compare(tmp_path, f"password_file {tmp_path}/passwd\n{lines}", logins) == outcome
 
@@ -106,7 +108,9 @@ def deliveries(port: int) -> set:
     ],
     ids=["defaults", "packet size first", "message size first"],
 )
-def test_limits(tmp_path: Path, lines: str, refused: tuple[int, ...]) -> None:
+def test_imported_limits_match_mosquitto_with_the_suggested_settings(
+    tmp_path: Path, lines: str, refused: tuple[int, ...]
+) -> None:
     def probe(port: int) -> set:
         found = deliveries(port)
         assert (1, 10) in found
@@ -117,7 +121,9 @@ def test_limits(tmp_path: Path, lines: str, refused: tuple[int, ...]) -> None:
 
 
 @pytest.mark.parametrize(("anonymous", "outcome"), [("", "identical"), (OPEN, "restored")])
-def test_websocket_by_host_name(tmp_path: Path, anonymous: str, outcome: str) -> None:
+def test_imported_websocket_by_host_name_admits_no_more_than_mosquitto(
+    tmp_path: Path, anonymous: str, outcome: str
+) -> None:
     web = free_port()
 
     def probe(_port: int) -> set:
@@ -149,7 +155,9 @@ def test_websocket_by_host_name(tmp_path: Path, anonymous: str, outcome: str) ->
     ],
     ids=["wrong name", "name not checked", "other CA", "old TLS", "no root", "unrelated root"],
 )
-def test_bridge_tls(tmp_path: Path, trusted: list, issuer: Party, lines: str, connects: bool, outcome: str) -> None:
+def test_imported_bridge_tls_options_allow_no_more_than_mosquitto(
+    tmp_path: Path, trusted: list, issuer: Party, lines: str, connects: bool, outcome: str
+) -> None:
     """The remote speaks TLS 1.2 only, and its certificate has another host name."""
     (tmp_path / "ca.crt").write_bytes(b"".join(one.pem for one in trusted))
     (tmp_path / "remote.pem").write_bytes(Party("elsewhere", issuer, ca=False).with_key())

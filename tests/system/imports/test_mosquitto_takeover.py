@@ -32,7 +32,7 @@ PROPS = [(mqtt.CONTENT_TYPE, "json"), (mqtt.USER_PROPERTY, ("unit", "bar"))]
 BACKLOG = [b"%d" % number + bytes(10_000) for number in range(250)]  # several commits
 
 
-def test_unchanged_clients_get_everything(tmp_path: Path) -> None:
+def test_unchanged_clients_get_all_messages_after_the_migration(tmp_path: Path) -> None:
     port = free_port()
     (tmp_path / "mosquitto.conf").write_text(CONF.format(folder=tmp_path, port=port))
     (tmp_path / "users").write_text("".join(f"{name}:{hashed(name)}\n" for name in ("plc", "historian", "guest")))

@@ -60,7 +60,7 @@ def four_commands(tmp_path: Path, source: str | Path, kind: str, **env: str) -> 
     assert gateway.run("--version").endswith(f"({kind})\n")
 
 
-def test_the_sdist_has_what_make_needs(unpacked: Path) -> None:
+def test_sdist_contains_the_files_that_make_needs(unpacked: Path) -> None:
     assert "tools/setup" in run("make", "-n", "run", "test", "image", cwd=unpacked)
     for folder in ("images", "requirements", "systemd", "tools"):
         wanted = {path.relative_to(REPO) for path in (REPO / folder).rglob("*") if "__pycache__" not in path.parts}
@@ -68,7 +68,7 @@ def test_the_sdist_has_what_make_needs(unpacked: Path) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("mosquitto_sub"), reason="mosquitto-clients is not installed")
-def test_from_a_wheel_that_was_built_from_the_sdist_without_a_compiler(sdist: Path, tmp_path: Path) -> None:
+def test_wheel_built_from_the_sdist_without_a_compiler_works(sdist: Path, tmp_path: Path) -> None:
     said = run(sys.executable, "-m", "pip", "wheel", "-v", "--no-deps", sdist, cwd=tmp_path, CC="/nonexistent/cc")
     assert "no C compiler" in said
     (wheel,) = tmp_path.glob("*-py3-none-any.whl")
@@ -76,7 +76,7 @@ def test_from_a_wheel_that_was_built_from_the_sdist_without_a_compiler(sdist: Pa
 
 
 @pytest.mark.skipif(not all(map(shutil.which, ("mosquitto_sub", "git", "gcc"))), reason="needs mosquitto, git and gcc")
-def test_from_a_git_url_it_is_compiled(unpacked: Path, tmp_path: Path) -> None:
+def test_install_from_a_git_url_is_compiled_and_works(unpacked: Path, tmp_path: Path) -> None:
     git = ("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid")
     for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "Sources")):
         run(*git, *words, cwd=unpacked)

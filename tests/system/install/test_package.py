@@ -103,7 +103,7 @@ def test_package_installs_and_serves(machine: Machine, packages: tuple[Path, Pat
     assert page.startswith(".TH FOREBAY 1 ") and ".SH COMMANDS" in page
 
 
-def test_the_sandbox_holds_broker_and_page(machine: Machine, port: int, page: int) -> None:
+def test_broker_and_web_ui_run_inside_the_systemd_sandbox(machine: Machine, port: int, page: int) -> None:
     broker = machine.asks("systemctl", "show", "-P", "MainPID", "forebay.service")
     pages = machine.asks("cat", f"/proc/{broker}/task/{broker}/children").split()
     assert len(pages) == 1, "the status page does not run"
@@ -138,7 +138,9 @@ print(sqlite3.connect("/var/lib/forebay/forebay.db").execute("SELECT * FROM meta
 """
 
 
-def test_an_upgrade_keeps_sessions_and_refuses_nobody(machine: Machine, packages: tuple[Path, Path], port: int) -> None:
+def test_upgrade_keeps_sessions_and_refuses_no_connection(
+    machine: Machine, packages: tuple[Path, Path], port: int
+) -> None:
     queue = Queue(port)
     queue.open()
     queue.publish(b"before the upgrade")
@@ -171,7 +173,9 @@ def test_service_recovers_from_system_faults(machine: Machine, port: int, disk: 
     machine.run(*faults, "check", "--expect", told.splitlines()[0])
 
 
-def test_removing_keeps_the_data_and_purging_asks(machine: Machine, packages: tuple[Path, Path], port: int) -> None:
+def test_package_removal_keeps_the_data_and_purge_asks_first(
+    machine: Machine, packages: tuple[Path, Path], port: int
+) -> None:
     database = machine.root / "etc/forebay/forebay.toml"
     machine.run("dpkg", "--remove", "forebay", env=QUIET)
     assert machine.asks("systemctl", "is-active", "forebay.service") != "active"

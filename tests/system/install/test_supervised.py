@@ -200,7 +200,7 @@ class Knocking(threading.Thread):
             self.longest_s = max(self.longest_s, time.monotonic() - begun)
 
 
-def test_no_restart_and_no_crash_refuses_a_connection(tmp_path: Path, port: int, queue: Queue) -> None:
+def test_no_connection_is_refused_during_a_restart_or_crash(tmp_path: Path, port: int, queue: Queue) -> None:
     with supervised(tmp_path, port) as unit:
         queue.open()
         with Knocking(port) as knocking:

@@ -12,7 +12,7 @@ from tests.support.process.status_page import wait_for
 SECRET = PASSWORD.encode()
 
 
-def test_the_setup_code_works_once_and_only_at_the_verified_gateway(forebay: Forebay, tmp_path: Path) -> None:
+def test_setup_code_works_once_and_only_with_the_verified_gateway(forebay: Forebay, tmp_path: Path) -> None:
     with managed() as gateway:
         first = gateway.login("gw", "--setup-code", gateway.code.lower())
         wrong = [("00:" * 32)[:-1] if word == gateway.fingerprint else word for word in first]
@@ -74,7 +74,9 @@ def test_a_login_has_the_current_role_of_its_user(gateway: Managed, forebay: For
     assert forebay("--gateway", "plc", "status").code == 1
 
 
-def test_commands_on_several_gateways(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
+def test_command_runs_on_several_gateways_and_reports_each_result(
+    gateway: Managed, forebay: Forebay, tmp_path: Path
+) -> None:
     with managed(with_root_service=False) as other:
         assert forebay(*other.login("two", "--setup-code", other.code), stdin=SECRET).code == 0
         add = ["user", "add", "plc", "--password-file", "-"]
@@ -93,7 +95,7 @@ def test_commands_on_several_gateways(gateway: Managed, forebay: Forebay, tmp_pa
     )
 
 
-def test_a_change_to_the_listener_stays_only_if_the_gateway_is_reachable(gateway: Managed, forebay: Forebay) -> None:
+def test_listener_change_is_reverted_unless_the_gateway_stays_reachable(gateway: Managed, forebay: Forebay) -> None:
     def change(assignment: str):
         return forebay("--gateway", "gw", "config", "set", assignment)
 

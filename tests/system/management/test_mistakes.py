@@ -99,7 +99,7 @@ def moves_management(unit: Supervised, change: dict[str, object]) -> bool:
 
 @pytest.mark.timeout(7200)
 @pytest.mark.parametrize("way", ["api", "card", "by hand"])
-def test_each_mistake(way: str) -> None:
+def test_each_settings_mistake_is_refused_undone_or_explained(way: str) -> None:
     counts: Counter[str] = Counter()
     batches: list[dict] = []
     with supervised() as unit, socket.create_server(("127.0.0.1", 0)) as busy:

@@ -65,7 +65,7 @@ def test_an_admin_repairs_an_invalid_file_remotely(unit: Supervised) -> None:
     unit.service.wait_for(lambda: not errors.exists(), "still on the card")
 
 
-def test_the_broker_starts_once_the_cause_has_passed(unit: Supervised) -> None:
+def test_broker_starts_once_the_startup_fault_is_gone(unit: Supervised) -> None:
     lock = unit.data / "forebay.lock"
     lock.unlink()
     lock.mkdir()
@@ -135,7 +135,7 @@ def test_closed_management_is_not_reopened_by_a_bad_address(tmp_path: Path) -> N
     assert served_https.fallback(bad) == []
 
 
-def test_management_keeps_its_admins_until_the_new_file_has_one(unit: Supervised) -> None:
+def test_management_keeps_its_admins_until_the_new_password_file_has_one(unit: Supervised) -> None:
     other = Passwords(unit.data / "other")
     other.add("plc", b"secret")
     by_hand(unit, {"password_file": str(unit.data / "other")})
@@ -153,7 +153,7 @@ def test_a_move_to_a_data_folder_without_admins_is_undone(unit: Supervised) -> N
     assert "data_dir was undone" in fault_texts(unit)
 
 
-def test_a_local_command_names_the_cause_without_the_data_folder(unit: Supervised) -> None:
+def test_local_command_reports_the_startup_fault_without_the_data_folder(unit: Supervised) -> None:
     def is_named() -> bool:
         with command(unit, "status") as status:
             return "the broker cannot start" in status.communicate()[0]
@@ -173,7 +173,7 @@ def test_a_restore_may_use_the_ports_that_the_gateway_still_holds(unit: Supervis
         assert backup_settings.refusal(unit.system, file.fileno(), ()) == ""
 
 
-def test_card_errors_reach_doctor_and_the_alarms(unit: Supervised) -> None:
+def test_provisioning_file_errors_appear_in_doctor_and_the_alarms(unit: Supervised) -> None:
     assert unit.provision(more="[netwrok]\n")
     unit.restart()
     unit.status(200)
@@ -213,7 +213,7 @@ def test_twenty_concurrent_changes_are_saved_if_and_only_if_they_succeed(unit: S
     assert len(succeeded) == len(unit.call("GET", "/uplinks")[1]) == 17
 
 
-def test_an_update_on_trial_leaves_the_settings_to_the_other_version(tmp_path: Path) -> None:
+def test_settings_are_not_reverted_while_an_update_is_on_trial(tmp_path: Path) -> None:
     config, trial = tmp_path / "forebay.toml", tmp_path / TRIAL
     listen = f'listen = ["127.0.0.1:{free_port()}"]'
     config.write_text(f'{listen}\ndata_dir = "{tmp_path}/earlier"\n')

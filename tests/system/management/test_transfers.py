@@ -84,7 +84,7 @@ def test_bad_uploads_change_nothing(gateway: Managed, forebay: Forebay, tmp_path
     assert not (tmp_path / "outside").exists() and commands(gateway.system) == []
 
 
-def test_a_backup_comes_back_with_its_queue(gateway: Managed, forebay: Forebay) -> None:
+def test_restored_backup_includes_the_queued_messages(gateway: Managed, forebay: Forebay) -> None:
     login = {"username": "admin", "password": PASSWORD.encode()}
     with Wire.connect(gateway.broker.port, "reader", clean=False, **login) as wire:
         wire.subscribe("line/#", qos=1)

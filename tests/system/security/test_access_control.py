@@ -128,7 +128,7 @@ def test_device_reads_its_commands_and_gains_nothing_by_its_client_id(site: Site
     assert site.received(site.connect("unowned", "historian", clean=False)) == ["plant/count"]
 
 
-def test_stated_name_has_no_rights_and_keeps_its_session(site: Site) -> None:
+def test_unverified_user_name_grants_no_permissions_but_keeps_its_session(site: Site) -> None:
     site.start('acl = [{allow = "readwrite", topic = "plant/#"}, {allow = "read", topic = "#", username = "mes"}]')
     assert site.connect("a", "mes").subscribe("#", qos=1) == [0x80]
     site.leave_session("historian", "mes", "plant/#")
@@ -189,7 +189,9 @@ def test_logins_are_logged_and_refusals_rate_limited(site: Site) -> None:
     assert "mistyped" not in log
 
 
-def test_client_ids_stay_literal_in_the_terminal(site: Site, capsys: pytest.CaptureFixture[str]) -> None:
+def test_control_characters_in_client_ids_are_escaped_in_the_terminal(
+    site: Site, capsys: pytest.CaptureFixture[str]
+) -> None:
     site.start()
     name = "02:ab:10:cd:[bold]\x1b]0;title\x07\x9b"
     site.leave_session(name, None, "plant/#")

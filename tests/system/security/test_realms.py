@@ -73,7 +73,7 @@ def test_each_realm_keeps_its_users_and_rules_across_a_restart(tmp_path: Path) -
                 assert dict(new.connack["props"])[mqtt.SERVER_KEEP_ALIVE] == 60
 
 
-def test_only_the_collector_itself_claims_the_queue_of_its_id_pattern(tmp_path: Path) -> None:
+def test_only_the_collector_can_claim_the_queue_of_its_client_id_pattern(tmp_path: Path) -> None:
     plant, office, guests = free_port(), free_port(), free_port()
     (tmp_path / "plant").write_text(f"ann:{hashed('a')}\n")
     (tmp_path / "guests").write_text(f"ann:{hashed('g')}\n")
@@ -90,7 +90,7 @@ def test_only_the_collector_itself_claims_the_queue_of_its_id_pattern(tmp_path: 
             assert historian.take(1)[0]["payload"] == b"secret"
 
 
-def test_a_stated_name_does_not_lift_the_limits_of_anonymous_clients(tmp_path: Path) -> None:
+def test_unverified_user_name_does_not_lift_the_limits_of_anonymous_clients(tmp_path: Path) -> None:
     port = free_port()
     (tmp_path / "data").mkdir()
     (tmp_path / "data/access.toml").write_text('rules = [{ allow = "read", topic = "kpi/#", role = "$anonymous" }]\n')
@@ -105,7 +105,7 @@ def test_a_stated_name_does_not_lift_the_limits_of_anonymous_clients(tmp_path: P
             assert named.subscribe("#") == [0x80]
 
 
-def test_the_files_of_realms_and_uplinks_are_found_from_the_folder_of_the_broker(tmp_path: Path) -> None:
+def test_realm_and_uplink_file_paths_are_relative_to_the_broker_folder(tmp_path: Path) -> None:
     (tmp_path / "s.toml").write_text(
         'listen = ["127.0.0.1:1"]\nrealm = [{ name = "a", listeners = ["127.0.0.1:1"], password_file = "p" }]\n'
         '[[uplink]]\nname = "u"\naddresses = ["mqtts://127.0.0.1:2"]\nca = "ca.crt"\n'

@@ -45,7 +45,7 @@ def private(top: Path) -> list[tuple[str, int, bytes]]:
 
 
 @pytest.mark.parametrize("owner", [BROKER, 0])
-def test_without_links_the_commands_work(top: Path, owner: int) -> None:
+def test_root_commands_work_and_keep_file_owners_if_there_are_no_links(top: Path, owner: int) -> None:
     os.chown(top / "etc/forebay.toml", owner, BROKER)
     for line in ("config set log.level=debug", "config rollback", "user add ann --generate", "cert init", "backup b"):
         assert (done := run(top, line)).returncode == 0, done.stderr

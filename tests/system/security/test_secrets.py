@@ -177,7 +177,7 @@ def addresses() -> list[str]:
     return [*(path for path in shown if path not in ("/live", "/api/control")), "/nothing"]
 
 
-def test_a_settings_file_that_is_changed_is_shown_without_its_passwords(planted: Planted) -> None:
+def test_changed_settings_file_is_shown_without_its_passwords(planted: Planted) -> None:
     config, broker = planted.config, planted.broker
     local = ("--data-dir", str(broker.data_dir))
     text = config.read_text()

@@ -148,7 +148,9 @@ def closing(plant: Plant) -> Iterator[None]:
 @pytest.mark.parametrize("role", ROLES)
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("listener", LISTENERS)
-def test_each_role_on_each_listener(plant: Plant, reader: Wire, listener: str, version: int, role: str) -> None:
+def test_each_role_has_the_expected_permissions_on_each_listener(
+    plant: Plant, reader: Wire, listener: str, version: int, role: str
+) -> None:
     user = f"the-{role}"
     wire, code = plant.connect(listener, user, version)
     assert code == 0
@@ -239,7 +241,7 @@ def forebay(plant: Plant, *command: str) -> None:
     app([*command, "--data-dir", str(plant.broker.data_dir)], prog_name="forebay", standalone_mode=False)
 
 
-def test_rules_that_change_while_serving(plant: Plant, reader: Wire) -> None:
+def test_acl_changes_and_bans_apply_while_the_broker_runs(plant: Plant, reader: Wire) -> None:
     wire, _ = plant.connect("tcp", "the-application", 5)
     assert wire.subscribe("plant/#", qos=1) == [1]
     publisher, _ = plant.connect("tcp", "the-device", 5)
@@ -302,7 +304,7 @@ def test_no_secret_is_disclosed(plant: Plant, capsys: pytest.CaptureFixture[str]
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("listener", ["ws", "wss"])
-def test_mqttjs_over_websocket(plant: Plant, listener: str, version: int) -> None:
+def test_mqttjs_exchanges_messages_over_websocket(plant: Plant, listener: str, version: int) -> None:
     if why := missing("mqttjs"):
         pytest.skip(why)
     url = f"{listener}://the-operator:{SECRET.replace(' ', '%20')}@localhost:{plant.ports[listener]}/mqtt"
@@ -314,7 +316,9 @@ def test_mqttjs_over_websocket(plant: Plant, listener: str, version: int) -> Non
 
 
 @pytest.mark.parametrize(("user", "password", "code"), [("plc", "secret", 0), ("plc", "wrong", 4), (None, None, 5)])
-def test_a_websocket_origin_by_host_name_needs_a_login(tmp_path: Path, user: str, password: str, code: int) -> None:
+def test_websocket_origin_with_a_host_name_requires_a_login(
+    tmp_path: Path, user: str, password: str, code: int
+) -> None:
     port = free_port()
     (tmp_path / "passwd").write_text(f"plc:{PasswordHasher(1, 8, 1).hash('secret')}\n")
     settings = {"listeners.ws": f"127.0.0.1:{port}", "password_file": tmp_path / "passwd", "allow_anonymous": "true"}

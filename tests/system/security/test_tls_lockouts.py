@@ -106,7 +106,7 @@ def check(files: dict[str, Path]) -> str:
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("case", LOCKOUTS)
-def test_a_lockout_is_reported_everywhere(tmp_path: Path, case: str) -> None:
+def test_tls_lockout_appears_in_every_report(tmp_path: Path, case: str) -> None:
     issuer, ca, crl, setting, words, reason = LOCKOUTS[case]
     files, port, client = trust_files(tmp_path, ca, crl), free_port(), Party("plc", issuer, ca=False)
     (tmp_path / "plc.pem").write_bytes(client.with_key())
@@ -136,12 +136,12 @@ def test_a_lockout_is_reported_everywhere(tmp_path: Path, case: str) -> None:
     ],
     ids=["fresh", "yearly", "fresh weekly", "late weekly", "superseded"],
 )
-def test_a_revocation_list_warns_before_it_expires(tmp_path: Path, crl: bytes, warns: bool) -> None:
+def test_warning_is_given_before_a_revocation_list_expires(tmp_path: Path, crl: bytes, warns: bool) -> None:
     report = check(trust_files(tmp_path, ROOT.pem + MIDDLE.pem + OLD.pem, crl))
     assert report.startswith("warning tls.crl: the revocation list") if warns else not report
 
 
-def test_a_slow_handshake_follows_the_connect_timeout(tmp_path: Path) -> None:
+def test_slow_handshake_is_limited_by_the_connect_timeout(tmp_path: Path) -> None:
     tls, web = free_port(), free_port()
     listeners = {"listeners.tls": f"127.0.0.1:{tls}", "listeners.ws": f"127.0.0.1:{web}"}
     with (
@@ -157,7 +157,7 @@ def test_a_slow_handshake_follows_the_connect_timeout(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("case", ["expired list", "intermediate", "expired CA", "future CA"])
-def test_neither_a_change_nor_an_upload_causes_a_lockout(tmp_path: Path, case: str) -> None:
+def test_settings_changes_and_uploads_that_would_lock_clients_out_are_refused(tmp_path: Path, case: str) -> None:
     _, ca, crl, setting, words, _ = LOCKOUTS[case]
     files = server_files(tmp_path) | {"data_dir": tmp_path}
     (tmp_path / "forebay.toml").write_text("".join(f'{name} = "{path}"\n' for name, path in files.items()))

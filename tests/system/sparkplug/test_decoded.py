@@ -55,7 +55,7 @@ def test_no_acknowledged_value_is_skipped_or_misnamed_after_kill_9(tmp_path: Pat
     assert got[-1][1]["historical"] is True
 
 
-def test_enabled_later_resolves_names_and_reports_undecodable_data(tmp_path: Path, forebay: Forebay) -> None:
+def test_decoding_enabled_later_resolves_names_and_reports_undecodable_data(tmp_path: Path, forebay: Forebay) -> None:
     config = tmp_path / "forebay.toml"
     config.write_text("")
     page = Page(free_port())

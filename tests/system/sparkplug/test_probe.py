@@ -190,7 +190,7 @@ def test_probe_reports_each_devices_behaviour(results: dict[str, tuple[dict[str,
 
 
 @pytest.mark.timeout(150)
-def test_a_probe_that_is_killed_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_killed_probe_leaves_no_state_in_the_broker(tmp_path: Path) -> None:
     with plant(tmp_path, "paho1") as (broker, devices):
         probe = Probe("paho1", broker, "--yes", "--step", "outage", "--outage", "600")
         probe.wait_for("refusing the node's connections")

@@ -184,7 +184,7 @@ def as_published(see: Callable[[Observation], None]) -> Callable[[Observation], 
 
 
 @MODES
-async def test_wan_cut(tmp_path: Path, history: str) -> None:
+async def test_host_gets_all_values_after_a_wan_cut(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history) as plant:
         since = len(plant.host.events)
         plant.wan.fail()
@@ -204,7 +204,7 @@ async def test_wan_cut(tmp_path: Path, history: str) -> None:
 
 
 @MODES
-async def test_silent_wan_loss(tmp_path: Path, history: str) -> None:
+async def test_host_gets_all_values_after_a_silent_wan_loss(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history, version="3.1.1") as plant:
         since = len(plant.host.events)
         plant.wan.fail(silently=True)
@@ -218,7 +218,7 @@ async def test_silent_wan_loss(tmp_path: Path, history: str) -> None:
 
 @MODES
 @pytest.mark.parametrize("first", ["link", "host"])
-async def test_host_restart_during_a_wan_cut(tmp_path: Path, history: str, first: str) -> None:
+async def test_host_gets_all_values_after_restarting_during_a_wan_cut(tmp_path: Path, history: str, first: str) -> None:
     async with central(tmp_path, history) as plant:
         plant.wan.fail()
         await plant.host.kill()
@@ -233,7 +233,7 @@ async def test_host_restart_during_a_wan_cut(tmp_path: Path, history: str, first
 
 
 @MODES
-async def test_host_that_hangs_gets_the_replay_window(tmp_path: Path, history: str) -> None:
+async def test_host_that_hangs_gets_the_replay_window_again(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history) as plant:
         sent = plant.replay()["sent_live"]
         plant.host.signal(signal.SIGSTOP)
@@ -247,7 +247,7 @@ async def test_host_that_hangs_gets_the_replay_window(tmp_path: Path, history: s
 
 
 @MODES
-async def test_central_broker_restart(tmp_path: Path, history: str) -> None:
+async def test_host_gets_all_values_after_a_central_broker_restart(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history) as plant:
         assert plant.central is not None
         plant.central.kill9()
@@ -257,7 +257,7 @@ async def test_central_broker_restart(tmp_path: Path, history: str) -> None:
 
 
 @MODES
-async def test_gateway_killed_during_the_replay(tmp_path: Path, history: str) -> None:
+async def test_host_gets_all_values_if_the_gateway_is_killed_during_the_replay(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history, max_rate=150) as plant:
         plant.wan.fail()
         await plant.count_unseen()
@@ -275,7 +275,7 @@ async def test_gateway_killed_during_the_replay(tmp_path: Path, history: str) ->
 
 
 @MODES
-async def test_direct_host_away(tmp_path: Path, history: str) -> None:
+async def test_directly_connected_host_gets_all_values_after_being_offline(tmp_path: Path, history: str) -> None:
     async with direct(tmp_path, history, stand_in=True) as plant:
         plant.wan.fail(silently=True)
         await plant.count_unseen(100)
@@ -289,7 +289,7 @@ async def test_direct_host_away(tmp_path: Path, history: str) -> None:
         await until(lambda: [event for event in plant.edges.of("command") if event.value == 2])
 
 
-async def test_without_a_stand_in_the_silence_of_a_bound_node_is_a_loss_window(tmp_path: Path) -> None:
+async def test_without_a_stand_in_host_a_node_awaiting_its_host_has_a_loss_window(tmp_path: Path) -> None:
     async with direct(tmp_path, "live_first", stand_in=False) as plant:
         await plant.host.kill()
         async with asyncio.timeout(60):

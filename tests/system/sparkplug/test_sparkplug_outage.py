@@ -130,7 +130,7 @@ def births_first(topics: list[str]) -> list[str]:
 
 
 @pytest.mark.timeout(400)
-def test_collectors_that_are_away_get_everything_in_order_births_first(broker: Broker, tmp_path: Path) -> None:
+def test_offline_collectors_get_all_messages_in_order_with_births_first(broker: Broker, tmp_path: Path) -> None:
     for why in [*map(peers.missing, peers.PEERS), drivers.missing("mqttjs")]:
         if why:
             pytest.skip(why)

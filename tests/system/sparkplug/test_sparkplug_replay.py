@@ -140,7 +140,7 @@ def write(value: int) -> bytes:
 
 
 @pytest.mark.parametrize("history", ["in_order", "live_first"])
-async def test_births_change_and_the_node_dies_while_the_gateway_restarts(site: Site, history: str) -> None:
+async def test_replay_handles_new_births_and_a_node_death_during_a_gateway_restart(site: Site, history: str) -> None:
     site.configure(f'history = "{history}"\nreplay_window = 0')
     host = await site.live()
     await site.status(lambda row: row["queued"] == 0)  # the births are now only in the stored cache
@@ -229,7 +229,7 @@ async def test_unforwardable_data_is_dead_lettered_and_reported(site: Site) -> N
     assert "3 dead letters queued again" in await site.forebay("uplink", "replay", "wan")
 
 
-async def test_rules_do_not_carry_the_nodes_or_the_state_and_local_nodes_see_the_link(site: Site) -> None:
+async def test_uplink_rules_skip_node_and_state_topics_and_nodes_see_the_link_state(site: Site) -> None:
     site.configure(uplink='rules = [{direction = "both", filter = "#"}]')
     host = await site.live()
     with Wire.connect(site.gateway.port) as local, Wire.connect(site.central.port) as remote:
@@ -251,7 +251,7 @@ async def test_rules_do_not_carry_the_nodes_or_the_state_and_local_nodes_see_the
         assert b"true" in remote.expect(wire_format.PUBLISH)["payload"]
 
 
-async def test_an_uplink_is_added_paused_and_removed_while_a_node_is_online(site: Site) -> None:
+async def test_uplink_can_be_added_paused_and_removed_while_a_node_is_online(site: Site) -> None:
     await site.start()
     host = await site.host()
     site.node_connects()
@@ -279,7 +279,7 @@ async def test_an_uplink_is_added_paused_and_removed_while_a_node_is_online(site
     assert [row["client_id"] for row in control(site.gateway, "sessions") if row["client_id"].startswith("$")] == []
 
 
-async def test_a_backlog_beyond_its_limit_is_counted_and_the_rest_arrives(site: Site) -> None:
+async def test_backlog_over_its_limit_is_dropped_and_counted_and_the_rest_arrives(site: Site) -> None:
     site.configure("replay_window = 0", 'max_bytes = "20KiB"')
     host = await site.live()
     await site.status(lambda row: row["queued"] == 0)
@@ -369,7 +369,7 @@ async def test_web_ui_and_metrics_show_the_replay(site: Site) -> None:
     await until(lambda: shows("/uplinks", "wan (Sparkplug)"))
 
 
-async def test_the_uplink_follows_next_server_and_leaves_an_offline_host(site: Site, tmp_path: Path) -> None:
+async def test_uplink_obeys_next_server_and_switches_away_from_an_offline_host(site: Site, tmp_path: Path) -> None:
     with Mosquitto(tmp_path / "second") as second:
         site.configure()
         site.file.write_text(site.file.read_text().replace('"]', f'", "mqtt://127.0.0.1:{second.port}"]'))
@@ -384,7 +384,7 @@ async def test_the_uplink_follows_next_server_and_leaves_an_offline_host(site: S
         await until(lambda: host.got >= set(site.source.made), HOST_WAIT_MS / 1000 - 5)
 
 
-async def test_data_is_kept_while_an_ignored_state_leaves_the_host_in_doubt(site: Site) -> None:
+async def test_data_is_kept_while_an_ignored_state_makes_the_host_status_uncertain(site: Site) -> None:
     site.configure("replay_window = 0")
     host = await site.live()
     await host.client.send(STATE, b'{"online":false,"timestamp":5}', 1, True)

@@ -99,7 +99,7 @@ NAMED = [("NDATA", None, ["speed"]), ("DDATA", "d", ["level"])]
 
 
 @pytest.mark.parametrize("born_again", [False, True])
-def test_alias_only_data_after_a_kill(broker: Broker, tmp_path: Path, born_again: bool) -> None:
+def test_alias_only_data_is_resolved_to_names_after_a_kill(broker: Broker, tmp_path: Path, born_again: bool) -> None:
     with edge(broker, 0) as link:
         say_births(link, 0)
         talk(link, range(1, 20))

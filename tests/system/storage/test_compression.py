@@ -75,7 +75,7 @@ def test_the_broker_writes_spans_and_restarts_from_them(tmp_path: Path) -> None:
             assert [payload[:8] for payload in drain(broker, wire)] == sent
 
 
-def test_eviction_frees_what_it_aims_for(tmp_path: Path) -> None:
+def test_eviction_frees_the_intended_amount_of_space(tmp_path: Path) -> None:
     sent = [b"%08d" % number + reading(number) * 8 for number in range(6000)]
     with Broker(tmp_path / "data", {"store.max_bytes": "1MiB", "store.push_back_s": 0}) as broker:
         leave_behind(broker)

@@ -148,7 +148,7 @@ def test_newer_schema_is_refused_and_left_unchanged(tmp_path: Path) -> None:
     assert database.read_bytes() == before
 
 
-def test_a_newer_schema_that_this_version_may_read_serves(tmp_path: Path) -> None:
+def test_broker_runs_on_a_compatible_newer_schema(tmp_path: Path) -> None:
     broker = filled(tmp_path / "data", True)
     connection = sqlite3.connect(tmp_path / "data" / "forebay.db")
     connection.execute("UPDATE meta SET value = 99 WHERE key = 'store.schema'")
@@ -177,7 +177,7 @@ def test_invalid_data_directory_gives_a_one_line_error(tmp_path: Path, what: str
     assert "exists" in said or "ot a directory" in said, said
 
 
-def test_a_journal_survives_a_disk_that_others_fill(tmp_path: Path) -> None:
+def test_journal_survives_a_disk_filled_by_other_programs(tmp_path: Path) -> None:
     """SQLite cannot take the journal's commits, and yet the gateway restarts and delivers them."""
     with (
         small_disk(tmp_path / "disk", 40 * MIB) as disk,

@@ -49,7 +49,7 @@ def stuck_at(broker: Broker, wire: Wire, first: int = 0) -> int:
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("by", ["another file", "the queue itself"])
-def test_publishers_wait_for_room_and_everything_else_goes_on(
+def test_publishers_wait_for_disk_space_while_other_traffic_continues(
     disk: Path, tmp_path: Path, version: int, by: str
 ) -> None:
     with serving(disk, tmp_path / "log") as broker:
@@ -109,7 +109,7 @@ def test_writes_to_a_forced_read_only_disk_are_not_acknowledged(disk: Path, tmp_
         assert "Traceback" not in broker.log()
 
 
-def test_after_the_hold_v5_is_refused_and_311_closed(disk: Path, tmp_path: Path) -> None:
+def test_after_the_error_hold_time_mqtt_5_is_refused_and_311_is_closed(disk: Path, tmp_path: Path) -> None:
     with serving(disk, tmp_path / "log", store_error_hold_s="8s") as broker:
         leave_behind(broker)
         with (

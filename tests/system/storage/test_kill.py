@@ -90,7 +90,7 @@ def came_back(subscriber: Driver) -> list[str]:
 
 @pytest.mark.timeout(400 + 20 * ROUNDS)
 @pytest.mark.parametrize("path", ["device", "application"])
-def test_real_clients_on_both_sides(tmp_path: Path, path: str) -> None:
+def test_real_clients_lose_no_message_when_the_broker_is_killed(tmp_path: Path, path: str) -> None:
     """Each subscriber gets everything, on either path; applications read a log that is trimmed, paced and kept, too."""
     kinds = KINDS if path == "device" else KINDS[:2]
     for kind in kinds:
@@ -154,7 +154,7 @@ def test_a_shared_group_loses_nothing(tmp_path: Path, strategy: str) -> None:
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("late", ["first", "after deliveries"])
-def test_acknowledging_deliveries_of_before_the_crash(broker: Broker, version: int, qos: int, late: str) -> None:
+def test_deliveries_from_before_a_crash_can_be_acknowledged(broker: Broker, version: int, qos: int, late: str) -> None:
     """Packet ids from before a crash acknowledge only their original messages."""
     props = [(mqtt.SESSION_EXPIRY, 3600)] if version == 5 else []
 

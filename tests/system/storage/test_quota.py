@@ -126,7 +126,7 @@ def offline(broker: Broker) -> None:
     ("happen", "reason", "count", "kept"),
     [(overflow, "queue_full", 6, False), (expire, "expired", 10, True), (offline, "qos0_offline", 10, True)],
 )
-def test_a_drop_shows_with_its_reason_also_after_a_crash(
+def test_drops_are_reported_with_their_reason_even_after_a_crash(
     tmp_path: Path, happen: object, reason: str, count: int, kept: bool
 ) -> None:
     assert callable(happen)

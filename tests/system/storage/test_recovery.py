@@ -287,7 +287,7 @@ def test_unreadable_sessions_are_assumed_to_subscribe_to_everything(disk: Path, 
         remount(disk, "rw")
 
 
-def test_a_disk_that_turns_read_only_while_it_serves(tmp_path: Path) -> None:
+def test_disk_turning_read_only_at_run_time_loses_no_stored_message(tmp_path: Path) -> None:
     with counted_disk(tmp_path / "disk", 64 * MIB) as disk:
         broker = on(disk.folder, tmp_path / "log")
         with broker.start():

@@ -137,7 +137,7 @@ def site(folder: Path, kind: str) -> Iterator[Site]:
 
 
 @pytest.mark.timeout(4 * PATIENCE_S + 3 * SECONDS)
-def test_against_mosquitto(tmp_path: Path) -> None:
+def test_uplink_to_mosquitto_loses_nothing_under_random_faults(tmp_path: Path) -> None:
     """What mosquitto has acknowledged counts as arrived: it forgets that itself when it is killed."""
     print("seed", SEED)
     with site(tmp_path, "mosquitto") as here:
@@ -150,7 +150,7 @@ def test_against_mosquitto(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(4 * PATIENCE_S + 3 * SECONDS)
-def test_against_another_gateway(tmp_path: Path) -> None:
+def test_uplink_to_another_gateway_loses_nothing_under_random_faults(tmp_path: Path) -> None:
     """A subscriber at the remote gateway gets all messages too."""
     print("seed", SEED)
     with site(tmp_path, "gateway") as here, ExitStack() as stack:

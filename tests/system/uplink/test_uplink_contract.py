@@ -118,7 +118,7 @@ def publish_all(gateway: Broker, messages: list[tuple[str, bytes]], qos: int) ->
 
 
 @pytest.mark.parametrize("name", [*REAL, *SERVICES])
-def test_contract(tmp_path: Path, name: str) -> None:
+def test_backlog_arrives_in_order_and_only_poison_messages_are_dead_lettered(tmp_path: Path, name: str) -> None:
     """The versions and QoS levels run side by side, since each mostly waits for reconnects."""
 
     def run(version: str, qos: int) -> None:

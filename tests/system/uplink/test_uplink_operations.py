@@ -59,7 +59,7 @@ def test_dead_letters_are_listed_and_replayed(tmp_path: Path) -> None:
         assert forebay(near, "uplink", "dead-letters", "up") == []
 
 
-def test_a_rejected_status_topic_is_given_up_and_named(tmp_path: Path) -> None:
+def test_rejected_status_topic_is_abandoned_and_reported_by_doctor(tmp_path: Path) -> None:
     service = SERVICES["hivemq"]._replace(prefix=b"line/")
     with CloudMock(service) as far:
         with with_uplink(tmp_path / "near", far.port, heartbeat=0, status_topic="state/gw") as near:
@@ -94,7 +94,7 @@ def test_doctor_names_the_message_that_a_client_is_stuck_on(tmp_path: Path) -> N
             reader.expect(mqtt.PUBLISH, topic="line/good")
 
 
-def test_a_mosquitto_bridge_with_its_defaults(tmp_path: Path) -> None:
+def test_mosquitto_bridge_with_default_settings_works_with_the_gateway(tmp_path: Path) -> None:
     with Broker(tmp_path / "centre", {"acl": "allow readwrite line/#,allow read $SYS/#"}) as centre:
         bridge = {"connection": "cell", "address": f"127.0.0.1:{centre.port}", "topic": "line/# both 1"}
         with Mosquitto(tmp_path / "cell", bridge) as cell, Wire.connect(cell.port, "hmi") as hmi:
@@ -109,7 +109,7 @@ def test_a_mosquitto_bridge_with_its_defaults(tmp_path: Path) -> None:
         until(lambda: retained(centre.port, "$SYS/broker/connection/#") == [b"0"], "no will", PATIENCE_S)
 
 
-def test_a_311_uplink_keeps_retained_state_in_step_with_mosquitto(tmp_path: Path) -> None:
+def test_mqtt_311_uplink_keeps_retained_messages_in_sync_with_mosquitto(tmp_path: Path) -> None:
     rules = ({"direction": "out", "filter": "line/#"}, {"direction": "in", "filter": "recipe/#"})
     with Mosquitto(tmp_path / "far") as far, with_uplink(tmp_path / "near", far.port, *rules, version="3.1.1") as near:
         with Wire.connect(near.port, "plc") as plc:

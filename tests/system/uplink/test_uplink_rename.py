@@ -16,7 +16,7 @@ COUNT = 300
 
 
 @pytest.mark.parametrize("how", ["command", "file, then move", "file, then drop"])
-def test_rename(tmp_path: Path, forebay: Forebay, how: str) -> None:
+def test_backlog_survives_an_uplink_rename(tmp_path: Path, forebay: Forebay, how: str) -> None:
     hub, config = Broker(tmp_path / "hub", port=free_port()), tmp_path / "forebay.toml"
     config.write_text(
         f'data_dir = "{tmp_path}/edge"\n[[uplink]]\nname = "old"\naddresses = ["mqtt://127.0.0.1:{hub.port}"]\n'

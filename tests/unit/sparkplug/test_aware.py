@@ -9,7 +9,7 @@ from sparkplug.payload import decode, encode
 from tests.support.sparkplug.messages import T0, dbirth, nbirth, ndeath, topic
 
 
-def test_births_have_a_certificate_and_nothing_else_has() -> None:
+def test_only_births_are_copied_to_the_certificates_topic() -> None:
     for message in (nbirth(), dbirth(T0, 1)):
         copy = certificate(*message)
         assert copy == "$sparkplug/certificates/" + message[0]
@@ -29,14 +29,14 @@ def test_births_have_a_certificate_and_nothing_else_has() -> None:
     assert original(topic("NBIRTH")) is None
 
 
-def test_clients_do_not_publish_below_the_certificates() -> None:
+def test_clients_may_not_publish_to_the_sparkplug_certificates_topics() -> None:
     for forbidden in ("$sparkplug", "$sparkplug/certificates/spBv1.0/g/NBIRTH/e", "$sparkplug/x"):
         assert not may_publish(forbidden)
     for allowed in ("$sparkplugs/x", "spBv1.0/g/NBIRTH/e", "sparkplug/x", "a/$sparkplug/b"):
         assert may_publish(allowed)
 
 
-def test_a_death_gets_the_time_of_its_delivery_and_stays_what_it_is() -> None:
+def test_ndeath_gets_the_delivery_timestamp_and_is_otherwise_unchanged() -> None:
     where, payload = ndeath(7)
     unknown = b"\xc2\x3e\x03abc"
     for before in (payload, encode(Payload(5)) + payload, b"\x88\x00\x05" + payload):  # none, some, an odd encoding
@@ -59,5 +59,5 @@ def test_invalid_payload_is_unchanged(payload: bytes) -> None:
 
 
 @given(st.binary(max_size=40), st.integers(0, 2**63))
-def test_any_bytes_are_survived(payload: bytes, now: int) -> None:
+def test_stamping_a_death_never_raises_on_arbitrary_bytes(payload: bytes, now: int) -> None:
     stamp_death(topic("NDEATH"), payload, now)

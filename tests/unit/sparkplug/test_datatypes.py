@@ -9,7 +9,7 @@ from sparkplug.datatypes import ARRAYS, BASIC, READERS, WRITERS, DataType, read_
 from sparkplug.model import PayloadError
 
 
-def test_the_numbers() -> None:
+def test_datatypes_are_numbered_0_to_34_and_scalars_have_readers_and_writers() -> None:
     assert [datatype.value for datatype in DataType] == list(range(35))
     assert (DataType.Int8, DataType.UInt64, DataType.DateTime, DataType.UUID) == (1, 8, 13, 15)
     assert (DataType.PropertySetList, DataType.Int8Array, DataType.DateTimeArray) == (21, 22, 34)
@@ -19,7 +19,7 @@ def test_the_numbers() -> None:
     assert READERS.keys() == WRITERS.keys() == BASIC | {DataType.UUID, DataType.Bytes, DataType.File}
 
 
-def test_names() -> None:
+def test_type_name_covers_known_and_unknown_datatypes() -> None:
     assert type_name(3) == "Int32"
     assert type_name(99) == "datatype 99"
 
@@ -86,7 +86,7 @@ def test_integers_beyond_their_width_are_refused(datatype: DataType, raw: int) -
         ("int_value", 99),
     ],
 )
-def test_no_datatype_is_read_from_just_any_field(field: str, datatype: int) -> None:
+def test_value_in_the_wrong_field_for_its_datatype_is_refused(field: str, datatype: int) -> None:
     with pytest.raises(PayloadError, match=f"{field} does not hold a {type_name(datatype)}"):
         read_scalar(field, 1, datatype)
 

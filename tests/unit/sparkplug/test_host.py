@@ -49,14 +49,14 @@ def test_a_session_begins_with_will_subscriptions_and_state() -> None:
     assert birth == Publish(STATE, state.encode(State(True, T0)), 1, True)  # with the time of the will
 
 
-def test_leaving_says_offline_with_the_time_of_now() -> None:
+def test_leave_publishes_offline_state_with_the_current_time() -> None:
     one = host()
     assert one.leave(T0 + 99) == [Publish(STATE, state.encode(State(False, T0 + 99)), 1, True), Disconnect()]
     assert one.leave(T0 + 100) == []
     assert one.message(STATE, state.encode(State(False, T0 + 99)), T0 + 100) == []
 
 
-def test_times_of_state_never_go_back() -> None:
+def test_state_timestamps_never_decrease() -> None:
     one = host()
     one.disconnected(T0)
     assert state.decode(one.connect(T0 - 5000).will.payload) == State(False, T0)
@@ -73,7 +73,7 @@ def test_false_offline_state_is_corrected() -> None:
     assert isinstance(refused, Refused)
 
 
-def test_state_as_in_2_2() -> None:
+def test_legacy_state_uses_the_sparkplug_2_2_format() -> None:
     one = Host("h", legacy_state=True)
     assert one.connect(T0).will == Publish("STATE/h", b"OFFLINE", 1, True)
     assert one.connected(T0)[1] == Publish("STATE/h", b"ONLINE", 1, True)
@@ -88,7 +88,7 @@ def test_ids_are_checked(bad: str) -> None:
         Host("h", groups=[bad])
 
 
-def test_a_rebirth_is_asked_for_with_the_next_tick_and_again_until_it_comes() -> None:
+def test_rebirth_is_requested_on_the_next_tick_and_repeated_until_answered() -> None:
     one = host()
     get(one, nbirth(), data(T0 + 1, 1, 5, alias=9))
     assert asked(one.tick(T0 + 100)) == [topic("NCMD")]
@@ -106,7 +106,7 @@ def test_gap_triggers_a_rebirth_after_the_timeout() -> None:
     assert [type(action).__name__ for action in told] == ["Missing", "Data", "Publish"]
 
 
-def test_the_requests_of_all_nodes_share_one_budget() -> None:
+def test_rebirth_requests_of_all_nodes_share_one_rate_limit() -> None:
     one = host(rebirth_burst=3, rebirth_every_ms=1000)
     for number in range(8):
         id = NodeId("g", f"e{number}")
@@ -117,13 +117,13 @@ def test_the_requests_of_all_nodes_share_one_budget() -> None:
     assert sum(len(asked(one.tick(T0 + ms))) for ms in range(3000, 10_000, 100)) == 3 + 4  # who answered not, once more
 
 
-def test_a_node_that_died_is_not_asked_any_more() -> None:
+def test_dead_node_gets_no_more_rebirth_requests() -> None:
     one = host()
     get(one, nbirth(), data(T0 + 1, 1, 5, alias=9), ndeath(0))
     assert asked(one.tick(T0 + 100)) == []
 
 
-def test_nodes_are_unknown_after_a_disconnect_and_asked_on_reconnect() -> None:
+def test_nodes_are_unknown_after_a_disconnect_and_reborn_on_reconnect() -> None:
     one = host()
     dead = NodeId("g", "dead")
     get(one, nbirth(), nbirth(id=dead), ndeath(id=dead))
@@ -136,7 +136,7 @@ def test_nodes_are_unknown_after_a_disconnect_and_asked_on_reconnect() -> None:
     assert isinstance(told[0], Online)
 
 
-def test_data_of_a_node_that_was_never_born_takes_a_rebirth() -> None:
+def test_data_without_an_nbirth_triggers_a_rebirth_request() -> None:
     one = host()
     assert get(one, data(T0, 5, 5)) == []
     assert asked(one.tick(T0 + 1999)) == []
@@ -146,7 +146,7 @@ def test_data_of_a_node_that_was_never_born_takes_a_rebirth() -> None:
     assert len(late) == 1
 
 
-def test_a_death_is_remembered_of_a_node_that_was_never_born_too() -> None:
+def test_ndeath_is_remembered_for_a_node_without_a_birth() -> None:
     one = host()
     assert get(one, ndeath(3)) == []
     (refused,) = get(one, nbirth(bd_seq=3))
@@ -155,7 +155,7 @@ def test_a_death_is_remembered_of_a_node_that_was_never_born_too() -> None:
     assert one.nodes[ID].online
 
 
-def test_a_retained_birth_is_not_believed() -> None:
+def test_retained_birth_is_refused() -> None:
     one = host()
     (refused,) = get(one, nbirth(), retained=True)
     assert isinstance(refused, Refused)
@@ -183,7 +183,7 @@ def test_commands_of_other_hosts_are_ignored() -> None:
     assert get(host(), (topic("NCMD"), b""), (topic("DCMD", "d"), b"")) == []
 
 
-def test_a_command_goes_by_alias_without_seq_and_datatype() -> None:
+def test_command_uses_the_alias_and_omits_seq_and_datatype() -> None:
     one = host()
     get(one, nbirth(), dbirth(T0 + 1, 1, metrics=[metric("temp", None, 20)]))
     (node,) = one.command(ID, None, {"speed": -4}, T0 + 9)

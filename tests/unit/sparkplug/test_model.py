@@ -3,7 +3,7 @@
 from sparkplug.model import Metric, Payload, PayloadError
 
 
-def test_an_error_names_its_place_from_outside_to_inside() -> None:
+def test_error_path_lists_the_outermost_element_first() -> None:
     error = PayloadError("bad").within("property 'p'").within("metric 'm'")
     assert (str(error), error.reason, error.where) == (
         "metric 'm', property 'p': bad",
@@ -14,10 +14,10 @@ def test_an_error_names_its_place_from_outside_to_inside() -> None:
     assert (str(PayloadError("bad")), PayloadError("bad").where) == ("bad", "")
 
 
-def test_the_form_on_the_wire_does_not_count() -> None:
+def test_wire_encoding_does_not_affect_metric_equality() -> None:
     assert Metric("m", value=1, wire=10, unknown=b"x") == Metric("m", value=1)
     assert Metric("m", value=1) != Metric("m", value=2)
 
 
-def test_payloads_share_no_list() -> None:
+def test_payloads_do_not_share_a_default_metrics_list() -> None:
     assert Payload().metrics is not Payload().metrics

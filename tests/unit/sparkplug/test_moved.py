@@ -13,7 +13,7 @@ from tests.support.process.harness import REPO
 
 
 @pytest.mark.parametrize("old", MOVED)
-def test_released_path_is_the_moved_module(old):
+def test_old_import_path_resolves_to_the_moved_module(old):
     path, names = MOVED[old]
     released, moved = importlib.import_module(f"sparkplug.{old}"), importlib.import_module(f"sparkplug.{path}")
     assert released is moved
@@ -21,13 +21,13 @@ def test_released_path_is_the_moved_module(old):
     assert all(getattr(released, before) is getattr(moved, now) for before, now in names.items())
 
 
-def test_pickle_of_a_release_loads():
+def test_pickle_from_an_earlier_release_loads():
     from sparkplug._republish.sources import StoredBirth
 
     assert pickle.loads(b"csparkplug.origin\nKept\n.") is StoredBirth
 
 
-def test_released_module_is_an_attribute_of_the_package():
+def test_old_module_name_is_an_attribute_of_the_package():
     """A released program could use a module that another one had imported."""
     code = "import sparkplug.payload; print(sparkplug.reading.__name__, hasattr(sparkplug, 'unknown'))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
@@ -39,7 +39,7 @@ def test_unknown_module_is_not_found():
         importlib.import_module("sparkplug.unknown")
 
 
-def test_the_product_uses_no_released_path():
+def test_product_code_uses_no_old_import_path():
     old = re.compile(rf"from sparkplug(\.| import )({'|'.join(MOVED)})\b")
     files = [*REPO.glob("gateway/**/*.py"), *REPO.glob("sparkplug/**/*.py")]
     assert [file for file in files if old.search(file.read_text())] == []

@@ -43,7 +43,7 @@ def payload(action: Action) -> Payload:
     return decode(action.payload)
 
 
-def test_a_session_begins_with_the_will_the_subscriptions_and_the_births() -> None:
+def test_session_starts_with_a_will_then_subscriptions_then_births() -> None:
     node = edge()
     connect = node.connect(T0)
     assert connect == Connect(Publish("spBv1.0/g/NDEATH/e", connect.will.payload, 1, False), 0)
@@ -78,7 +78,7 @@ def test_bd_seq_counts_connections_and_wraps() -> None:
     assert seen == [255, 0, 1]
 
 
-def test_data_carries_the_alias_alone_and_only_what_changed() -> None:
+def test_data_carries_only_aliases_and_changed_values() -> None:
     node = born()
     (data,) = node.write(None, {"speed": 2, "load": 1}, T0 + 10)
     assert isinstance(data, Publish)
@@ -103,7 +103,7 @@ def test_seq_wraps() -> None:
     assert seqs == [value % 256 for value in range(2, 300)]
 
 
-def test_a_value_that_the_datatype_does_not_hold_changes_nothing() -> None:
+def test_value_that_does_not_fit_its_datatype_changes_nothing() -> None:
     node = born()
     with pytest.raises(PayloadError):
         node.write(None, {"load": 5, "speed": 2**40}, T0)
@@ -139,7 +139,7 @@ def test_other_commands_cause_no_rebirth(metrics: list[Metric]) -> None:
     assert types(born().message("spBv1.0/g/NCMD/e", encode(Payload(T0, metrics)), T0)) == []
 
 
-def test_commands_are_told_by_name_with_the_datatype_of_the_birth() -> None:
+def test_commands_are_reported_with_the_name_and_datatype_from_the_birth() -> None:
     node = born()
     by_alias = encode(Payload(T0, [Metric(None, 1, value=-3, datatype=DataType.Int32)]), with_datatypes=False)
     assert node.message("spBv1.0/g/NCMD/e", by_alias, T0) == [Command(None, "speed", -3)]
@@ -163,7 +163,7 @@ def test_bad_messages_are_refused(topic: str, data: bytes, reason: str) -> None:
     assert reason in refused.reason
 
 
-def test_commands_of_another_time_or_for_others_are_not_carried_out() -> None:
+def test_retained_offline_and_misaddressed_commands_are_not_executed() -> None:
     node = born()
     (refused,) = node.message("spBv1.0/g/NCMD/e", REBIRTH_COMMAND, T0, retained=True)
     assert isinstance(refused, Refused)
@@ -174,7 +174,7 @@ def test_commands_of_another_time_or_for_others_are_not_carried_out() -> None:
     assert isinstance(refused, Refused)
 
 
-def test_devices_come_and_go() -> None:
+def test_lost_device_sends_ddeath_and_returning_or_new_device_sends_dbirth() -> None:
     node = born()
     (lost,) = node.device_lost("d", T0 + 1)
     assert isinstance(lost, Publish)
@@ -192,7 +192,7 @@ def test_devices_come_and_go() -> None:
             node.add_device(device, [], T0)
 
 
-def test_one_more_metric_takes_a_new_birth() -> None:
+def test_adding_a_metric_publishes_a_new_birth() -> None:
     node = born()
     assert types(node.define("d", metric("x"), T0 + 1)) == ["DBIRTH"]
     assert types(node.define(None, metric("y"), T0 + 1)) == ["NBIRTH", "DBIRTH"]
@@ -209,13 +209,13 @@ def test_a_definition_of_a_template_has_no_alias() -> None:
     assert [one.alias for one in payload(node.connected(T0)[1]).metrics] == [None, None, None, 1]
 
 
-def test_templates_are_defined_by_the_node() -> None:
+def test_template_definitions_are_refused_on_a_device() -> None:
     definition = Template(metrics=[metric("x")], is_definition=True)
     with pytest.raises(ValueError, match="defined by the node"):
         EdgeNode(ID).add_device("d", [Metric("T", datatype=DataType.Template, value=definition)], T0)
 
 
-def test_a_part_of_a_template_is_sent_and_the_whole_is_born_again() -> None:
+def test_template_update_is_partial_and_the_next_birth_has_all_members() -> None:
     members = [metric("x"), metric("y")]
     node = EdgeNode(ID, [Metric("t", datatype=DataType.Template, value=Template(None, members, [], "T"))])
     node.connect(T0)
@@ -230,7 +230,7 @@ def test_a_part_of_a_template_is_sent_and_the_whole_is_born_again() -> None:
     assert [(one.name, one.value) for one in whole.metrics] == [("x", 1), ("y", 5)]
 
 
-def test_properties_stand_in_births_alone() -> None:
+def test_properties_are_sent_only_in_births() -> None:
     properties = PropertySet({"unit": PropertyValue(DataType.String, "mm")})
     node = EdgeNode(ID, [Metric("a", datatype=DataType.Int32, value=1, properties=properties)])
     node.connect(T0)
@@ -266,7 +266,7 @@ def test_backlog_is_bounded_and_counts_drops() -> None:
     assert (node.backlog, node.dropped) == (3, 2)
 
 
-def test_the_backlog_of_a_lost_device_waits_for_it() -> None:
+def test_backlog_of_a_lost_device_is_sent_when_the_device_returns() -> None:
     node = born()
     node.device_lost("d", T0)
     node.write("d", {"temp": 1}, T0 + 1)
@@ -277,7 +277,7 @@ def test_the_backlog_of_a_lost_device_waits_for_it() -> None:
     assert payload(late).metrics == [Metric(None, 3, T0 + 1, 0, 1, is_historical=True)]
 
 
-def test_a_value_older_than_the_latest_is_history() -> None:
+def test_value_older_than_the_latest_is_sent_as_historical() -> None:
     node = born()
     node.write(None, {"speed": 5}, T0 + 10)
     (data,) = node.write(None, {"speed": 4}, T0 + 20, at=T0 + 9)
@@ -285,7 +285,7 @@ def test_a_value_older_than_the_latest_is_history() -> None:
     assert node.write(None, {"speed": 5}, T0 + 21) == []
 
 
-def test_leaving_publishes_the_death_first() -> None:
+def test_graceful_disconnect_publishes_the_death_first() -> None:
     node = born()
     death, disconnect = node.leave(T0 + 9)
     assert isinstance(death, Publish)
@@ -326,7 +326,7 @@ def test_no_birth_before_the_primary_host_is_online() -> None:
     assert node.message(STATE, online(True, T0 + 2), T0) == []
 
 
-def test_a_valid_offline_of_the_primary_host_ends_the_session() -> None:
+def test_valid_offline_state_of_the_primary_host_ends_the_session() -> None:
     node = waiting(servers=3)
     node.message(STATE, online(True, T0), T0)
     (refused,) = node.message(STATE, online(False, T0 - 1), T0)
@@ -341,7 +341,7 @@ def test_a_valid_offline_of_the_primary_host_ends_the_session() -> None:
     assert node.connect(T0).server == 1
 
 
-def test_a_server_without_the_primary_host_is_left_for_the_next() -> None:
+def test_node_moves_to_the_next_server_if_the_primary_host_is_absent() -> None:
     node = waiting(servers=2)
     assert node.message(STATE, online(False, T0), T0) == [Disconnect()]
     node.disconnected(T0)
@@ -353,13 +353,13 @@ def test_a_server_without_the_primary_host_is_left_for_the_next() -> None:
     assert node.connect(T0).server == 0
 
 
-def test_the_only_server_is_not_left_while_waiting() -> None:
+def test_node_with_one_server_stays_connected_while_waiting_for_the_host() -> None:
     node = waiting()
     assert node.tick(T0 + 10**9) == []
     assert node.message(STATE, online(False, T0), T0) == []
 
 
-def test_a_legacy_state_counts_in_the_session_in_which_it_comes() -> None:
+def test_legacy_state_applies_only_to_the_session_that_received_it() -> None:
     node = waiting(legacy_state=True)
     assert types(node.message("STATE/h", b"ONLINE", T0)) == ["NBIRTH", "DBIRTH"]
     assert types(node.message("STATE/h", b"OFFLINE", T0)) == ["NDEATH"]
@@ -379,7 +379,7 @@ def test_reported_values_are_sent_unchanged_and_history_keeps_the_live_value() -
     assert node.devices["d"].metrics["temp"].value == 7
 
 
-def test_invalid_report_takes_no_seq() -> None:
+def test_invalid_report_does_not_consume_a_seq() -> None:
     node = born()
     with pytest.raises(PayloadError):
         node.report("d", [Metric("temp", value="x")], T0)
@@ -400,7 +400,7 @@ def test_learned_values_enter_the_next_birth_unless_older() -> None:
     assert [(one.value, one.timestamp) for one in payload(birth).metrics] == [(7, T0 + 5)]
 
 
-def test_redefined_metrics_get_a_new_birth_and_kept_names_their_alias() -> None:
+def test_redefining_metrics_sends_a_birth_and_existing_names_keep_their_alias() -> None:
     node = born()
     (birth,) = node.redefine("d", [metric("new"), metric("temp", 4)], T0)
     assert [(one.name, one.alias, one.value) for one in payload(birth).metrics] == [("new", 4, 1), ("temp", 3, 4)]

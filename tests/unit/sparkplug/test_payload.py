@@ -52,7 +52,7 @@ def test_other_encoders_payloads_decode_correctly(case: Case, encoder: str) -> N
         assert encode(payload) == case.reference
 
 
-def test_uint32_goes_to_long_for_peers_that_read_it_there() -> None:
+def test_uint32_can_be_encoded_in_long_value_for_peers_that_expect_it() -> None:
     same = [case for case in CASES if case.name in ("uint32_min", "template_def", "props_all")]
     assert len(same) == 3
     for case in same:
@@ -61,7 +61,7 @@ def test_uint32_goes_to_long_for_peers_that_read_it_there() -> None:
     assert encode(narrow, uint32_as_long=True) == encode(narrow)
 
 
-def test_tahu_c() -> None:
+def test_payload_from_the_tahu_c_library_decodes_correctly() -> None:
     payload = decode(TAHU_C)
     assert [(metric.name, metric.value) for metric in payload.metrics] == [
         ("i8", -1),
@@ -122,7 +122,7 @@ def test_every_edge_case_is_tested() -> None:
 
 
 @pytest.mark.parametrize("name", VALUES)
-def test_edge_case(name: str) -> None:
+def test_edge_case_decodes_to_the_expected_value_and_type(name: str) -> None:
     (metric,) = decode(EDGE[name]).metrics
     assert metric.value == VALUES[name]
     assert type(metric.value) is type(VALUES[name])
@@ -140,12 +140,12 @@ def test_repeated_metric_is_kept_twice() -> None:
         assert [metric.value for metric in decode(EDGE[name]).metrics] == [1, 2]
 
 
-def test_cells_of_uint32_are_accepted_in_long() -> None:
+def test_uint32_dataset_cells_are_accepted_in_long_value() -> None:
     dataset = decode(EDGE["dataset_uint32_in_long"]).metrics[0].value
     assert getattr(dataset, "rows") == [[2**32 - 1]]  # noqa: B009
 
 
-def test_no_bytes_are_an_empty_payload() -> None:
+def test_zero_bytes_decode_to_an_empty_payload() -> None:
     assert decode(b"") == Payload()
     assert encode(Payload()) == b""
 
@@ -159,7 +159,7 @@ def test_received_flags_are_kept() -> None:
     assert not decode(EDGE["no_value_no_isnull"]).metrics[0].is_null
 
 
-def test_a_value_without_a_known_datatype_goes_back_into_its_field() -> None:
+def test_value_with_an_unknown_datatype_is_encoded_in_its_original_field() -> None:
     for name in ("unknown_datatype99", "no_datatype", "ncmd_by_alias", "unknown_fields"):
         assert encode(decode(EDGE[name])) == EDGE[name]
 
@@ -179,12 +179,12 @@ def test_a_value_without_a_known_datatype_goes_back_into_its_field() -> None:
     ],
     ids=lambda field: str(next(iter(field))),
 )
-def test_every_field_without_a_datatype(field: dict[str, Any]) -> None:
+def test_every_value_field_round_trips_without_a_datatype(field: dict[str, Any]) -> None:
     raw = Pb(metrics=[Pb.Metric(alias=3, **field)]).SerializeToString()
     assert encode(decode(raw)) == raw
 
 
-def test_datatypes_of_the_birth() -> None:
+def test_values_without_a_datatype_are_decoded_with_the_birth_datatypes() -> None:
     raw = encode(
         Payload(metrics=[Metric("n", 1, datatype=DataType.Int8, value=-1), Metric("f", datatype=9, value=1.0)]),
         with_datatypes=False,
@@ -203,7 +203,7 @@ def test_the_datatype_of_a_metric_wins_over_that_of_the_birth() -> None:
     assert decode(raw, types={"n": DataType.String}).metrics[0].value == -1
 
 
-def test_unknown_fields_are_kept_wherever_an_object_holds_them() -> None:
+def test_unknown_fields_are_preserved_at_every_nesting_level() -> None:
     extra = bytes.fromhex("c23e03616263")
     inner = Pb.Metric(name="m", datatype=3, int_value=1)
     inner.MergeFromString(extra)
@@ -230,7 +230,7 @@ def test_unknown_fields_are_kept_wherever_an_object_holds_them() -> None:
 
 @pytest.mark.parametrize("extra", ["", "c23e03616263"])
 @pytest.mark.parametrize("count", [3, 6000])
-def test_large_payloads_and_other_orders_of_fields_say_the_same(count: int, extra: str) -> None:
+def test_payload_size_and_field_order_do_not_affect_decoding(count: int, extra: str) -> None:
     last = Pb.Metric(name="last", datatype=3, int_value=0)
     last.MergeFromString(bytes.fromhex(extra))
     metrics = [*(Pb.Metric(name=f"a long name {i}", datatype=10, double_value=i) for i in range(count)), last]
@@ -265,7 +265,7 @@ def test_too_many_items_are_refused_at_once() -> None:
     assert len(decode(raw, items_max=ITEMS_MAX + 1).metrics) == ITEMS_MAX + 1
 
 
-def test_items_are_counted_wherever_they_are() -> None:
+def test_nested_items_count_toward_the_item_limit() -> None:
     properties = Pb.PropertySet(keys=["a", "b"], values=[Pb.PropertyValue(type=3, int_value=1)] * 2)
     parameters = [Pb.Template.Parameter(name="p")] * 2
     members = [Pb.Metric(name="m")] * 2
@@ -285,7 +285,7 @@ def test_items_are_counted_wherever_they_are() -> None:
 
 
 @pytest.mark.parametrize("seq", [-1, 256, True, "1", 1.0])
-def test_seq_is_written_in_its_range_only(seq: Any) -> None:
+def test_encoding_refuses_a_seq_out_of_range(seq: Any) -> None:
     with pytest.raises(PayloadError, match="seq must be"):
         encode(Payload(seq=seq))
 
@@ -300,6 +300,6 @@ def test_seq_is_written_in_its_range_only(seq: Any) -> None:
         (Payload(unknown=b"\xff"), "not valid protobuf"),
     ],
 )
-def test_bad_fields_of_a_payload(payload: Payload, reason: str) -> None:
+def test_encoding_refuses_invalid_payload_fields(payload: Payload, reason: str) -> None:
     with pytest.raises(PayloadError, match=reason):
         encode(payload)

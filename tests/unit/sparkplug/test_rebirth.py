@@ -8,7 +8,7 @@ from sparkplug.rebirth import Rebirths
 T0 = 1_700_000_000_000
 
 
-def test_a_node_is_asked_at_once_and_then_with_growing_pauses() -> None:
+def test_rebirth_is_requested_immediately_and_then_with_backoff() -> None:
     rebirths: Rebirths[str] = Rebirths()
     rebirths.want("a")
     times = [now - T0 for now in range(T0, T0 + 400_000, 100) if list(rebirths.grant(now))]
@@ -22,7 +22,7 @@ def test_backoff_is_capped() -> None:
     assert max(b - a for a, b in pairwise(times)) == 300_000
 
 
-def test_a_birth_ends_the_asking_but_not_the_back_off() -> None:
+def test_birth_stops_rebirth_requests_but_does_not_reset_the_backoff() -> None:
     rebirths: Rebirths[str] = Rebirths()
     rebirths.want("a")
     assert list(rebirths.grant(T0)) == ["a"]
@@ -39,7 +39,7 @@ def test_a_birth_ends_the_asking_but_not_the_back_off() -> None:
     assert list(rebirths.grant(T0 + 10_000_000)) == []
 
 
-def test_all_together_stay_within_the_budget_and_nobody_is_passed_over() -> None:
+def test_rebirth_requests_share_a_rate_limit_and_no_node_is_starved() -> None:
     rebirths: Rebirths[int] = Rebirths(burst=3, every_ms=1000)
     for node in range(20):
         rebirths.want(node)
@@ -55,7 +55,9 @@ def test_all_together_stay_within_the_budget_and_nobody_is_passed_over() -> None
     st.integers(1, 2000),
     st.lists(st.tuples(st.sampled_from(["want", "done", "grant"]), st.integers(0, 3), st.integers(0, 3000))),
 )
-def test_no_order_of_events_exceeds_budget_or_pause(burst: int, every: int, steps: list[tuple[str, int, int]]) -> None:
+def test_rate_limit_and_backoff_hold_for_any_order_of_events(
+    burst: int, every: int, steps: list[tuple[str, int, int]]
+) -> None:
     rebirths: Rebirths[int] = Rebirths(burst, every)
     now = T0
     granted: list[tuple[int, int]] = []
@@ -75,7 +77,7 @@ def test_no_order_of_events_exceeds_budget_or_pause(burst: int, every: int, step
         assert all(b - a >= 5000 for a, b in pairwise(mine))
 
 
-def test_a_clock_set_back_stops_nothing() -> None:
+def test_clock_set_back_does_not_block_rebirth_requests() -> None:
     rebirths: Rebirths[str] = Rebirths()
     rebirths.want("a")
     assert list(rebirths.grant(T0)) == ["a"]

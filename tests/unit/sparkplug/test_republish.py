@@ -73,7 +73,7 @@ def refused(actions: Sequence[Output]) -> list[str]:
     return [one.reason for one in actions if isinstance(one, Refused)]
 
 
-def test_a_source_that_is_live_is_a_device_that_is_live() -> None:
+def test_live_source_is_republished_as_a_live_device() -> None:
     rig = Rig()
     assert rig.take(nbirth()) == [("DBIRTH/g:e", {"speed": 10}, False)]
     assert rig.take(dbirth(T0, 1)) == [("DBIRTH/g:e:d", {"temp": 20}, False)]
@@ -84,7 +84,7 @@ def test_a_source_that_is_live_is_a_device_that_is_live() -> None:
     assert rig.settled() == [1, 2, 3, 4, 5, 6]
 
 
-def test_early_data_follows_the_births_as_history() -> None:
+def test_data_received_before_connecting_is_sent_as_history_after_the_births() -> None:
     rig = Rig(born=False)
     for message in (nbirth(), data(T0 + 1, 1, 11), data(T0 + 2, 2, 12)):
         assert rig.take(message) == []
@@ -98,7 +98,7 @@ def test_early_data_follows_the_births_as_history() -> None:
     assert rig.settled() == [2, 3]
 
 
-def test_history_keeps_its_time_and_seq_is_given_when_it_goes_out() -> None:
+def test_history_keeps_its_timestamp_and_gets_its_seq_when_sent() -> None:
     rig = Rig(born=False)
     rig.take(nbirth())
     rig.take(data(T0 + 1, 200, 11))
@@ -108,7 +108,7 @@ def test_history_keeps_its_time_and_seq_is_given_when_it_goes_out() -> None:
     assert (sent[2].timestamp, sent[2].metrics[0].timestamp, sent[2].metrics[0].name) == (T0 + 50, T0 + 1, None)
 
 
-def test_the_backlog_is_throttled_and_live_values_pass_it() -> None:
+def test_backlog_is_throttled_and_live_values_bypass_it() -> None:
     rig = Rig(rate=10)
     rig.take(nbirth())
     first = [rig.take(data(T0 + n, n, n), age=60_000) for n in range(1, 6)]
@@ -121,7 +121,7 @@ def test_the_backlog_is_throttled_and_live_values_pass_it() -> None:
     ]
 
 
-def test_after_the_backlog_a_birth_says_the_newest_values() -> None:
+def test_birth_with_the_newest_values_follows_the_backlog() -> None:
     rig = Rig()
     rig.take(nbirth())
     assert rig.take(data(T0 + 1, 1, 11), age=60_000) == [("DDATA/g:e", {"speed": 11}, True)]
@@ -130,7 +130,7 @@ def test_after_the_backlog_a_birth_says_the_newest_values() -> None:
     assert rig.tick(2000) == []
 
 
-def test_late_data_are_named_by_the_birth_whose_sequence_they_continue() -> None:
+def test_late_data_resolves_aliases_with_the_birth_whose_seq_it_continues() -> None:
     rig = Rig()
     rig.take(nbirth(T0, seq=7))
     rig.take(data(T0, 8, 10))
@@ -139,7 +139,7 @@ def test_late_data_are_named_by_the_birth_whose_sequence_they_continue() -> None
     assert rig.take(data(T0 + 1500, 1, 43, alias=1)) == [("DDATA/g:e", {"load": 43}, False)]
 
 
-def test_a_metric_of_an_earlier_birth_is_born_again_for_its_history() -> None:
+def test_metric_of_an_earlier_birth_is_declared_again_to_send_its_history() -> None:
     rig = Rig()
     rig.take(nbirth(T0, seq=7))
     rig.take(data(T0, 8, 10))
@@ -150,7 +150,7 @@ def test_a_metric_of_an_earlier_birth_is_born_again_for_its_history() -> None:
     ]
 
 
-def test_a_birth_with_other_metrics_is_a_birth_and_one_with_the_same_is_data() -> None:
+def test_birth_with_changed_metrics_stays_a_birth_and_otherwise_becomes_data() -> None:
     rig = Rig()
     rig.take(nbirth(T0))
     assert rig.take(nbirth(T0 + 5, metrics=[metric("speed", 1, 11, T0 + 5)])) == [("DDATA/g:e", {"speed": 11}, False)]
@@ -159,7 +159,7 @@ def test_a_birth_with_other_metrics_is_a_birth_and_one_with_the_same_is_data() -
     assert rig.take(changed) == [("DBIRTH/g:e", {"speed": 12, "load": 1}, False)]
 
 
-def test_a_device_that_its_node_does_not_bring_back_dies() -> None:
+def test_device_missing_after_the_rebirth_of_its_node_gets_a_ddeath() -> None:
     rig = Rig()
     for message in (nbirth(T0), dbirth(T0, 1), dbirth(T0, 2, "other", [metric("x", 3)])):
         rig.take(message)
@@ -169,7 +169,7 @@ def test_a_device_that_its_node_does_not_bring_back_dies() -> None:
     assert rig.tick(1000) == [("DDEATH/g:e:other", {}, False)]
 
 
-def test_a_death_waits_for_what_was_said_before_it() -> None:
+def test_death_is_sent_after_the_data_queued_before_it() -> None:
     rig = Rig(rate=10)
     rig.take(nbirth())
     for n in range(1, 4):
@@ -179,7 +179,7 @@ def test_a_death_waits_for_what_was_said_before_it() -> None:
     assert [name for name, _, _ in said] == ["DDATA/g:e", "DDATA/g:e", "DDEATH/g:e"]
 
 
-def test_history_of_a_dead_device_gives_it_a_short_life() -> None:
+def test_history_of_a_dead_device_is_sent_between_a_birth_and_a_death() -> None:
     rig = Rig()
     rig.take(nbirth())
     rig.take(ndeath())
@@ -190,7 +190,7 @@ def test_history_of_a_dead_device_gives_it_a_short_life() -> None:
     ]
 
 
-def test_a_death_with_another_bd_seq_and_late_ones_change_nothing() -> None:
+def test_late_deaths_and_deaths_with_another_bd_seq_are_ignored() -> None:
     rig = Rig()
     rig.take(nbirth(bd_seq=3))
     assert rig.take(ndeath(2)) == rig.take(ndeath(3), late=True) == []
@@ -213,7 +213,7 @@ def test_unconfirmed_data_is_resent_as_history() -> None:
     assert rig.settled() == [3]
 
 
-def test_a_message_that_comes_again_is_taken_once() -> None:
+def test_redelivered_message_is_processed_once() -> None:
     rig = Rig(born=False)
     rig.take(nbirth())
     one = data(T0 + 1, 1, 11)
@@ -225,7 +225,7 @@ def test_a_message_that_comes_again_is_taken_once() -> None:
     assert rig.settled() == ["k"]
 
 
-def test_commands_are_passed_on_by_the_source_s_own_alias() -> None:
+def test_commands_are_forwarded_with_the_alias_that_the_source_uses() -> None:
     rig = Rig(commands=True)
     rig.take(nbirth(metrics=[metric("speed", 77, 10)]))
     own = next(alias for alias, name in rig.names.items() if name == "speed")
@@ -265,7 +265,7 @@ def test_nothing_is_sent_before_the_primary_host_is_online() -> None:
     assert rig.machine.node.phase is Phase.LEAVING
 
 
-def test_without_a_birth_data_are_refused_and_the_source_is_asked_once() -> None:
+def test_data_without_a_birth_is_refused_and_one_rebirth_is_requested() -> None:
     rig = Rig()
     first, again = (rig.machine.take(n, *data(T0, n, 1), T0) for n in (1, 2))
     assert [type(one) for one in first] == [Refused, ToSource]
@@ -274,14 +274,14 @@ def test_without_a_birth_data_are_refused_and_the_source_is_asked_once() -> None
     assert rig.settled() == [1, 2]
 
 
-def test_certificate_names_data_without_a_birth() -> None:
+def test_birth_from_a_sparkplug_certificate_topic_resolves_aliases() -> None:
     rig = Rig()
     kept = nbirth()
     assert rig.take(("$sparkplug/certificates/" + kept[0], kept[1])) == []
     assert rig.take(data(T0 + 1, 5, 11)) == [("DBIRTH/g:e", {"speed": 10}, False), ("DDATA/g:e", {"speed": 11}, False)]
 
 
-def test_template_definitions_stand_in_our_birth_under_the_name_of_their_source() -> None:
+def test_template_definitions_are_republished_with_their_source_as_prefix() -> None:
     rig = Rig()
     members = [Metric("x", datatype=DataType.Int32, value=1)]
     definition = Metric("Axis", None, T0, DataType.Template, Template("1", members, is_definition=True))
@@ -293,7 +293,7 @@ def test_template_definitions_stand_in_our_birth_under_the_name_of_their_source(
     assert value.template_ref == "g:e:Axis"
 
 
-def test_births_outlive_a_restart() -> None:
+def test_births_survive_a_restart() -> None:
     rig = Rig()
     for message in (nbirth(T0), dbirth(T0, 1), nbirth(T0 + 9, metrics=[metric("load", 1, 5)]), dbirth(T0 + 9, 1)):
         rig.take(message)
@@ -310,19 +310,19 @@ def test_births_outlive_a_restart() -> None:
 
 
 @pytest.mark.parametrize("message", [("spBv1.0/g/NBIRTH/e", b"\xff"), ("spBv1.0/g/XX/e", b""), ("x", b"")])
-def test_undecodable_message_is_refused_and_settled(message: Message) -> None:
+def test_undecodable_message_is_refused_and_acknowledged(message: Message) -> None:
     rig = Rig()
     assert len(refused(rig.machine.take(1, *message, T0))) == 1
     assert rig.settled() == [1]
 
 
-def test_our_own_messages_are_not_taken_for_a_source_s() -> None:
+def test_own_messages_are_not_treated_as_source_messages() -> None:
     rig = Rig()
     assert rig.take(nbirth(id=OWN)) == []
     assert rig.settled() == [1]
 
 
-def test_values_that_their_metric_cannot_hold_are_refused_alone() -> None:
+def test_only_the_values_that_do_not_fit_their_metric_are_refused() -> None:
     rig = Rig()
     rig.take(nbirth(metrics=[metric("a", 1), metric("b", 2)]))
     bad = Metric(None, 1, T0, DataType.String, "x")
@@ -405,7 +405,7 @@ def test_the_replay_window_is_sent_again_when_the_host_returns() -> None:
     assert host(True)[2:] == [("DDATA/g:e", {"speed": 12}, True)]
 
 
-def test_each_new_message_lets_one_of_the_backlog_pass_the_rate() -> None:
+def test_each_new_message_lets_one_backlog_message_bypass_the_rate_limit() -> None:
     rig = Rig(rate=1)
     rig.take(nbirth())
     for n in range(1, 9):
@@ -415,7 +415,7 @@ def test_each_new_message_lets_one_of_the_backlog_pass_the_rate() -> None:
     assert len(rig.tick(1)) == 5
 
 
-def test_births_do_not_present_the_head_of_a_backlog_as_live() -> None:
+def test_births_do_not_present_the_oldest_backlog_values_as_live() -> None:
     rig = Rig(born=False)
     rig.take(nbirth())
     rig.take(data(T0 + 1, 1, 11), age=60_000)
@@ -423,7 +423,7 @@ def test_births_do_not_present_the_head_of_a_backlog_as_live() -> None:
     assert rig.tick(2000) == [("DBIRTH/g:e", {"speed": 11}, False)]
 
 
-def test_sources_die_with_the_gateway_and_return_with_their_next_value() -> None:
+def test_sources_go_offline_on_gateway_loss_and_return_with_their_next_value() -> None:
     rig = Rig()
     rig.take(nbirth())
     assert rig.said(rig.machine.gateway_lost(rig.now)) == [("DDEATH/g:e", {}, False)]
@@ -459,7 +459,7 @@ def test_late_data_is_refused_if_a_clock_step_gives_its_alias_two_meanings(resta
     assert rig.machine.refused == 3
 
 
-def test_a_clock_step_refuses_nothing_while_the_aliases_stay() -> None:
+def test_clock_step_causes_no_refusal_if_the_aliases_are_unchanged() -> None:
     rig = Rig()
     rig.take(nbirth(T0))
     rig.now += 60_000
@@ -467,7 +467,7 @@ def test_a_clock_step_refuses_nothing_while_the_aliases_stay() -> None:
     assert rig.take(data(T0 + 30_000, 9, 42), late=True) == [("DDATA/g:e", {"speed": 42}, True)]
 
 
-def test_a_backlog_whose_seq_starts_again_may_belong_to_the_next_birth() -> None:
+def test_backlog_whose_seq_restarts_is_refused_as_ambiguous() -> None:
     rig = Rig()
     rig.take(nbirth(T0, seq=7))
     rig.take(data(T0, 8, 10))
@@ -478,7 +478,7 @@ def test_a_backlog_whose_seq_starts_again_may_belong_to_the_next_birth() -> None
 
 
 @pytest.mark.parametrize("seq", [1, 9])
-def test_a_timestamp_alone_does_not_name_late_data(seq: int) -> None:
+def test_timestamp_alone_does_not_match_late_data_to_a_birth(seq: int) -> None:
     """A birth may be missing, or the clock was set back after the second one."""
     rig = Rig()
     rig.take(nbirth(T0))
@@ -486,7 +486,7 @@ def test_a_timestamp_alone_does_not_name_late_data(seq: int) -> None:
     assert refused(rig.machine.take("late", *data(T0 + 500, seq, 42), T0, late=True)) == [AMBIGUOUS]
 
 
-def test_a_backlog_keeps_its_birth_when_its_seq_meets_the_live_one() -> None:
+def test_backlog_keeps_its_birth_when_its_seq_overlaps_the_live_seq() -> None:
     rig = Rig()
     rig.take(nbirth(T0, seq=7))
     rig.take(data(T0, 8, 10))
@@ -496,7 +496,7 @@ def test_a_backlog_keeps_its_birth_when_its_seq_meets_the_live_one() -> None:
 
 
 @pytest.mark.parametrize(("seq", "qos", "named"), [(9, 1, True), (1, 1, False), (1, 0, True)])
-def test_a_queue_that_breaks_its_sequence_before_a_new_birth_is_refused(seq: int, qos: int, named: bool) -> None:
+def test_queued_data_out_of_sequence_before_a_new_birth_is_refused(seq: int, qos: int, named: bool) -> None:
     rig = Rig()
     rig.take(nbirth(T0, seq=7))
     rig.take(data(T0, 8, 10))
@@ -505,7 +505,7 @@ def test_a_queue_that_breaks_its_sequence_before_a_new_birth_is_refused(seq: int
     assert refused(actions) == ([] if named else [AMBIGUOUS])
 
 
-def test_a_node_s_own_history_has_the_aliases_of_the_sequence_that_it_continues() -> None:
+def test_historical_data_uses_the_aliases_of_the_sequence_that_it_continues() -> None:
     rig = Rig()
     rig.take(nbirth(T0))
     rig.take(swapped(T0 + 1000))
@@ -523,7 +523,7 @@ def test_values_follow_arrival_order_after_a_clock_was_set_back() -> None:
     assert rig.take(again) == [("DBIRTH/g:e", {"speed": 12}, False)]
 
 
-def test_data_that_comes_again_after_a_restart_is_named_by_the_repeated_birth() -> None:
+def test_data_redelivered_after_a_restart_uses_the_redelivered_birth() -> None:
     rig, again = Rig(), Rig(born=False)
     for message in (nbirth(T0), data(T0 + 1, 1, 11), swapped(T0 + 1000)):
         rig.take(message)
@@ -535,7 +535,7 @@ def test_data_that_comes_again_after_a_restart_is_named_by_the_repeated_birth() 
     assert again.take(data(T0 + 1001, 1, 6)) == [("DDATA/g:e", {"load": 6}, False)]
 
 
-def test_a_duplicate_birth_ends_the_use_of_a_repeated_one() -> None:
+def test_duplicate_of_the_latest_birth_replaces_a_redelivered_older_birth() -> None:
     rig = Rig()
     rig.take(nbirth(T0))
     rig.take(swapped(T0 + 1000))

@@ -14,7 +14,7 @@ def scanned(data: bytes, names: bool = False) -> Scan:
     return scan
 
 
-def test_seq_timestamp_and_the_number_of_metrics() -> None:
+def test_scan_finds_seq_timestamp_and_metric_count() -> None:
     found = scanned(payload(*[metric(f"m{n}", n) for n in range(30)], time=1_700_000_000_123, seq=7))
     assert (found.timestamp, found.seq, found.metrics, found.historical) == (1_700_000_000_123, 7, 30, False)
 
@@ -25,13 +25,13 @@ def test_absent_fields_are_minus_one() -> None:
 
 
 @pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1), (2, 3, 1), (3, 1, 2), (2, 1, 3), (1, 3, 2)])
-def test_the_fields_may_stand_anywhere(order: tuple[int, ...]) -> None:
+def test_fields_are_found_in_any_order(order: tuple[int, ...]) -> None:
     parts = {1: number(1, 55), 2: chunk(2, metric("x")), 3: number(3, 9)}
     found = scanned(b"".join(parts[field] for field in order))
     assert (found.timestamp, found.seq, found.metrics) == (55, 9, 1)
 
 
-def test_of_a_field_that_comes_twice_the_last_counts() -> None:
+def test_last_occurrence_of_a_repeated_field_wins() -> None:
     found = scanned(number(3, 1) + number(1, 5) + number(3, 2) + number(1, 6))
     assert (found.seq, found.timestamp) == (2, 6)
 
@@ -43,22 +43,22 @@ def test_unknown_fields_of_any_type_are_skipped() -> None:
     assert found.seq == 4
 
 
-def test_a_metric_longer_than_one_length_byte() -> None:
+def test_metric_with_a_multi_byte_length_is_scanned() -> None:
     found = scanned(payload(metric("n" * 1000), time=5, seq=3))
     assert (found.seq, found.metrics) == (3, 1)
 
 
 @pytest.mark.parametrize(("given_seq", "seq"), [(0, 0), (255, 255), (256, -1), (2**63, -1), (2**64 - 1, -1)])
-def test_a_seq_out_of_range_is_none(given_seq: int, seq: int) -> None:
+def test_seq_out_of_range_is_treated_as_absent(given_seq: int, seq: int) -> None:
     assert scanned(number(3, given_seq)).seq == seq
 
 
-def test_historical_is_that_of_the_first_metric() -> None:
+def test_historical_flag_comes_from_the_first_metric() -> None:
     assert scanned(payload(metric("a", historical=True), metric("b"))).historical
     assert not scanned(payload(metric("a"), metric("b", historical=True))).historical
 
 
-def test_bd_seq_and_rebirth_only_when_names_are_asked_for() -> None:
+def test_bd_seq_and_rebirth_are_found_only_when_names_are_scanned() -> None:
     data = nbirth(17, 0, 5, metric("Node Control/Rebirth", 0, datatype=11))
     found = scanned(data, names=True)
     assert (found.bd_seq, found.rebirth) == (17, True)
@@ -67,11 +67,11 @@ def test_bd_seq_and_rebirth_only_when_names_are_asked_for() -> None:
 
 
 @pytest.mark.parametrize("name", ["bdSeq2", "xbdSeq", "bdseq", "a/bdSeq"])
-def test_another_name_is_not_bd_seq(name: str) -> None:
+def test_metric_with_another_name_is_not_read_as_bd_seq(name: str) -> None:
     assert scanned(payload(metric(name, 9)), names=True).bd_seq == -1
 
 
-def test_bd_seq_in_the_other_field_and_before_its_name() -> None:
+def test_bd_seq_is_found_in_either_integer_field_and_before_its_name() -> None:
     assert scanned(payload(number(10, 8) + chunk(1, b"bdSeq")), names=True).bd_seq == 8
     assert scanned(payload(metric("bdSeq", 300)), names=True).bd_seq == -1
 
@@ -98,7 +98,7 @@ def test_invalid_bytes_are_reported(bad: bytes) -> None:
     assert not Scan().read(bad, True)
 
 
-def test_one_object_remembers_nothing_of_the_payload_before() -> None:
+def test_reused_scanner_keeps_no_state_from_the_previous_payload() -> None:
     scan = Scan()
     assert scan.read(nbirth(3, 4, 5, metric("Node Control/Rebirth")), True)
     assert scan.read(payload(time=None), True)
@@ -106,7 +106,7 @@ def test_one_object_remembers_nothing_of_the_payload_before() -> None:
 
 
 @given(st.binary(max_size=200), st.booleans())
-def test_no_bytes_raise(data: bytes, names: bool) -> None:
+def test_scan_never_raises_on_arbitrary_bytes(data: bytes, names: bool) -> None:
     Scan().read(data, names)
 
 
@@ -116,7 +116,9 @@ def test_no_bytes_raise(data: bytes, names: bool) -> None:
     st.lists(st.tuples(st.text(max_size=300), st.integers(0, 2**64 - 1)), max_size=40),
     st.integers(0, 400),
 )
-def test_whole_and_cut_off(time: int, seq: int, metrics: list[tuple[str, int]], cut: int) -> None:
+def test_whole_payload_is_scanned_and_a_truncated_one_does_not_raise(
+    time: int, seq: int, metrics: list[tuple[str, int]], cut: int
+) -> None:
     data = payload(*[metric(name, value) for name, value in metrics], time=time, seq=seq)
     found = scanned(data, names=True)
     assert (found.timestamp, found.seq, found.metrics) == (time, seq, len(metrics))

@@ -81,7 +81,7 @@ def test_skipped_message_is_late_when_it_arrives() -> None:
     assert feed.push(3) is Verdict.NOW
 
 
-def test_duplicate_is_dropped_wherever_its_original_is() -> None:
+def test_duplicate_is_dropped_whether_its_original_is_buffered_or_delivered() -> None:
     feed = Feed()
     feed.push(1)
     assert feed.push(1) is Verdict.DUPLICATE
@@ -110,14 +110,14 @@ def test_messages_from_before_the_birth_are_late_and_open_no_gap() -> None:
     assert feed.push(1) is Verdict.NOW
 
 
-def test_a_replay_that_fits_by_chance_is_late_too() -> None:
+def test_old_message_that_happens_to_have_the_expected_seq_is_late() -> None:
     feed = Feed()
     assert feed.push(1, stamp=T0 - 1) is Verdict.LATE
     assert feed.push(1) is Verdict.NOW
     assert feed.order.since is None
 
 
-def test_a_clock_set_back_makes_nothing_fit_and_the_timer_finds_out() -> None:
+def test_after_a_clock_is_set_back_messages_are_late_and_the_timer_expires() -> None:
     feed = Feed()
     assert feed.push(1, T0 + 5, stamp=T0 - 3_600_000) is Verdict.LATE
     assert feed.push(2, T0 + 6, stamp=T0 - 3_599_999) is Verdict.LATE
@@ -126,7 +126,7 @@ def test_a_clock_set_back_makes_nothing_fit_and_the_timer_finds_out() -> None:
     assert feed.order.since is None
 
 
-def test_a_replay_of_256_messages_ago_is_known_by_its_time() -> None:
+def test_replay_from_256_messages_ago_is_detected_by_its_timestamp() -> None:
     feed = Feed()
     for number in range(1, 300):
         feed.push(number, stamp=T0 + number * 1000)
@@ -134,7 +134,7 @@ def test_a_replay_of_256_messages_ago_is_known_by_its_time() -> None:
     assert feed.order.judge(300 % 256, T0 + 44_000, 99, 44, T0) is Verdict.LATE  # the same with its bytes changed
 
 
-def test_without_timestamps_the_nearer_half_of_the_circle_counts() -> None:
+def test_without_timestamps_a_seq_over_half_the_range_ahead_is_late() -> None:
     order: Reorder[int] = Reorder()
     order.begin(0, None, -1)
     assert order.judge(100, None, 1, 1, T0) is Verdict.HELD
@@ -142,7 +142,7 @@ def test_without_timestamps_the_nearer_half_of_the_circle_counts() -> None:
     assert order.judge(1, None, 3, 3, T0) is Verdict.NOW
 
 
-def test_a_long_gap_is_believed_when_time_says_so() -> None:
+def test_long_gap_is_accepted_if_the_timestamp_is_newer() -> None:
     feed = Feed()
     feed.push(1)
     assert feed.push(201) is Verdict.HELD
@@ -157,7 +157,7 @@ def test_birth_resets_the_sequence_and_returns_buffered_messages() -> None:
     assert feed.order.expected == 8
 
 
-def test_delays_and_clocks_that_are_set_back() -> None:
+def test_timer_is_due_after_its_delay_or_when_the_clock_is_set_back() -> None:
     assert not due(100, 10, 109)
     assert due(100, 10, 110)
     assert due(100, 10, 99)
@@ -165,7 +165,7 @@ def test_delays_and_clocks_that_are_set_back() -> None:
 
 @settings(max_examples=60)
 @given(st.integers(0, 2**32), st.integers(1, 30))
-def test_a_link_that_reorders_and_repeats_within_reach_loses_nothing(seed: int, reach: int) -> None:
+def test_bounded_reordering_and_duplication_lose_no_message(seed: int, reach: int) -> None:
     chance = random.Random(seed)
     count = 700
     sent = sorted(range(1, count), key=lambda number: number + chance.random() * reach)

@@ -8,7 +8,7 @@ from sparkplug.state import State, StateError, decode, encode
 from sparkplug.topic import StateTopic, TopicError, parse
 
 
-def test_the_forms_that_are_written() -> None:
+def test_state_is_encoded_as_json_or_as_legacy_text() -> None:
     assert encode(State(True, 1700000000123)) == b'{"online":true,"timestamp":1700000000123}'
     assert encode(State(False, 0)) == b'{"online":false,"timestamp":0}'
     assert encode(State(True, None)) == b"ONLINE"
@@ -23,11 +23,11 @@ def test_state_round_trip(online: bool, timestamp: int) -> None:
 @pytest.mark.parametrize(
     "payload", [b' \n{ "timestamp" : 5.0, "online":true, "x":[1] }', b'{"online":true,"timestamp":5}']
 )
-def test_spaces_order_more_keys_and_whole_floats_are_read(payload: bytes) -> None:
+def test_decoding_accepts_spaces_any_key_order_extra_keys_and_whole_floats(payload: bytes) -> None:
     assert decode(payload) == State(True, 5)
 
 
-def test_words_count_on_a_legacy_topic_only() -> None:
+def test_plain_online_and_offline_are_accepted_only_on_a_legacy_topic() -> None:
     assert decode(b"ONLINE", legacy=True) == State(True, None)
     assert decode(b" offline\n", legacy=True) == State(False, None)
     assert decode(b'{"online":false,"timestamp":7}', legacy=True) == State(False, 7)
@@ -35,7 +35,7 @@ def test_words_count_on_a_legacy_topic_only() -> None:
         decode(b"ONLINE")
 
 
-def test_a_cleared_state_says_nothing() -> None:
+def test_empty_state_payload_decodes_to_none() -> None:
     assert decode(b"") is None
     assert decode(b"", legacy=True) is None
 
@@ -78,7 +78,7 @@ def test_invalid_state_is_refused(payload: bytes) -> None:
         ("spBv1.0/group/STATE/eon", b"ONLINE", TopicError),  # the private form of one wrapper library
     ],
 )
-def test_states_from_real_hosts(topic: str, payload: bytes, said: object) -> None:
+def test_states_from_real_hosts_decode_as_expected(topic: str, payload: bytes, said: object) -> None:
     def read() -> object:
         found = parse(topic)
         assert isinstance(found, StateTopic)
@@ -97,7 +97,7 @@ def test_states_from_real_hosts(topic: str, payload: bytes, said: object) -> Non
         lambda value: json.dumps({"online": value, "timestamp": value}).encode()
     )
 )
-def test_nothing_but_the_error_is_raised(payload: bytes) -> None:
+def test_decoding_raises_only_state_error(payload: bytes) -> None:
     for legacy in (False, True):
         try:
             decode(payload, legacy=legacy)
@@ -105,7 +105,7 @@ def test_nothing_but_the_error_is_raised(payload: bytes) -> None:
             pass
 
 
-def test_state_follows_one_that_is_not_newer() -> None:
+def test_state_supersedes_a_previous_state_that_is_not_newer() -> None:
     assert State(False, 5).follows(None)
     assert State(False, 5).follows(State(True, 5))
     assert State(False, 6).follows(State(True, 5))

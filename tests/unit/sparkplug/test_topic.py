@@ -9,7 +9,7 @@ ids = st.text(st.characters(exclude_characters="+/#\0", exclude_categories=["Cs"
 
 
 @pytest.mark.parametrize("type", list(MessageType))
-def test_a_topic_has_a_device_exactly_for_the_types_of_devices(type: MessageType) -> None:
+def test_only_device_message_types_have_a_device_id_in_the_topic(type: MessageType) -> None:
     with_device, without = f"spBv1.0/plant/{type}/press 1/d1", f"spBv1.0/plant/{type}/press 1"
     good, bad = (with_device, without) if type.startswith("D") else (without, with_device)
     device = "d1" if type.startswith("D") else None
@@ -27,7 +27,7 @@ def test_topic_round_trip(group: str, node: str, device: str) -> None:
     assert parse(topic) == Topic(MessageType.DDATA, NodeId(group, node), device)
 
 
-def test_state_topics_of_both_forms() -> None:
+def test_current_and_legacy_state_topics_are_parsed_and_built() -> None:
     assert parse("spBv1.0/STATE/scada") == StateTopic("scada")
     assert parse("STATE/scada") == StateTopic("scada", legacy=True)
     assert build_state("scada") == "spBv1.0/STATE/scada"
@@ -60,17 +60,17 @@ def test_invalid_topic_is_refused_with_the_reason(topic: str, reason: str) -> No
         parse(topic)
 
 
-def test_a_group_may_be_named_like_the_state_level() -> None:
+def test_group_may_be_named_state() -> None:
     assert parse("spBv1.0/STATE/NDATA/e") == Topic(MessageType.NDATA, NodeId("STATE", "e"))
 
 
 @pytest.mark.parametrize("value", ["", "a/b", "a+", "#", "a\0", "\ud800", "ä" * 32768])
-def test_invalid_ids(value: str) -> None:
+def test_invalid_ids_are_refused(value: str) -> None:
     with pytest.raises(TopicError, match=r"^node id"):
         check_id("node id", value)
 
 
-def test_a_topic_of_long_ids_is_too_long() -> None:
+def test_topic_over_the_length_limit_is_refused() -> None:
     with pytest.raises(TopicError, match="65550 bytes"):
         build(MessageType.NDATA, NodeId("g" * 32768, "e" * 32767))
     with pytest.raises(TopicError, match="topic has"):

@@ -24,14 +24,14 @@ def bench(tmp_path_factory: pytest.TempPathFactory) -> Bench:
     return Bench(tmp_path_factory.mktemp("bench"))
 
 
-def test_rows_have_names_of_their_own_and_known_groups() -> None:
+def test_benchmark_rows_have_unique_names_and_known_groups() -> None:
     assert len({row.name for row in ROWS}) == len(ROWS)
     assert {row.group for row in ROWS} == set(GROUPS)
     assert [row.name for row in selected("W8,W1")] == ["W1", "W8"]
     assert selected("") == ROWS
 
 
-def test_figures_are_medians_and_ratios_are_of_neighbours() -> None:
+def test_results_are_medians_and_ratios_compare_paired_runs() -> None:
     slow = {**RUN, "messages": 100, "delivery_us": [1, 2, 3]}
     found = summary([{**RUN, "delivery_us": [5, 6, 7]}, slow, {**RUN, "delivery_us": [9, 9, 9]}])
     assert found["rate"] == 500
@@ -41,7 +41,7 @@ def test_figures_are_medians_and_ratios_are_of_neighbours() -> None:
     assert paired([10, 100, 30], [5, 50, 10]) == 2
 
 
-def test_a_target_is_held_missed_or_not_measured() -> None:
+def test_target_is_reported_as_met_missed_or_not_measured() -> None:
     ours, theirs = summary([RUN]), summary([{**RUN, "messages": 100}])
     figures = {
         "title": "", "interpreted": [], "ceilings": {}, "scale": {}, "gil": {},
@@ -69,7 +69,7 @@ def test_every_kind_of_load_runs_against_the_broker(bench: Bench, name: str) -> 
     assert ("puback_us" in found) == (name == "W6/kept")
 
 
-def test_acl_of_the_featured_broker_admits_the_load(bench: Bench) -> None:
+def test_acl_of_the_broker_with_features_enabled_allows_the_load(bench: Bench) -> None:
     (row,) = selected("W4/20")
     found = dressed.measure(bench, row, 1, 150)
     assert found["plain"] > 0 and found["dressed"] > 0
@@ -101,7 +101,7 @@ def test_a_sparkplug_backlog_is_replayed(bench: Bench) -> None:
     assert found["peak_rss"] > 0
 
 
-def test_an_uplink_is_drained_and_several_share_the_disk(bench: Bench) -> None:
+def test_uplink_benchmarks_measure_drain_rate_and_disk_writes(bench: Bench) -> None:
     found = {**uplinks.drain(bench, 3000), **uplinks.disk(bench, 1000)}
     assert found["uplink"] > 0
     assert found["local"] > 0
@@ -109,7 +109,7 @@ def test_an_uplink_is_drained_and_several_share_the_disk(bench: Bench) -> None:
     assert found["written_3"] > 0
 
 
-def test_applications_read_one_stream_and_drain_it(bench: Bench) -> None:
+def test_application_benchmarks_measure_reading_and_draining_a_stream(bench: Bench) -> None:
     found = applications.readers(bench, 2000, 1000)
     assert all(found[f"{where}_{number}"] > 0 for where in ("away", "here") for number in applications.READERS)
     drained = applications.drain(bench, 3000, 300, 1)
@@ -120,11 +120,11 @@ def test_applications_read_one_stream_and_drain_it(bench: Bench) -> None:
     assert applications.harm({**paced, "rate": paced["pace"] / 2}) == float("inf")
 
 
-def test_queued_message_cost_by_group_size() -> None:
+def test_commit_benchmark_measures_the_memory_of_queued_messages() -> None:
     assert commits.queue(2000, 10)["rss"] > 1_000_000
 
 
-def test_every_hot_function_has_a_time() -> None:
+def test_microbenchmark_times_every_hot_function() -> None:
     names = [name for name, ns in micro_core.rows() if ns > 0]
     assert len(names) == len(set(names)) == 10
 
@@ -139,13 +139,13 @@ def test_sweep_measures_write_batching(bench: Bench) -> None:
     assert "| application | 1,000 | 50 |" in out.getvalue()
 
 
-def test_connections_are_counted(bench: Bench) -> None:
+def test_connection_benchmark_measures_memory_per_connection(bench: Bench) -> None:
     found = scale.connections(bench, FOREBAY, (50,))
     assert found["idle_rss"] > 1_000_000
     assert "50_bytes_each" in found
 
 
-def test_the_whole_command_writes_its_figures(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_benchmark_command_writes_its_results(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "figures.json"
     assert (
         main(
@@ -169,7 +169,7 @@ def test_the_whole_command_writes_its_figures(tmp_path: Path, capsys: pytest.Cap
     assert json.loads(target.read_text())["rows"]["W8"][FOREBAY]["rate"] > 0
 
 
-def test_the_rig_delivers_and_commits() -> None:
+def test_microbenchmark_fixture_delivers_and_commits_messages() -> None:
     rig = Rig(Limits())
     rig.subscriber("taker", "a/#", 0, False)
     frames = rig.publisher("giver", b"a/b", 0, b"hello", 3)
@@ -187,7 +187,7 @@ def test_the_rig_delivers_and_commits() -> None:
     assert rig.take() == {"other": b"\x40\x02\x00\x01\x40\x02\x00\x02"}
 
 
-def test_a_flood_of_logins_is_answered_and_live_messages_come_through() -> None:
+def test_login_flood_is_answered_and_live_messages_are_still_delivered() -> None:
     found = logins.measure(50, 0.3)
     assert set(found) == {"before_us", "during_us", "after_us", "p99_ratio", "broker_cpu", "codes"}
     codes = found["codes"]

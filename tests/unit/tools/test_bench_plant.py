@@ -29,7 +29,7 @@ def test_sensor_data_compresses_like_recorded_data() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["spb", "away-1", "tls"])
-def test_a_row_runs(tmp_path: Path, name: str) -> None:
+def test_benchmark_row_produces_measurements(tmp_path: Path, name: str) -> None:
     [row] = [row for row in ROWS if row.name == name]
     found = measure(row._replace(shape=row.shape._replace(devices=2)), FOREBAY, 0.3, tmp_path)
     assert found["rate"] > 0 and found["cpu_us"] > 0 and found["stored"] > 0
@@ -41,7 +41,7 @@ def test_logins_and_status_are_measured(tmp_path: Path) -> None:
     assert chores.status_cpu_s(tmp_path, 1) > 0
 
 
-def test_the_report_judges_and_updates_the_docs(tmp_path: Path) -> None:
+def test_report_checks_the_targets_and_updates_the_docs(tmp_path: Path) -> None:
     runs = {row.name: {broker: [RUN] for broker in BROKERS} for row in ROWS}
     figures = {"title": "A run.", "interpreted": [], "runs": runs}
     assert "| away-1: rate over nats-server | 1 | ≥ 1.2 | missed |" in report.markdown(figures)

@@ -37,14 +37,14 @@ def tree(tmp_path: Path) -> Path:
         ("pyproject.toml", False),
     ],
 )
-def test_key_follows_compiled_sources_and_their_imports(tree: Path, name: str, recompiles: bool) -> None:
+def test_cache_key_changes_with_compiled_sources_and_their_imports(tree: Path, name: str, recompiles: bool) -> None:
     before = TOOL["key"](tree)
     with (tree / name).open("a") as file:
         file.write("changed = 1\n")
     assert (TOOL["key"](tree) != before) == recompiles
 
 
-def test_key_follows_flags_and_options(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_key_changes_with_flags_and_options(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     keys = {TOOL["key"](tree)}
     monkeypatch.setenv("CPPFLAGS", "-DCHANGED")
     keys.add(TOOL["key"](tree))

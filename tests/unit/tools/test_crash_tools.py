@@ -57,7 +57,7 @@ def rows(path: Path) -> list[int]:
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_every_row_whose_commit_was_synced_survives_a_cut(shim: Path, tmp_path: Path, mode: str) -> None:
+def test_every_synced_row_survives_a_simulated_power_cut(shim: Path, tmp_path: Path, mode: str) -> None:
     data, log = tmp_path / "data", tmp_path / "log"
     assert run(shim, data, "full", 60, log=log) == [str(n) for n in range(60)]
     records = read_log(log)
@@ -74,7 +74,7 @@ def test_every_row_whose_commit_was_synced_survives_a_cut(shim: Path, tmp_path: 
         assert len(found) >= sum(index < upto for index in wal_syncs) - 6, (mode, upto)
 
 
-def test_a_cut_shows_a_database_that_does_not_sync(shim: Path, tmp_path: Path) -> None:
+def test_simulated_power_cut_exposes_a_database_that_does_not_sync(shim: Path, tmp_path: Path) -> None:
     data, log = tmp_path / "data", tmp_path / "log"
     run(shim, data, "off", 60, log=log)
     rebuild(read_log(log), 10**9, tmp_path / "cut", "drop", random.Random(1))
@@ -83,7 +83,7 @@ def test_a_cut_shows_a_database_that_does_not_sync(shim: Path, tmp_path: Path) -
     assert rows(tmp_path / "kept" / "x.db") == list(range(60))
 
 
-def test_the_directory_that_the_log_rebuilds_is_the_real_one(shim: Path, tmp_path: Path) -> None:
+def test_directory_rebuilt_from_the_io_log_matches_the_real_one(shim: Path, tmp_path: Path) -> None:
     data, log = tmp_path / "data", tmp_path / "log"
     run(shim, data, "full", 40, log=log)
     rebuild(read_log(log), 10**9, tmp_path / "again", "keep", random.Random(1))
@@ -93,21 +93,21 @@ def test_the_directory_that_the_log_rebuilds_is_the_real_one(shim: Path, tmp_pat
 
 
 @pytest.mark.parametrize(("op", "errno", "text"), [("write", "ENOSPC", "full"), ("sync", "EIO", "I/O")])
-def test_call_n_fails_and_the_next_does_not(shim: Path, tmp_path: Path, op: str, errno: str, text: str) -> None:
+def test_injected_fault_fails_only_the_nth_call(shim: Path, tmp_path: Path, op: str, errno: str, text: str) -> None:
     said = run(shim, tmp_path / "data", "full", 20, fail_at=40 if op == "write" else 12, fail_op=op, errno=errno)
     errors = [line for line in said if line.startswith("error:")]
     assert len(errors) == 1 and text in errors[0], said
     assert len(said) == 20
 
 
-def test_calls_fail_while_a_file_is_there(shim: Path, tmp_path: Path) -> None:
+def test_calls_fail_while_the_flag_file_exists(shim: Path, tmp_path: Path) -> None:
     (tmp_path / "flag").touch()
     said = run(shim, tmp_path / "data", "full", 3, fail_while=tmp_path / "flag", errno="ENOSPC", log=tmp_path / "log")
     assert "full" in said[-1]
     assert {record.kind for record in read_log(tmp_path / "log")} <= {"X", "U"}
 
 
-def test_lost_changes() -> None:
+def test_unsynced_changes_can_be_dropped_kept_torn_or_zeroed() -> None:
     content, chance = bytearray(b"0" * 1024), random.Random(3)
     changes = [Record("W", "f", 512, b"1" * 512), Record("T", "f", 700), Record("W", "f", 1000, b"2" * 600)]
     assert lose(content, changes, "drop", chance) == b"0" * 1024
@@ -134,7 +134,7 @@ def test_a_sync_covers_only_what_was_written_before_it_began() -> None:
     assert not disk.ghosts
 
 
-def test_an_early_acknowledgement_is_seen() -> None:
+def test_acknowledgement_before_the_sync_is_detected() -> None:
     ask, answer = Record("I", "", mqtt.PUBLISH, b"", 7, 1), Record("A", "", mqtt.PUBACK, b"", 7, 1)
     write, begin, end = Record("W", "w", 0, b"-one-"), Record("S", "w", 1), Record("F", "w", 1)
     good = [ask, write, begin, end, answer]

@@ -30,7 +30,7 @@ def test_native_build_needs_no_cross_settings() -> None:
 
 
 @needs_dpkg
-def test_a_compiler_that_is_missing_is_named_before_anything_is_fetched(tmp_path: Path) -> None:
+def test_missing_compiler_is_reported_before_any_download(tmp_path: Path) -> None:
     for name in ("dpkg", "git"):
         (tmp_path / name).symlink_to(shutil.which(name) or f"/usr/bin/{name}")
     other = next(name for name in script().MACHINES if name != own_architecture())
@@ -67,7 +67,7 @@ def test_cross_build_configures_compiler_and_pip(tmp_path: Path, monkeypatch: py
     assert f"--abi=cp{version.replace('.', '')}" in target.wheels
 
 
-def test_shells_find_scripts_that_complete(tmp_path: Path) -> None:
+def test_shell_completion_scripts_are_found_and_work(tmp_path: Path) -> None:
     module = script()
     module._completions(tmp_path, Path(sys.executable))
     found = {path: (tmp_path / path).read_text() for path in module.COMPLETIONS.values()}

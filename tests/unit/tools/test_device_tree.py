@@ -46,19 +46,19 @@ def test_device_tree_round_trip() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"no tree" * 10, write(a_tree())[:-1], bytes(100)])
-def test_invalid_device_tree(data: bytes) -> None:
+def test_invalid_device_tree_is_refused(data: bytes) -> None:
     with pytest.raises(ValueError, match="no device tree"):
         read(data)
 
 
-def test_device_dependencies() -> None:
+def test_all_dependencies_of_a_device_are_found() -> None:
     tree = read(write(a_tree()))
     card = next(node for node in tree.all() if node.name == "mmc@1")
     found = {node.name for node in waits_for(tree, card)}
     assert found == {"mmc@1", "bus@0", "clock", "oscillator", "supply", "pins", "chip"}
 
 
-def test_drivers_that_are_modules() -> None:
+def test_driver_modules_are_found_by_their_aliases() -> None:
     aliases = "# Aliases\nalias of:N*T*Cvendor,mmcC* sdhci\nalias of:N*T*Cvendor,mmc sdhci\nalias pci:v1 other\n"
     assert drivers(["vendor,mmc-2", "vendor,mmc"], aliases) == {"sdhci"}
     assert drivers(["vendor,m"], aliases) == set()

@@ -11,7 +11,7 @@ from tests.support.process.harness import Mosquitto, mosquitto_version
 pytestmark = pytest.mark.skipif(shutil.which("mosquitto") is None, reason="tries the harness with mosquitto")
 
 
-def test_a_server_lives_dies_and_comes_back_on_its_port(tmp_path: Path) -> None:
+def test_server_can_be_started_killed_and_restarted_on_the_same_port(tmp_path: Path) -> None:
     with Mosquitto(tmp_path / "data", {"persistence": True}) as server:
         port, pid = server.port, server.pid
         with Wire.connect(port, "keeps", clean=False) as wire:
@@ -33,5 +33,5 @@ def test_a_server_that_cannot_start_shows_its_log(tmp_path: Path) -> None:
         Mosquitto(tmp_path / "data", {"nonsense": 1}).start()
 
 
-def test_version() -> None:
+def test_mosquitto_version_is_detected() -> None:
     assert mosquitto_version()[0].isdigit()

@@ -8,7 +8,7 @@ from tests.system.relay import Passed, faults, taken_apart
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_the_bytes_are_taken_apart(version: int) -> None:
+def test_recorded_traffic_is_parsed_into_publishes_and_acknowledgements(version: int) -> None:
     up = mqtt.connect("u", version)
     up += b"".join(mqtt.publish("t", numbered(n), 1, pid=n % 2 + 1, version=version) for n in range(4))
     up += (
@@ -20,7 +20,7 @@ def test_the_bytes_are_taken_apart(version: int) -> None:
     assert found.acknowledged == [numbered(n) for n in (0, 1, 2)]
 
 
-def test_a_refusal_is_no_acknowledgement() -> None:
+def test_puback_with_an_error_code_does_not_count_as_an_acknowledgement() -> None:
     up = mqtt.connect("u", 5) + mqtt.publish("t", numbered(0), 1, pid=1, version=5)
     assert taken_apart(up, mqtt.ack(mqtt.PUBACK, 1, 5, code=0x97)).acknowledged == []
     assert taken_apart(up, mqtt.ack(mqtt.PUBACK, 1, 5, code=0x10)).acknowledged == [numbered(0)]

@@ -15,5 +15,7 @@ from tests.soak.stalls import Interval, longest
         ([(9, 21)], (1, 0)),
     ],
 )
-def test_excused_time_is_subtracted_once(excused: list[Interval], expected: Interval) -> None:
+def test_overlapping_excluded_periods_are_subtracted_from_a_stall_once(
+    excused: list[Interval], expected: Interval
+) -> None:
     assert longest([(0, 1), (10, 20)], excused) == expected

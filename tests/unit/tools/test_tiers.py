@@ -25,5 +25,5 @@ def test_pattern_names_existing_tests(pattern: str) -> None:
         ("new/test_new.py::test_new", []),
     ],
 )
-def test_markers(test_id: str, expected: list[str]) -> None:
+def test_tests_get_the_markers_of_their_tier(test_id: str, expected: list[str]) -> None:
     assert tiers.markers(f"tests/{test_id}") == expected

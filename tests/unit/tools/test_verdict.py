@@ -23,12 +23,12 @@ def account(qos: int, acknowledged: list[int], submitted: dict[int, int] | None 
         (2, [1, 2], [1], "acknowledged and lost: [2]"),
     ],
 )
-def test_faults(qos: int, acknowledged: list[int], received: list[int], why: str) -> None:
+def test_each_delivery_violation_is_reported(qos: int, acknowledged: list[int], received: list[int], why: str) -> None:
     others = [("other", 3)]
     found = faults(account(qos, acknowledged), others + [("p", number) for number in received] + others)
     assert [why in line for line in found] == ([True] if why else [])
 
 
-def test_a_program_that_submits_twice_may_be_received_twice() -> None:
+def test_message_submitted_twice_may_be_received_twice() -> None:
     assert not faults(account(2, [1], {1: 2}), [("p", 1), ("p", 1)])
     assert faults(account(2, [1], {1: 2}), [("p", 1), ("p", 1), ("p", 1)])

@@ -50,7 +50,7 @@ def test_properties_come_back_as_sent(port: int) -> None:
         assert packet.prop(mqtt.SUBSCRIPTION_ID) == 300 and packet.prop(mqtt.TOPIC_ALIAS) is None
 
 
-def test_a_will_and_a_takeover(port: int) -> None:
+def test_client_observes_a_will_and_a_session_takeover(port: int) -> None:
     with Wire.connect(port, "watch", 5) as watch:
         watch.subscribe("will")
         first = Wire.connect(port, "mortal", 5)

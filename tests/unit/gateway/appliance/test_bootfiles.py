@@ -7,7 +7,7 @@ from gateway.appliance.bootfiles import put_file, put_folder, remove, rename, re
 from tests.support.appliance.machine_root import kernel
 
 
-def test_files(tmp_path: Path) -> None:
+def test_boot_files_are_written_replaced_and_removed(tmp_path: Path) -> None:
     file = tmp_path / "file"
     put_file(file, "one")
     put_file(file, "two")

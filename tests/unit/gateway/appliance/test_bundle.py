@@ -36,7 +36,7 @@ def test_foreign_signature_is_refused(keys: Path, tmp_path: Path) -> None:
 
 
 @needs_rauc
-def test_each_changed_byte_of_the_payload_is_seen(keys: Path, tmp_path: Path) -> None:
+def test_any_changed_payload_byte_is_detected(keys: Path, tmp_path: Path) -> None:
     """``rauc info`` alone would not detect this."""
     path = bundle(tmp_path / "a.raucb", keys, NEW, root=os.urandom(700_000))
     data = bytearray(path.read_bytes())
@@ -48,7 +48,7 @@ def test_each_changed_byte_of_the_payload_is_seen(keys: Path, tmp_path: Path) ->
 
 
 @needs_rauc
-def test_a_changed_or_cut_signature(keys: Path, tmp_path: Path) -> None:
+def test_changed_or_truncated_signature_is_refused(keys: Path, tmp_path: Path) -> None:
     path = bundle(tmp_path / "a.raucb", keys, NEW)
     data = bytearray(path.read_bytes())
     path.write_bytes(data[:-100])
@@ -73,7 +73,7 @@ def fit(holds: Version, data: int = 3, no_rollback: bool = False, compatible: st
     return ""
 
 
-def test_the_board_and_the_data_must_fit() -> None:
+def test_bundle_must_be_compatible_with_the_board_and_the_data_format() -> None:
     assert fit(NEW) == ""
     assert fit(NEW, compatible="forebay-rpi") == "u.raucb: built for the board forebay-rpi, this one is forebay-test"
     raises = Version("2.0.0", 5, 5)

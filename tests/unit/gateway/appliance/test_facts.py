@@ -49,7 +49,7 @@ def test_missing_keys_are_named() -> None:
         parse(TEXT.replace("SLOT=a\n", "").replace("DATA_STATE=read-only\n", ""))
 
 
-def test_no_facts_on_a_non_appliance(tmp_path: Path) -> None:
+def test_boot_facts_are_absent_on_a_non_appliance(tmp_path: Path) -> None:
     assert read(tmp_path / "none") is None
 
 
@@ -60,7 +60,7 @@ def test_initrd_writes_every_fact() -> None:
         assert f"\n{line.partition('=')[0]}=" in written
 
 
-def test_image_metadata(tmp_path: Path) -> None:
+def test_image_metadata_is_read_if_present(tmp_path: Path) -> None:
     assert about() == {} or "board" in about()
     path = tmp_path / "image.json"
     for text in (b"", b"[]", b"\xff", b"{"):

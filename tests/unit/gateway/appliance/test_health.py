@@ -20,7 +20,7 @@ def control(folder: Path) -> Path:
     return folder / "control.sock"
 
 
-def test_a_healthy_gateway(tmp_path: Path) -> None:
+def test_running_gateway_passes_the_health_check(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with Broker(data) as broker, Wire.connect(broker.port, "collector") as wire:
         wire.subscribe("#", qos=1)
@@ -56,7 +56,7 @@ def test_check_waits_for_a_starting_broker(tmp_path: Path) -> None:
         broker.kill9()
 
 
-def test_a_frozen_gateway(tmp_path: Path) -> None:
+def test_frozen_gateway_is_unhealthy(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         os.kill(broker.pid, signal.SIGSTOP)
         try:
@@ -75,7 +75,7 @@ def test_full_disk_is_unhealthy(tmp_path: Path) -> None:
             round_trip(control(data), 2)
 
 
-def test_a_folder_that_cannot_be_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unwritable_data_folder_is_unhealthy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The control socket is then at its fallback path, and acknowledged messages are not stored."""
     monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
     with contextlib.closing(listen(elsewhere(control(tmp_path / "data")))):

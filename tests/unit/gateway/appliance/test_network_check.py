@@ -50,12 +50,14 @@ LEASED, RADIO = UP._replace(ip="192.0.2.77"), Link("wlan0", "cc", True, "10.0.0.
         (None, [UP], WIFI, "wlan0 has no address"),
     ],
 )
-def test_the_stored_settings_count(before: list[Link] | None, now: list[Link], stored: Configured, said: str) -> None:
+def test_network_check_takes_the_stored_settings_into_account(
+    before: list[Link] | None, now: list[Link], stored: Configured, said: str
+) -> None:
     found = problem(before, now, stored, {link.ip for link in now})
     assert said in found and bool(found) == bool(said)
 
 
-def test_the_trial_compares_stored_and_current_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_update_trial_compares_stored_and_current_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("sys/class/net/eth0", "data/appliance"):
         (tmp_path / name).mkdir(parents=True)
     write_host(tmp_path / "data/appliance", Host("a").changed({"network": {"address": f"{UP.ip}/24"}}), list)

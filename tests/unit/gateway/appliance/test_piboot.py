@@ -90,7 +90,7 @@ def test_update_is_cancelled_before_its_trial(boot: Path) -> None:
     assert (starts(boot), starts(boot)) == ("b", "a")
 
 
-def test_repeated_updates_and_rollbacks(boot: Path) -> None:
+def test_repeated_updates_and_rollbacks_boot_the_right_slot(boot: Path) -> None:
     PiBoot(boot, "a").install("b", boot / "bundle")
     assert starts(boot) == "b"
     loader = PiBoot(boot, "b")
@@ -102,7 +102,7 @@ def test_repeated_updates_and_rollbacks(boot: Path) -> None:
 
 
 @pytest.mark.parametrize("last", [TRIAL, BEFORE])
-def test_power_cut_before_config_txt_is_changed(boot: Path, last: str) -> None:
+def test_power_cut_before_config_txt_is_changed_keeps_the_old_slot(boot: Path, last: str) -> None:
     loader = PiBoot(boot, "a")
     loader.install("b", boot / "bundle")
     if last == TRIAL:

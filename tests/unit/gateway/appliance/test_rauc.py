@@ -47,6 +47,6 @@ def test_installation_reports_progress_and_errors(tmp_path: Path, monkeypatch: p
         install(tmp_path / "u.raucb", tmp_path / "conf", lambda *_: None)
 
 
-def test_the_images_service_mounts_bundles_where_the_backend_looks() -> None:
+def test_rauc_service_mounts_bundles_where_the_backend_expects_them() -> None:
     unit = Path(__file__).parents[4] / "images/overlay/usr/lib/systemd/system/rauc.service.d/forebay.conf"
     assert f" --mount=/{MOUNTS} " in unit.read_text()

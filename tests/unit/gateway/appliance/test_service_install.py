@@ -61,7 +61,7 @@ def station(tmp_path: Path) -> Station:
     return Station(tmp_path)
 
 
-def test_a_bare_root_gets_units_user_and_folders(station: Station) -> None:
+def test_install_into_an_empty_root_creates_units_user_and_folders(station: Station) -> None:
     station.install()
     assert "forebay:x:5883:5883:" in station.text("etc/passwd")
     assert f"ExecStart={station.prefix}/bin/forebay run --config {CONFIG}" in station.text(OWN / SERVICE)
@@ -99,7 +99,7 @@ def test_socket_unit_matches_the_settings(station: Station) -> None:
     assert lines[2:] == ["ListenStream=0.0.0.0:1883", "ListenStream=[::1]:1884"]
 
 
-def test_a_name_is_a_socket_for_each_of_its_addresses() -> None:
+def test_host_name_gives_one_socket_per_address() -> None:
     settings = load(Sources(sets=("listen=localhost:1883,127.0.0.1:0", "listeners.ws=127.0.0.1:8083")), {})
     lines = set(listening(settings).splitlines()[2:])
     assert lines <= {f"ListenStream={text}" for text in ("127.0.0.1:1883", "[::1]:1883", "127.0.0.1:8083")}
@@ -117,7 +117,7 @@ def test_uninstalling_leaves_data_settings_and_user(station: Station) -> None:
     assert list(uninstall(station.machine)) == []
 
 
-def test_a_package_keeps_its_units(station: Station) -> None:
+def test_units_installed_by_a_package_are_left_to_the_package(station: Station) -> None:
     packaged = station.machine.at("lib/systemd/system")
     packaged.mkdir(parents=True)
     for name in UNITS:
@@ -194,7 +194,7 @@ def test_sandbox_exposes_only_the_environment_in_a_home() -> None:
     assert "WorkingDirectory=/srv/data\n" in text
 
 
-def test_systemd_finds_nothing_wrong_with_the_units(tmp_path: Path) -> None:
+def test_units_pass_systemd_verification(tmp_path: Path) -> None:
     for name in UNITS:
         (tmp_path / name).write_text(unit(name, tmp_path, Path("/usr"), Path(CONFIG), Path("/var/lib/forebay")))
     (tmp_path / "bin").mkdir()
@@ -206,7 +206,7 @@ def test_systemd_finds_nothing_wrong_with_the_units(tmp_path: Path) -> None:
     assert (ran.returncode, told) == (0, [])
 
 
-def test_the_units_have_tests_of_their_settings() -> None:
+def test_listen_addresses_are_read_from_systemd_output_and_settings() -> None:
     assert held("Listen=127.0.0.1:1883 (Stream)\nListen=[::1]:1883 (Stream)") == ["127.0.0.1:1883", "[::1]:1883"]
     assert held("") == []
     assert listening(None) == listening(Settings())

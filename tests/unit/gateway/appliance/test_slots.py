@@ -17,7 +17,7 @@ def test_slots_come_from_the_initramfs_facts(tmp_path: Path) -> None:
     require_data(where)
 
 
-def test_no_appliance(tmp_path: Path) -> None:
+def test_machine_that_is_not_an_appliance_raises(tmp_path: Path) -> None:
     with pytest.raises(NoApplianceError, match="not an appliance"):
         appliance(tmp_path)
     machine_root(tmp_path)
@@ -52,7 +52,7 @@ def test_a_partition_of_another_disk_is_never_a_slot(tmp_path: Path) -> None:
         require_own_disk(appliance(root))
 
 
-def test_data_that_cannot_be_written(tmp_path: Path) -> None:
+def test_unwritable_data_partition_is_reported(tmp_path: Path) -> None:
     root = machine_root(tmp_path)
     env = root / "run/forebay-boot.env"
     text = env.read_text().replace("DATA_STATE=ok", "DATA_STATE=read-only")

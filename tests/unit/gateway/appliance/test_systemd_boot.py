@@ -69,7 +69,7 @@ def test_unhealthy_update_is_rolled_back_at_once(boot: Path) -> None:
     assert firmware_boots(boot) == "a"
 
 
-def test_repeated_updates_and_rollbacks(boot: Path) -> None:
+def test_repeated_updates_and_rollbacks_boot_the_right_slot(boot: Path) -> None:
     loader = SystemdBoot(boot, "a")
     loader.install("b", boot / "bundle")
     firmware_boots(boot)
@@ -96,7 +96,7 @@ def test_exhausted_slot_can_be_tried_again(boot: Path) -> None:
     assert firmware_boots(boot) == "b"
 
 
-def test_ten_comes_after_nine(boot: Path) -> None:
+def test_boot_entry_versions_sort_numerically(boot: Path) -> None:
     loader = SystemdBoot(boot, "a")
     for count in range(2, 12):
         loader.install("b", boot / "bundle")

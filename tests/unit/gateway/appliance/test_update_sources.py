@@ -62,7 +62,7 @@ def server(tmp_path: Path) -> Iterator[str]:
         thread.join()
 
 
-def test_newest_bundle_on_a_server(server: str, tmp_path: Path) -> None:
+def test_newest_bundle_is_found_on_a_server(server: str, tmp_path: Path) -> None:
     told = newest(server, "forebay-test")
     assert (told["version"], told["bytes"]) == ("1.3.0", len(DATA))
     assert told["bundle"] == f"{server}/forebay-1.3.0-test.raucb"
@@ -74,7 +74,7 @@ def test_newest_bundle_on_a_server(server: str, tmp_path: Path) -> None:
     assert is_web(server) and not is_web("/media/stick")
 
 
-def test_missing_bundle_on_a_server(server: str, tmp_path: Path) -> None:
+def test_missing_bundle_on_a_server_raises(server: str, tmp_path: Path) -> None:
     def refused(url: str) -> str:
         with pytest.raises(SourceError) as error:
             download(url, tmp_path / "file", lambda *_: None, Room(tmp_path))
@@ -106,13 +106,13 @@ def test_missing_bundle_on_a_server(server: str, tmp_path: Path) -> None:
         newest(server, "forebay-chunks")
 
 
-def test_download_to_an_unwritable_place(server: str, tmp_path: Path) -> None:
+def test_download_to_an_unwritable_path_raises(server: str, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(SourceError, match=f"{tmp_path}/file: (File exists|Not a directory)"):
         download(f"{server}/forebay-1.3.0-test.raucb", tmp_path / "file" / "x", lambda *_: None, Room(tmp_path))
 
 
-def test_the_highest_version_on_a_stick(tmp_path: Path) -> None:
+def test_highest_version_on_a_usb_stick_is_chosen(tmp_path: Path) -> None:
     assert on_stick(tmp_path, "forebay-test") is None
     (tmp_path / "forebay").mkdir()
     for name in (
@@ -128,7 +128,7 @@ def test_the_highest_version_on_a_stick(tmp_path: Path) -> None:
     assert on_stick(tmp_path, "forebay-test") == tmp_path / "forebay/forebay-1.10.0-test.raucb"
 
 
-def test_only_removable_disks_are_looked_at(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_removable_disks_are_searched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     media = tmp_path / "media"
     media.mkdir()
     (media / "forebay-1.3.0-test.raucb").touch()
@@ -146,7 +146,7 @@ def test_only_removable_disks_are_looked_at(tmp_path: Path, monkeypatch: pytest.
         pass
 
 
-def test_no_stick(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_usb_stick_raises(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     lsblk_says(monkeypatch, tmp_path)
     with pytest.raises(SourceError, match="no removable disk found"), stick("forebay-test"):
         pass

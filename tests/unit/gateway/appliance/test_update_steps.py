@@ -68,7 +68,7 @@ def never() -> str:
     raise AssertionError("nobody asks for the health")
 
 
-def test_nothing_to_confirm(root: Path) -> None:
+def test_confirm_does_nothing_before_an_update_has_booted(root: Path) -> None:
     assert updates(root).confirm(never).result == NOTHING
     installed(root)
     assert updates(root).confirm(never).result == NOTHING  # it was not booted yet
@@ -116,7 +116,7 @@ def test_update_that_never_booted_is_recorded(root: Path) -> None:
     assert updates(root).confirm(never).result == NOTHING
 
 
-def test_unit_rolls_back_a_program_that_does_not_run(root: Path) -> None:
+def test_systemd_unit_rolls_back_a_version_that_cannot_run(root: Path) -> None:
     """The failed boot leaves its reason in a file."""
     installed(root)
     assert [boot_next(root, str(number)) for number in range(4)] == ["b", "b", "b", "a"]
@@ -145,7 +145,7 @@ def test_invalid_kernel_is_not_made_bootable(root: Path) -> None:
     assert entries(root) == ["a.conf"]
 
 
-def test_an_installation_that_was_cut_short(root: Path) -> None:
+def test_interrupted_installation_is_recorded_as_failed(root: Path) -> None:
     made = updates(root)
     made.journal.pending = Pending("b", "1.3.0", made.where.boot_id)
     made.journal.slots = {"a": OLD, "b": NEW}
@@ -192,7 +192,7 @@ def test_no_rollback_without_another_slot(root: Path) -> None:
     assert entries(root) == ["b+2-1.conf"]
 
 
-def test_manual_rollback(root: Path) -> None:
+def test_manual_rollback_switches_slots_and_is_recorded(root: Path) -> None:
     installed(root)
     boot_next(root, "second")
     updates(root).confirm(healthy)
@@ -206,7 +206,7 @@ def test_manual_rollback(root: Path) -> None:
 
 
 @pytest.mark.parametrize(("min_reader", "result", "primary"), [(3, LEAVE, "a"), (4, UNHEALTHY, "b")])
-def test_a_confirmed_version_is_left_only_for_one_that_reads_the_data(
+def test_confirmed_version_rolls_back_only_to_one_that_can_read_the_data(
     root: Path, min_reader: int, result: str, primary: str
 ) -> None:
     installed(root)

@@ -14,7 +14,7 @@ def digest(block: bytes) -> bytes:
     return hashlib.sha256(SALT + block).digest()
 
 
-def test_two_levels_by_hand(tmp_path: Path) -> None:
+def test_two_level_root_hash_matches_a_direct_calculation(tmp_path: Path) -> None:
     """130 blocks need two blocks of hashes, and those one above them."""
     data = os.urandom(130 * BLOCK)
     (tmp_path / "file").write_bytes(data + b"what follows does not count")

@@ -43,7 +43,7 @@ def shown(authority: Authority, server: tuple[Path, Path], client: tuple[Path, P
     return certificate
 
 
-def test_issue_renew_and_revoke(authority: Authority) -> None:
+def test_certificates_are_issued_renewed_and_revoked(authority: Authority) -> None:
     server = authority.issue("gateway", server=True, hosts=["gateway.plant", "10.0.0.1"])
     client = authority.issue("plc-1")
     certificate = shown(authority, server, client)

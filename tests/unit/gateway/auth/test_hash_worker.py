@@ -116,7 +116,7 @@ def test_worker_exits_when_idle() -> None:
     os.close(writing)
 
 
-def test_hash_comparison() -> None:
+def test_hash_matches_only_the_right_password() -> None:
     assert matches(RIGHT, b"right")
     assert not matches(RIGHT, b"wrong")
     assert not matches("", b"")

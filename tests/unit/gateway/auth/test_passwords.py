@@ -43,7 +43,7 @@ def test_adding_again_changes_the_password(passwords: Passwords) -> None:
     assert passwords.verify("berta", b"other")
 
 
-def test_removing(passwords: Passwords) -> None:
+def test_removed_user_can_no_longer_log_in(passwords: Passwords) -> None:
     passwords.add("anna", b"one")
     passwords.add("berta", b"other")
     passwords.remove("anna")
@@ -81,7 +81,7 @@ def test_an_unknown_user_costs_a_hash_too(passwords: Passwords) -> None:
         "\udcff:x",
     ],
 )
-def test_a_damaged_line_is_reported_kept_and_lets_nobody_in(passwords: Passwords, line: str) -> None:
+def test_damaged_line_is_reported_preserved_and_grants_no_login(passwords: Passwords, line: str) -> None:
     passwords.add("anna", b"secret")
     old = passwords.path.read_bytes()
     raw = line.encode(errors="surrogateescape") + b"\n"
@@ -95,7 +95,7 @@ def test_a_damaged_line_is_reported_kept_and_lets_nobody_in(passwords: Passwords
     assert raw in passwords.path.read_bytes()
 
 
-def test_a_second_line_for_a_user_does_not_count(passwords: Passwords) -> None:
+def test_duplicate_line_for_a_user_is_ignored(passwords: Passwords) -> None:
     passwords.add("anna", b"one")
     first = passwords.path.read_text()
     passwords.add("anna", b"two")
@@ -123,7 +123,7 @@ def test_file_is_private_and_no_temporary_file_remains(passwords: Passwords) -> 
     assert [path.name for path in passwords.path.parent.iterdir()] == ["passwd"]
 
 
-def test_two_writers_lose_nobody(tmp_path: Path) -> None:
+def test_concurrent_writers_lose_no_user(tmp_path: Path) -> None:
     path = tmp_path / "passwd"
     writers = [threading.Thread(target=Passwords(path).add, args=(f"user{i}", b"x")) for i in range(6)]
     for writer in writers:

@@ -64,7 +64,9 @@ def test_rules_apply_only_to_their_user_or_client(access: Access) -> None:
         (Ban("username", "*"), "h", "c", "", False),
     ],
 )
-def test_ban_matching(access: Access, ban: Ban, host: str, client_id: str, username: str, banned: bool) -> None:
+def test_bans_match_by_address_client_id_or_user_name(
+    access: Access, ban: Ban, host: str, client_id: str, username: str, banned: bool
+) -> None:
     with access.change():
         access.bans.append(ban)
     assert (access.banned(host, client_id, username) == ban) is banned
@@ -90,7 +92,7 @@ def test_invalid_rows_are_skipped_and_reported(access: Access, text: str, count:
     assert access.path.read_text() == text
 
 
-def test_a_role_that_is_no_text_gives_no_rights(access: Access) -> None:
+def test_non_string_role_grants_no_permissions(access: Access) -> None:
     access.path.parent.mkdir()
     access.path.write_text("roles = { anna = 5 }")
     access.reload()
@@ -129,7 +131,7 @@ def test_bans_are_normalized() -> None:
 
 
 @pytest.mark.parametrize("row", ['deny = "raed", topic = "a"', 'denny = "read", topic = "a"'])
-def test_a_mistyped_denial_is_an_error(access, row):
+def test_mistyped_deny_rule_is_an_error(access, row):
     access.path.parent.mkdir()
     access.path.write_text(f"rules = [{{ {row} }}]")
     with pytest.raises(AccessError, match="row 1"):
@@ -149,6 +151,6 @@ def test_an_admin_is_stored_as_an_operator_with_a_marker(tmp_path: Path) -> None
     assert Access(access.path).admins == set()
 
 
-def test_a_custom_role_named_admin_makes_no_admin(tmp_path: Path) -> None:
+def test_custom_role_named_admin_grants_no_admin_rights(tmp_path: Path) -> None:
     (tmp_path / "access.toml").write_text('[roles]\nplc = "admin"\n')
     assert Access(tmp_path / "access.toml").admins == set()

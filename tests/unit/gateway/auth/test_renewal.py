@@ -25,7 +25,7 @@ def names_in(path: Path) -> set[str]:
     return {str(name.value) for name in extensions.get_extension_for_class(x509.SubjectAlternativeName).value}
 
 
-def test_the_reader_agrees_with_cryptography(tmp_path: Path) -> None:
+def test_certificate_reader_agrees_with_the_cryptography_package(tmp_path: Path) -> None:
     trustme.CA().cert_pem.write_to_path(tmp_path / "other.crt")  # it ends after 2050, which DER writes differently
     for path in (issued(tmp_path), tmp_path / "other.crt"):
         ours, theirs = read_chain(path)[0], x509.load_pem_x509_certificate(path.read_bytes())
@@ -35,7 +35,7 @@ def test_the_reader_agrees_with_cryptography(tmp_path: Path) -> None:
     assert read_chain(tmp_path / "bad.crt") == read_chain(tmp_path / "none") == read_chain(tmp_path) == []
 
 
-def test_renews_in_the_last_third_with_the_same_key(tmp_path: Path) -> None:
+def test_certificate_is_renewed_in_its_last_third_with_the_same_key(tmp_path: Path) -> None:
     path = issued(tmp_path, "mqtt.plant.example")
     assert not renew(tmp_path, path, [], NOW_MS + 500 * DAY_MS)
     assert renew(tmp_path, path, [], NOW_MS + 600 * DAY_MS, synchronised=True)
@@ -45,7 +45,7 @@ def test_renews_in_the_last_third_with_the_same_key(tmp_path: Path) -> None:
     assert renew(tmp_path, path, [], NOW_MS + DAY_MS), "the clock was set back"
 
 
-def test_follows_names_and_addresses_within_limits(tmp_path: Path) -> None:
+def test_renewal_tracks_host_names_and_a_bounded_number_of_addresses(tmp_path: Path) -> None:
     path = issued(tmp_path, "line-4", "line-4.local")
     path.write_bytes(path.read_bytes().removesuffix((tmp_path / "ca.crt").read_bytes()))  # as the first release did
     assert renew(tmp_path, path, machine_names("line-5", ["192.0.2.5"]), NOW_MS)
@@ -58,7 +58,7 @@ def test_follows_names_and_addresses_within_limits(tmp_path: Path) -> None:
     assert len(Authority(tmp_path, NOW_MS).issued()) == RENEWALS_KEPT
 
 
-def test_hosts_that_the_owner_asked_for_stay(tmp_path: Path) -> None:
+def test_renewal_keeps_explicitly_requested_host_names(tmp_path: Path) -> None:
     path = issued(tmp_path, "mqtt.plant.example")
     for name in ("line-4", "line-5"):
         assert renew(tmp_path, path, machine_names(name, []), NOW_MS)

@@ -37,7 +37,7 @@ def test_only_hashes_are_kept_and_only_the_owner_reads_them(tokens: Tokens) -> N
     assert stat.S_IMODE(tokens.path.stat().st_mode) == 0o600
 
 
-def test_another_process_changes_the_file(tokens: Tokens) -> None:
+def test_refresh_picks_up_changes_by_another_process(tokens: Tokens) -> None:
     other = Tokens(tokens.path)
     token = other.make("ann", READ_ONLY)
     assert tokens.holder(token) is None
@@ -55,7 +55,7 @@ def test_another_process_changes_the_file(tokens: Tokens) -> None:
 
 
 @pytest.mark.parametrize(("name", "role"), [("", OPERATOR), ("a:b", OPERATOR), ("#a", OPERATOR), ("a\n", OPERATOR)])
-def test_bad_names(tokens: Tokens, name: str, role: str) -> None:
+def test_invalid_token_names_are_refused(tokens: Tokens, name: str, role: str) -> None:
     with pytest.raises(TokenError, match="expected a name"):
         tokens.make(name, role)
 
@@ -87,7 +87,7 @@ def test_damaged_lines_are_ignored_and_others_work(tokens: Tokens) -> None:
     assert hashed not in str(fresh.damage)
 
 
-def test_logins_are_bounded_and_end_with_the_password(tmp_path: Path) -> None:
+def test_login_tokens_are_bounded_and_revoked_by_a_password_change(tmp_path: Path) -> None:
     tokens = Tokens(tmp_path / "tokens")
     other = tokens.make_login("bob", "b")[1]
     made = [tokens.make_login("ann", "a")[1] for _ in range(21)]

@@ -9,7 +9,7 @@ pytestmark = pytest.mark.skipif(PATH.exists(), reason="this machine is an applia
 
 
 @pytest.mark.parametrize("command", [("provision",), ("console",), ("reset", "--yes"), ("emergency",)])
-def test_a_machine_without_an_image_is_left_alone(forebay: Forebay, command: tuple[str, ...]) -> None:
+def test_appliance_commands_fail_without_a_forebay_image(forebay: Forebay, command: tuple[str, ...]) -> None:
     result = forebay("appliance", *command)
     assert result.code == 1
     assert result.err == "forebay: this machine was not booted from a Forebay image\n"

@@ -55,7 +55,7 @@ def number(payload: bytes) -> int:
     return int(payload.partition(b" ")[0])
 
 
-def test_a_backup_under_load_has_all_that_was_acknowledged_before(forebay: Forebay, tmp_path: Path) -> None:
+def test_backup_under_load_has_every_earlier_acknowledged_message(forebay: Forebay, tmp_path: Path) -> None:
     data, target = ("--data-dir", str(tmp_path / "data")), str(tmp_path / "backup")
     acknowledged, stop = [0], threading.Event()
     read: list[int] = []
@@ -122,7 +122,7 @@ def test_refusals_give_one_line(forebay: Forebay, tmp_path: Path) -> None:
     assert code == 1 and str(target) in err and err.count("\n") == 1
 
 
-def test_a_compressed_backup_is_refused_during_a_trial(
+def test_compressed_backup_is_not_restored_during_an_unconfirmed_update(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     target, fresh = str(tmp_path / "backup"), tmp_path / "fresh"

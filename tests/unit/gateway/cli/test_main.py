@@ -32,7 +32,7 @@ WITHOUT_JSON = {
 }
 
 
-def test_version(forebay: Forebay) -> None:
+def test_version_option_prints_version_and_build_type(forebay: Forebay) -> None:
     kind = "compiled" if compiled() else "interpreted"
     assert forebay("--version") == (0, f"forebay {__version__} ({kind})\n", "")
 
@@ -40,7 +40,7 @@ def test_version(forebay: Forebay) -> None:
 @pytest.mark.parametrize(
     "arguments", [(), ("config",), ("user",), ("sessions",), ("run", "--help"), ("pub", "--help"), ("sub", "--help")]
 )
-def test_help(forebay: Forebay, arguments: tuple[str, ...]) -> None:
+def test_help_prints_the_usage(forebay: Forebay, arguments: tuple[str, ...]) -> None:
     code, out, err = forebay(*arguments)
     assert "Usage: forebay" in out + err
     assert code == (0 if "--help" in arguments else 2)
@@ -95,7 +95,7 @@ def test_shells_complete_commands(forebay: Forebay, monkeypatch: pytest.MonkeyPa
     assert forebay().out.split() == ["sessions"]
 
 
-def test_every_command_has_json_or_a_reason() -> None:
+def test_every_command_has_json_output_or_a_listed_exemption() -> None:
     without = {
         path for path, command in commands(get_command(app)) if not any("--json" in p.opts for p in command.params)
     }

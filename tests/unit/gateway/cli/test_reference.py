@@ -8,11 +8,11 @@ from gateway.settings.table import TABLE
 PAGE = Path(__file__).parents[4] / "docs/reference/settings.md"
 
 
-def test_the_page_is_as_generated() -> None:
+def test_settings_reference_matches_the_generated_page() -> None:
     assert PAGE.read_text() == "".join(lines()), "run: make docs"
 
 
-def test_every_setting_is_a_row() -> None:
+def test_every_setting_has_a_row_in_the_reference() -> None:
     for entry in TABLE.values():
         assert f"| `{entry.name}` |" in PAGE.read_text()
 

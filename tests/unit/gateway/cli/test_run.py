@@ -41,7 +41,7 @@ def test_start_errors_are_named(tmp_path: Path) -> None:
     assert "Traceback" not in err
 
 
-def test_bad_settings_end_with_2(tmp_path: Path) -> None:
+def test_invalid_settings_exit_with_status_2(tmp_path: Path) -> None:
     code, err = run("--set", "durability=none", "--data-dir", str(tmp_path))
     assert code == 2
     assert err == 'forebay: --set: durability = "none": expected one of "fsync", "os"\n'

@@ -19,7 +19,7 @@ def pause(attempt: int) -> float:
     return backoff._WAIT(state)
 
 
-def test_pauses_between_attempts_grow_to_half_a_minute() -> None:
+def test_reconnect_delay_grows_to_30_seconds_with_jitter() -> None:
     random.seed(7)
     pauses = [pause(number) for number in range(1, 60)]
     assert 0.1 <= pauses[0] <= 0.125 and pauses[4] > 1
@@ -61,7 +61,7 @@ async def test_retries_until_closed() -> None:
     assert happened[2] - happened[1] >= 0.1
 
 
-async def test_a_close_ends_a_pause(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_close_interrupts_the_reconnect_delay(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backoff, "_WAIT", wait_fixed(30))
     closing = asyncio.Event()
 

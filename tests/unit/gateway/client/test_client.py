@@ -60,7 +60,7 @@ async def opened_and_lost(client: Client) -> None:
 
 @pytest.mark.parametrize(("qos", "kind"), [(1, PUBACK), (2, PUBREC)])
 @pytest.mark.parametrize("version", [5, 4])
-async def test_nothing_is_acknowledged_before_it_is_settled(version: int, qos: int, kind: int) -> None:
+async def test_message_is_not_acknowledged_until_the_application_calls_ack(version: int, qos: int, kind: int) -> None:
     got: list[Delivery] = []
     go = asyncio.Event()
 
@@ -114,7 +114,7 @@ async def test_slow_first_handler_delays_later_acknowledgements(qos: int) -> Non
         await client.close()
 
 
-async def test_unsettled_message_blocks_none_and_is_redelivered() -> None:
+async def test_unacknowledged_message_blocks_no_other_and_is_redelivered() -> None:
     got: list[Delivery] = []
 
     def deliver(one: Delivery) -> None:
@@ -173,7 +173,7 @@ async def test_handler_exception_affects_no_other_message(caplog: pytest.LogCapt
     assert heard == []
 
 
-async def test_a_message_can_be_refused_by_5_0_only() -> None:
+async def test_negative_acknowledgement_needs_mqtt_5() -> None:
     got: list[Delivery] = []
 
     async def script(peer: Peer) -> None:
@@ -205,7 +205,7 @@ async def test_a_message_can_be_refused_by_5_0_only() -> None:
         await client.close()
 
 
-async def test_qos_2_is_delivered_once_however_often_it_comes() -> None:
+async def test_retransmitted_qos_2_message_is_delivered_once() -> None:
     got: list[Delivery] = []
 
     def deliver(one: Delivery) -> None:
@@ -273,7 +273,7 @@ async def test_broker_protocol_violations_get_a_disconnect() -> None:
 
 
 @pytest.mark.parametrize("maximum", [1, 3])
-async def test_the_brokers_receive_maximum_is_kept_and_subscribing_goes_on(maximum: int) -> None:
+async def test_broker_receive_maximum_limits_publishes_but_not_subscribes(maximum: int) -> None:
     async def script(peer: Peer) -> None:
         await peer.greet(f"20 06 00 00 03 21 00 {maximum:02x}")
         flight = [await peer.until(PUBLISH) for _ in range(maximum)]
@@ -311,7 +311,7 @@ async def test_the_brokers_receive_maximum_is_kept_and_subscribing_goes_on(maxim
         ("50 03 00 01 97", 2, 0x97),
     ],
 )
-async def test_the_brokers_reason_code_is_the_result(answer: str, qos: int, code: int) -> None:
+async def test_publish_reports_the_reason_code_from_the_broker(answer: str, qos: int, code: int) -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         await peer.until(PUBLISH)
@@ -331,7 +331,7 @@ async def test_the_brokers_reason_code_is_the_result(answer: str, qos: int, code
         await client.close()
 
 
-async def test_a_resumed_session_gets_its_packets_again_with_dup_and_opening_does_not_wait_for_it() -> None:
+async def test_resumed_session_retransmits_with_dup_without_delaying_open() -> None:
     go = asyncio.Event()
 
     async def first(peer: Peer) -> None:
@@ -393,7 +393,7 @@ async def test_lost_session_gets_messages_and_subscriptions_again() -> None:
         await client.close()
 
 
-async def test_publishing_before_the_first_connection_and_between_two() -> None:
+async def test_messages_published_while_disconnected_are_sent_on_connect() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         frame = await peer.until(PUBLISH)
@@ -433,7 +433,7 @@ async def test_messages_beyond_the_brokers_limits_are_not_sent() -> None:
 # Connections
 
 
-async def test_connect_packet_fields() -> None:
+async def test_connect_packet_carries_the_configured_fields() -> None:
     async def script(peer: Peer) -> None:
         frame = await peer.greet()
         flags, properties = frame[9], frame[12 : 13 + frame[12]]
@@ -453,7 +453,7 @@ async def test_connect_packet_fields() -> None:
         await broker.played()
 
 
-async def test_a_clean_session_is_clean_each_time_and_one_that_is_kept_only_at_first() -> None:
+async def test_persistent_session_sets_clean_start_only_on_the_first_connect() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
 
@@ -507,13 +507,13 @@ async def test_temporary_refusal_is_retried(connack: str, version: int) -> None:
         await running
 
 
-async def test_listener_that_closes_at_once() -> None:
+async def test_open_fails_if_the_server_closes_at_once() -> None:
     async with Scripted() as broker:
         with pytest.raises(LostError, match="no response to CONNECT"):
             await ours(broker.port).open()
 
 
-async def test_a_listener_that_says_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_open_times_out_if_the_server_sends_no_connack(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "_RESPONSE_TIMEOUT_S", 0.2)
 
     async def mute(peer: Peer) -> None:
@@ -550,7 +550,7 @@ async def test_reconnects_and_reports_its_state() -> None:
     assert said == [False, lost, False, lost, True, "t"]
 
 
-async def test_a_ping_that_a_lost_connection_left_open_is_not_answered_by_the_next() -> None:
+async def test_pending_ping_fails_when_its_connection_is_lost() -> None:
     async def dies(peer: Peer) -> None:
         await peer.greet()
         await peer.until(PINGREQ)
@@ -571,7 +571,7 @@ async def test_a_ping_that_a_lost_connection_left_open_is_not_answered_by_the_ne
         await running
 
 
-async def test_a_session_that_another_took_over_is_not_taken_back() -> None:
+async def test_client_does_not_reconnect_after_a_session_takeover() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         peer.send("e0 01 8e")
@@ -584,7 +584,7 @@ async def test_a_session_that_another_took_over_is_not_taken_back() -> None:
         assert caught.value.code == 0x8E
 
 
-async def test_a_close_ends_a_pause() -> None:
+async def test_close_interrupts_the_reconnect_delay() -> None:
     async with Scripted() as broker:
         client = ours(broker.port)
         running = asyncio.ensure_future(client.run())
@@ -594,7 +594,7 @@ async def test_a_close_ends_a_pause() -> None:
             await running
 
 
-async def test_a_silent_broker_is_left_after_one_and_a_half_keep_alive_intervals() -> None:
+async def test_client_drops_a_silent_broker_after_one_and_a_half_keep_alives() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         await peer.until(PINGREQ)
@@ -609,7 +609,7 @@ async def test_a_silent_broker_is_left_after_one_and_a_half_keep_alive_intervals
         await broker.played()
 
 
-async def test_a_dead_link_is_left_though_much_waits_to_be_written() -> None:
+async def test_keep_alive_times_out_even_with_a_full_write_buffer() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         peer._writer.transport.pause_reading()  # type: ignore[attr-defined]
@@ -653,7 +653,7 @@ async def test_no_keep_alive_timeout_while_reading_is_paused() -> None:
 
 
 @pytest.mark.parametrize(("version", "bye"), [(5, "e0 02 04 00"), (4, "")])
-async def test_disconnect_with_will(version: int, bye: str) -> None:
+async def test_close_can_ask_the_broker_to_publish_the_will(version: int, bye: str) -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         await peer.over()
@@ -666,7 +666,7 @@ async def test_disconnect_with_will(version: int, bye: str) -> None:
         await broker.played()
 
 
-async def test_a_close_waits_for_the_end_of_qos_2_and_for_what_was_settled() -> None:
+async def test_close_completes_qos_2_and_sends_pending_acknowledgements_first() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         peer.send(QOS_2.format(1), QOS_1.format(2))
@@ -744,7 +744,7 @@ async def test_properties_are_sent() -> None:
         await client.close()
 
 
-async def test_tls_with_an_untrusted_certificate() -> None:
+async def test_untrusted_server_certificate_fails_the_connection() -> None:
     ca = trustme.CA()
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ca.issue_cert("127.0.0.1").configure_cert(server)

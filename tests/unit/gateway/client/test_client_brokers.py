@@ -185,7 +185,7 @@ async def test_message_keeps_its_properties_and_subscription_identifier(server: 
     await client.close()
 
 
-async def test_the_broker_keeps_to_our_receive_maximum(server: Server) -> None:
+async def test_broker_respects_the_receive_maximum_of_the_client(server: Server) -> None:
     got: list[Delivery] = []
     client = Client("127.0.0.1", server.port, receive_maximum=5, deliver=got.append)
     await client.open()
@@ -204,7 +204,7 @@ async def test_the_broker_keeps_to_our_receive_maximum(server: Server) -> None:
     await client.close()
 
 
-async def test_refusals(tmp_path: Path, mosquitto: Mosquitto) -> None:
+async def test_refused_publish_and_refused_connect_are_reported(tmp_path: Path, mosquitto: Mosquitto) -> None:
     (tmp_path / "acl").write_text("topic read r/#\n")
     settings = {"acl_file": tmp_path / "acl", "allow_anonymous": "true"}
     with Mosquitto(tmp_path / "strict", settings) as strict:
@@ -219,7 +219,7 @@ async def test_refusals(tmp_path: Path, mosquitto: Mosquitto) -> None:
         await Client("127.0.0.1", closed.port).open()
 
 
-async def test_an_answer_acknowledges_on_its_own_connection_and_on_no_other(server: Server) -> None:
+async def test_ack_applies_only_to_the_connection_that_delivered_the_message(server: Server) -> None:
     got: list[Delivery] = []
     client = Client("127.0.0.1", server.port, client_id="col", clean=False, expiry_s=600, deliver=got.append)
     await client.open()
@@ -247,7 +247,7 @@ async def test_an_answer_acknowledges_on_its_own_connection_and_on_no_other(serv
     await client.close()
 
 
-async def test_a_ping_is_answered_after_what_was_sent_before_it(server: Server) -> None:
+async def test_ping_response_confirms_all_packets_sent_before_it(server: Server) -> None:
     got: list[bytes] = []
     client = Client("127.0.0.1", server.port, deliver=lambda one: got.append(one.payload))
     await client.open()

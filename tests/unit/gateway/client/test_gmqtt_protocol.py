@@ -20,7 +20,7 @@ from tests.support.mqtt.scripted_broker import (
 QOS_1 = "32 07 00 01 74 00 01 00 78"
 
 
-async def test_bytes_come_one_by_one() -> None:
+async def test_packets_may_arrive_byte_by_byte() -> None:
     got: list[Delivery] = []
 
     async def script(peer: Peer) -> None:

@@ -8,7 +8,7 @@ from tests.support.mqtt.scripted_broker import PUBLISH, WAIT_S, Peer, Scripted
 QOS_1 = "32 07 00 01 74 00 01 00 78"
 
 
-async def test_gmqtt_gets_a_long_connack_whole() -> None:
+async def test_long_connack_is_passed_to_gmqtt_in_one_piece() -> None:
     async def script(peer: Peer) -> None:
         text = b"\x1f\x00\x96" + b"r" * 150 + b"\x13\x00\x09" + b"\x21\x00\x05"
         peer_properties = bytes((0x80 | len(text) & 0x7F, len(text) >> 7)) + text

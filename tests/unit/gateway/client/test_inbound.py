@@ -59,7 +59,9 @@ class Inbox:
         (4, 2, 0, "50020007"),
     ],
 )
-def test_acknowledged_once_and_only_after_settling(version: int, qos: int, code: int, answer: str) -> None:
+def test_acknowledgement_is_sent_once_and_only_after_ack_is_called(
+    version: int, qos: int, code: int, answer: str
+) -> None:
     inbox = Inbox(version)
     inbox.comes(7, qos)
     assert inbox.wire.taken() == []
@@ -69,7 +71,7 @@ def test_acknowledged_once_and_only_after_settling(version: int, qos: int, code:
 
 
 @pytest.mark.parametrize("qos", [1, 2])
-def test_answers_leave_in_the_order_of_receipt(qos: int) -> None:
+def test_acknowledgements_are_sent_in_order_of_receipt(qos: int) -> None:
     inbox = Inbox()
     for packet_id in (1, 2, 3, 4):
         inbox.comes(packet_id, qos)
@@ -95,7 +97,7 @@ def test_qos_1_and_qos_2_do_not_wait_for_each_other() -> None:
     assert inbox.wire.taken() == []
 
 
-def test_leaving_a_delivery_is_final() -> None:
+def test_delivery_left_unacknowledged_cannot_be_acknowledged_later() -> None:
     inbox = Inbox()
     inbox.comes(1)
     inbox.got[0].leave()
@@ -103,7 +105,7 @@ def test_leaving_a_delivery_is_final() -> None:
     assert inbox.wire.taken() == []
 
 
-def test_at_qos_0_there_is_nothing_to_answer() -> None:
+def test_qos_0_delivery_sends_no_acknowledgement() -> None:
     inbox = Inbox()
     inbox.incoming.on_publish(make_publish("t", b"x"))
     assert (inbox.got[0].qos, inbox.got[0].packet_id) == (0, 0)
@@ -111,7 +113,7 @@ def test_at_qos_0_there_is_nothing_to_answer() -> None:
     assert inbox.wire.taken() == []
 
 
-def test_3_1_1_cannot_refuse_a_message() -> None:
+def test_mqtt_3_1_1_cannot_refuse_a_message() -> None:
     inbox = Inbox(4)
     inbox.comes(1)
     with pytest.raises(ValueError, match=r"3\.1\.1"):
@@ -119,7 +121,7 @@ def test_3_1_1_cannot_refuse_a_message() -> None:
     assert not inbox.got[0].settled and inbox.wire.taken() == []
 
 
-def test_a_handler_that_raises_leaves_the_message(caplog: pytest.LogCaptureFixture) -> None:
+def test_handler_exception_leaves_the_message_unacknowledged(caplog: pytest.LogCaptureFixture) -> None:
     def deliver(one: Delivery) -> None:
         if one.packet_id == 1:
             raise RuntimeError("mine")
@@ -134,7 +136,7 @@ def test_a_handler_that_raises_leaves_the_message(caplog: pytest.LogCaptureFixtu
     assert "the delivery callback failed for a message to t" in caplog.text and "mine" in caplog.text
 
 
-def test_an_answer_of_an_old_connection_goes_nowhere() -> None:
+def test_ack_of_a_delivery_from_an_old_connection_sends_nothing() -> None:
     inbox = Inbox()
     inbox.comes(1)
     inbox.comes(2)
@@ -161,7 +163,7 @@ def test_qos_2_is_delivered_once_on_one_connection() -> None:
     assert len(inbox.got) == 2, "a packet id that was released is a new message"
 
 
-def test_qos_2_is_delivered_once_over_connections() -> None:
+def test_qos_2_is_delivered_once_across_reconnects() -> None:
     inbox = Inbox()
     for packet_id in (1, 2, 3):
         inbox.comes(packet_id, 2)
@@ -176,7 +178,7 @@ def test_qos_2_is_delivered_once_over_connections() -> None:
     assert inbox.wire.taken() == ["50020003"]
 
 
-def test_qos_2_that_was_left_comes_again_with_the_next_connection() -> None:
+def test_unacknowledged_qos_2_is_redelivered_on_the_next_connection() -> None:
     inbox = Inbox()
     inbox.comes(1, 2)
     inbox.got[0].leave()
@@ -198,7 +200,7 @@ def test_packet_id_is_not_a_duplicate_for_another_session_or_message(present: bo
     assert len(inbox.got) == 2
 
 
-def test_a_refusal_ends_qos_2() -> None:
+def test_negative_pubrec_ends_the_qos_2_exchange() -> None:
     inbox = Inbox()
     inbox.comes(1, 2)
     inbox.got[0].ack(0x83)
@@ -206,7 +208,7 @@ def test_a_refusal_ends_qos_2() -> None:
     assert len(inbox.got) == 2 and inbox.incoming.slots == 1
 
 
-def test_slots_of_the_receive_maximum() -> None:
+def test_receive_maximum_slots_are_counted_and_enforced() -> None:
     inbox = Inbox(receive_maximum=3)
     inbox.comes(1)
     inbox.comes(2, 2)
@@ -251,7 +253,7 @@ def test_delivery_has_all_message_fields() -> None:
     assert found.payload_format_indicator == -1
 
 
-def test_many_topics() -> None:
+def test_topics_are_decoded_correctly_with_thousands_of_distinct_names() -> None:
     inbox = Inbox()
     for number in range(5000):
         inbox.incoming.on_publish(make_publish(f"t/{number}"))

@@ -92,7 +92,7 @@ async def test_qos_1_ends_with_the_code_of_its_puback(code: int) -> None:
     assert out.ids.used == set() and out.sending.under_way == 0
 
 
-async def test_qos_2_by_its_steps() -> None:
+async def test_qos_2_completes_through_pubrec_pubrel_and_pubcomp() -> None:
     out = Outgoing()
     out.connect()
     done = await out.send(2)
@@ -105,7 +105,7 @@ async def test_qos_2_by_its_steps() -> None:
     assert await done == 0 and out.ids.used == set()
 
 
-async def test_qos_2_that_the_peer_refuses_is_not_released() -> None:
+async def test_refused_qos_2_publish_sends_no_pubrel() -> None:
     out = Outgoing()
     out.connect()
     done = await out.send(2)
@@ -115,7 +115,7 @@ async def test_qos_2_that_the_peer_refuses_is_not_released() -> None:
     assert out.wire.taken() == [] and out.ids.used == set()
 
 
-async def test_acknowledgements_of_unknown_ids() -> None:
+async def test_unknown_puback_and_pubcomp_are_ignored_and_unknown_pubrec_gets_0x92() -> None:
     out = Outgoing()
     out.connect()
     out.sending.on_puback(9, 0)
@@ -136,7 +136,7 @@ async def test_qos_0_waits_for_a_connection() -> None:
 
 
 @pytest.mark.parametrize("maximum", [1, 3])
-async def test_the_window_is_the_peers_receive_maximum_and_waits_in_order(maximum: int) -> None:
+async def test_publishes_beyond_the_peer_receive_maximum_wait_in_order(maximum: int) -> None:
     out = Outgoing()
     out.connect(PEER._replace(receive_maximum=maximum))
     tasks = [asyncio.ensure_future(out.send(payload=b"%d" % number)) for number in range(8)]
@@ -152,7 +152,7 @@ async def test_the_window_is_the_peers_receive_maximum_and_waits_in_order(maximu
         assert await (await task) == 0
 
 
-async def test_without_a_connection_as_many_are_taken_as_the_window_holds() -> None:
+async def test_offline_client_accepts_publishes_up_to_the_inflight_limit() -> None:
     out = Outgoing(limit=2)
     first, second = await out.send(payload=b"1"), await out.send(payload=b"2")
     third = asyncio.ensure_future(out.send(payload=b"3"))
@@ -186,7 +186,7 @@ async def test_resumed_session_gets_retransmissions_within_its_window() -> None:
     assert out.sending.again == 2
 
 
-async def test_lost_session_gets_everything_as_new() -> None:
+async def test_messages_are_resent_as_new_after_the_session_is_lost() -> None:
     out = Outgoing()
     out.connect()
     done = [await out.send(payload=b"1"), await out.send(2, payload=b"2")]
@@ -246,7 +246,7 @@ async def test_unencodable_message_takes_no_packet_id() -> None:
     assert len(out.wire.taken()) == 1
 
 
-async def test_properties_are_for_5_0_only() -> None:
+async def test_properties_are_sent_only_with_mqtt_5() -> None:
     said = Properties()
     said.user_properties = [("a", "1"), ("b", "2")]
     said.message_expiry_interval = 9
@@ -258,7 +258,7 @@ async def test_properties_are_for_5_0_only() -> None:
         assert packet[4:] == "000174" + middle + "78", version
 
 
-async def test_a_full_buffer_holds_everything_back() -> None:
+async def test_full_write_buffer_blocks_all_publishes() -> None:
     out = Outgoing()
     out.connect()
     out.sending.blocked(True)
@@ -304,7 +304,7 @@ TOO_LARGE = 0x95
 BAD = b"bad"
 
 
-async def test_a_message_that_ends_connections_is_found_and_set_aside(caplog: pytest.LogCaptureFixture) -> None:
+async def test_poison_message_that_causes_disconnects_is_isolated(caplog: pytest.LogCaptureFixture) -> None:
     """The broker does not say which message caused the close, so each is then sent alone."""
     out = Outgoing()
     out.connect()
@@ -358,7 +358,7 @@ async def test_good_message_is_not_blamed_for_a_qos_0_message() -> None:
 
 
 @pytest.mark.parametrize("reason", [0x00, 0x8B, 0x8D, 0x97])
-async def test_a_connection_that_ends_for_another_reason_makes_no_suspects(reason: int) -> None:
+async def test_unrelated_disconnect_marks_no_message_as_possibly_poison(reason: int) -> None:
     out = Outgoing()
     out.connect()
     done = [await out.send() for _ in range(3)]
@@ -370,7 +370,7 @@ async def test_a_connection_that_ends_for_another_reason_makes_no_suspects(reaso
     assert not any(one.done() for one in done)
 
 
-async def test_unsent_messages_are_not_suspects() -> None:
+async def test_unsent_messages_are_not_marked_as_possibly_poison() -> None:
     out = Outgoing()
     out.connect()
     for _ in range(4):

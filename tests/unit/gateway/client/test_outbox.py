@@ -44,7 +44,7 @@ async def test_messages_are_sent_only_after_they_are_stored() -> None:
     assert kept.changes[2] == Change(1, None) and kept.closed
 
 
-async def test_a_restart_takes_up_packet_ids_and_states() -> None:
+async def test_restart_restores_packet_ids_and_qos_states() -> None:
     first, second = bytes.fromhex("320700017400010031"), bytes.fromhex("340700017400020032")
     out = Outgoing(outbox=Kept([(1, first, False), (2, second, True)]))
     assert out.sending.under_way == 2
@@ -57,7 +57,7 @@ async def test_a_restart_takes_up_packet_ids_and_states() -> None:
     await out.sending.close()
 
 
-async def test_a_restart_without_the_session_sends_as_new() -> None:
+async def test_stored_messages_are_sent_as_new_if_the_session_is_lost() -> None:
     kept = Kept([(2, bytes.fromhex("340700017400020032"), True)])
     out = Outgoing(outbox=kept)
     out.connect(present=False)
@@ -68,7 +68,7 @@ async def test_a_restart_without_the_session_sends_as_new() -> None:
     await out.sending.close()
 
 
-async def test_a_connection_that_comes_while_the_store_writes_sends_once() -> None:
+async def test_connecting_during_an_outbox_write_sends_the_message_once() -> None:
     kept = Kept()
     out = Outgoing(outbox=kept)
     await out.send()
@@ -78,7 +78,7 @@ async def test_a_connection_that_comes_while_the_store_writes_sends_once() -> No
     await out.sending.close()
 
 
-async def test_a_store_that_fails_fails_the_message() -> None:
+async def test_outbox_write_error_fails_the_publish() -> None:
     kept = Kept()
     kept.error = OSError("no space left")
     out = Outgoing(outbox=kept)

@@ -42,7 +42,7 @@ def test_outbox_of_another_session_is_refused(tmp_path: Path, client_id: str, ve
         SqliteOutbox(tmp_path / "out.db", client_id, version).load()
 
 
-def test_a_file_that_is_no_database(tmp_path: Path) -> None:
+def test_file_that_is_not_a_database_is_refused(tmp_path: Path) -> None:
     (tmp_path / "out.db").write_text("no" * 1000)
     with pytest.raises(OutboxError, match=r"out\.db: cannot be used"):
         SqliteOutbox(tmp_path / "out.db", "me").load()

@@ -33,7 +33,7 @@ async def test_subscribe_packets_match_the_request() -> None:
         await client.close()
 
 
-async def test_3_1_1_has_no_options() -> None:
+async def test_subscription_options_are_unavailable_in_mqtt_3_1_1() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         frame = await peer.until(SUBSCRIBE)
@@ -49,7 +49,7 @@ async def test_3_1_1_has_no_options() -> None:
         await client.close()
 
 
-async def test_a_refused_subscription_names_its_filter_and_is_not_asked_for_again() -> None:
+async def test_refused_subscription_names_its_filter_and_is_not_retried() -> None:
     async def first(peer: Peer) -> None:
         await peer.greet()
         frame = await peer.until(SUBSCRIBE)
@@ -75,7 +75,7 @@ async def test_a_refused_subscription_names_its_filter_and_is_not_asked_for_agai
         await client.close()
 
 
-async def test_a_subscription_that_a_broken_connection_left_open_is_made_with_the_next() -> None:
+async def test_interrupted_subscribe_is_repeated_on_the_next_connection() -> None:
     async def first(peer: Peer) -> None:
         await peer.greet()
         await peer.until(SUBSCRIBE)

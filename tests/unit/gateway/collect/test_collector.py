@@ -80,7 +80,7 @@ class Rig:
             await self.running
 
 
-async def test_nothing_is_acknowledged_before_it_is_stored_and_a_batch_gathers_meanwhile() -> None:
+async def test_acks_wait_for_the_write_while_the_next_batch_accumulates() -> None:
     rig = Rig()
     rig.file.go.clear()
     rig.come(1)
@@ -95,7 +95,7 @@ async def test_nothing_is_acknowledged_before_it_is_stored_and_a_batch_gathers_m
     assert rig.collector.totals.stored == 251
 
 
-async def test_a_brokers_window_is_a_batch() -> None:
+async def test_batch_size_adapts_to_the_inflight_window_of_the_broker() -> None:
     """Two batches wait in vain for more than ten, the others do not."""
     rig = Rig()
     loop = asyncio.get_running_loop()
@@ -125,7 +125,7 @@ async def test_stop_stores_received_messages_and_takes_no_more() -> None:
 
 
 @pytest.mark.parametrize("count", [0, 2])
-async def test_a_count_leaves_the_rest_to_the_broker(count: int) -> None:
+async def test_collector_stops_acknowledging_at_the_message_count_limit(count: int) -> None:
     rig = Rig(count=count)
     rig.come(5)
     if count:
@@ -145,7 +145,7 @@ async def test_failed_write_is_retried_and_reported_once(monkeypatch: pytest.Mon
     await rig.stop()
 
 
-async def test_row_fields() -> None:
+async def test_row_carries_the_message_fields_and_properties() -> None:
     said = Properties()
     said.content_type, said.response_topic, said.correlation_data = "a/b", "r", b"\x01\xff"
     said.payload_format_indicator = 1
@@ -165,7 +165,7 @@ async def test_row_fields() -> None:
 
 
 @pytest.mark.parametrize(("id", "received"), [("x", "1000"), ("1", "x"), ("1", "9" * 5000), ("9" * 21, "1")])
-async def test_user_properties_that_only_look_like_an_ingest_id(id: str, received: str) -> None:
+async def test_malformed_ingest_id_properties_are_ignored(id: str, received: str) -> None:
     said = Properties()
     said.user_properties = [("forebay-id", id), ("forebay-received", received)]
     rig = Rig()
@@ -176,7 +176,7 @@ async def test_user_properties_that_only_look_like_an_ingest_id(id: str, receive
     assert rig.file.batches[0][0].ingest == "" and rig.collector.totals.lag_ms == -1
 
 
-def test_a_client_id_for_the_life_of_the_output(tmp_path: Path) -> None:
+def test_generated_client_id_is_stable_for_each_output_file(tmp_path: Path) -> None:
     first = ClientIdFile(tmp_path / "m.db")
     client_id = first.take()
     assert client_id.startswith("collect-") and len(client_id) == 44

@@ -24,7 +24,7 @@ def rows_of(path: Path) -> list[tuple[object, ...]]:
     return found
 
 
-def test_rows_of_a_database(tmp_path: Path) -> None:
+def test_messages_are_written_as_database_rows(tmp_path: Path) -> None:
     path = tmp_path / "m.db"
     file = file_at(path)
     file.open()
@@ -37,7 +37,7 @@ def test_rows_of_a_database(tmp_path: Path) -> None:
     ]
 
 
-def test_json_lines_output(tmp_path: Path) -> None:
+def test_messages_are_written_as_json_lines(tmp_path: Path) -> None:
     path = tmp_path / "m.jsonl"
     file = file_at(path)
     file.open()
@@ -60,7 +60,7 @@ def test_messages_with_ingest_ids_are_stored_once_across_restarts(tmp_path: Path
         file.close()
 
 
-def test_many_rows_of_one_batch(tmp_path: Path) -> None:
+def test_large_batch_is_written_completely_and_in_order(tmp_path: Path) -> None:
     file = Database(tmp_path / "m.db")
     file.open()
     assert file.write([ROWS[0]._replace(received=number) for number in range(5_000)]) == 5_000
@@ -86,7 +86,7 @@ def test_torn_line_is_removed(tmp_path: Path) -> None:
     assert len(path.read_text().splitlines()) == 5
 
 
-def test_a_long_file_is_read_at_its_end_only(tmp_path: Path) -> None:
+def test_only_the_end_of_a_long_file_is_read_at_open(tmp_path: Path) -> None:
     path = tmp_path / "m.jsonl"
     filler = Row("t", b"x" * 100_000, 1, False, 1, {})
     file = Lines(path)

@@ -27,7 +27,7 @@ def test_telegraf_output_is_valid_toml() -> None:
     assert (table["qos"], table["client_id"], table["topics"]) == (1, "line1", ["line/1/#", "energy/+"])
 
 
-def test_the_rows_are_settings() -> None:
+def test_preset_generates_collector_client_type_and_session_expiry_settings() -> None:
     found = rows(WANTED)
     assert found["collector"][0]["topics"] == ["line/1/#", "energy/+"]
     assert found["client_type"] == [{"username": "line1", "type": "application"}]
@@ -52,7 +52,7 @@ def test_only_node_red_gets_a_drain_rate_unless_one_is_given() -> None:
 
 
 @pytest.mark.parametrize("product", PRODUCTS)
-def test_every_product_is_told_to_use_tls(product: str) -> None:
+def test_tls_is_configured_for_every_collector_product(product: str) -> None:
     text = "\n".join(client_config(dataclasses.replace(WANTED, product=product, tls=True), "p"))
     assert "TLS" in text and "tcp://" not in text
 
@@ -68,7 +68,7 @@ def test_telegraf_keeps_raw_sparkplug_intact() -> None:
     assert (found["inputs"]["mqtt_consumer"][0]["data_type"], "processors" in found) == ("base64", False)
 
 
-def test_the_printed_settings_do_not_lose_messages_unannounced() -> None:
+def test_printed_collector_settings_avoid_or_warn_of_message_loss() -> None:
     def printed(product: str, tls: bool = False) -> str:
         return "\n".join(client_config(dataclasses.replace(WANTED, product=product, tls=tls), "pw"))
 

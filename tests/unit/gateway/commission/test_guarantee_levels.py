@@ -71,7 +71,7 @@ def test_a_qos_1_header_alone_proves_nothing() -> None:
     assert any("no retransmission was observed" in reason for reason in standing.why)
 
 
-def test_data_at_qos_0_takes_a_probed_node_down_again() -> None:
+def test_qos_0_data_lowers_the_level_of_a_probed_node() -> None:
     """The observed QoS counts, even if the device's setting says otherwise."""
     upgradable = profile(upgrade={"possible": True, "text": "Set QoS to 1.", "ncmd": NCMD})
     standing = stand(upgradable, facts(0), Probed("qos1_ram", "2026-11-30"))
@@ -84,13 +84,13 @@ def test_data_at_qos_0_takes_a_probed_node_down_again() -> None:
     )
 
 
-def test_an_upgrade_that_is_set_is_not_advised_again() -> None:
+def test_qos_upgrade_that_is_already_applied_is_not_advised_again() -> None:
     upgradable = profile("unknown", upgrade={"possible": True, "text": "Set QoS to 1."})
     assert Step.DEVICE in steps(stand(upgradable, facts(0), Probed("qos0_lossy", "2026-11-30")))
     assert Step.DEVICE not in steps(stand(upgradable, facts(1), Probed("qos1_no_retry", "2026-11-30")))
 
 
-def test_native_store_and_forward_must_be_seen() -> None:
+def test_native_store_and_forward_counts_only_once_observed() -> None:
     native = {"available": True, "trigger": ["primary_host"], "how": "Switch the store on."}
     promised = stand(profile("qos0_native_sf", native=native), facts(0), None, host_id="forebay")
     assert promised.step is Step.INGEST
@@ -150,7 +150,7 @@ def test_every_built_in_profile_has_a_level() -> None:
             assert standing.step is not Step.DEVICE, "a profile alone never says that a device sends again"
 
 
-def test_the_verdicts_are_those_of_the_schema() -> None:
+def test_verdicts_match_the_profile_schema() -> None:
     assert list(VERDICTS) == schema()["properties"]["evidence"]["properties"]["verdict"]["enum"]
 
 

@@ -47,7 +47,7 @@ def test_a_probe_of_another_node_does_not_count() -> None:
     assert standing([other], FACTS)[1].step is Step.INGEST
 
 
-def test_the_gateways_own_host_id_goes_into_the_advice() -> None:
+def test_advice_includes_the_host_id_of_the_gateway() -> None:
     stores = dataclasses.replace(FAMILY, native=Native(available=True, trigger=("primary_host",), how="Switch it on."))
     advice = standing([stores], FACTS, "gateway-1")[1].advice
     assert "Switch it on. The gateway's id is gateway-1." in [one.text for one in advice]

@@ -39,14 +39,14 @@ REPLAY = [message(BACK + n, BEFORE + 1 + n, CUT + n * EVERY) for n in range(20)]
 LIVE = live(BEFORE + 21, BACK + 100, END)
 
 
-def test_everything_arrived() -> None:
+def test_outage_is_complete_if_every_message_arrived() -> None:
     outage = seen([birth(BACK), *REPLAY, *LIVE])
     assert (outage.made, outage.missing, outage.complete) == (29, 0, True)
     assert (outage.late, outage.order, outage.before_birth, outage.dropped) == (18, "history_first", 0, None)
     assert outage.original_timestamps is True
 
 
-def test_no_outage_message_arrived() -> None:
+def test_outage_messages_that_never_arrive_count_as_missing() -> None:
     outage = seen([birth(BACK), *LIVE])
     assert (outage.made, outage.missing, outage.late, outage.complete) == (29, 20, 0, False)
 
@@ -57,16 +57,16 @@ def test_drop_policy_is_inferred_from_the_missing_range() -> None:
     assert seen([birth(BACK), *REPLAY[:5], *REPLAY[8:], *LIVE]).dropped is None
 
 
-def test_a_message_twice_counts_once() -> None:
+def test_duplicate_message_counts_once() -> None:
     assert seen([birth(BACK), *REPLAY, *REPLAY, *LIVE]).missing == 0
 
 
-def test_a_counter_that_stood_still_says_nothing() -> None:
+def test_counter_that_did_not_advance_gives_no_loss_estimate() -> None:
     outage = seen([birth(BACK), *live(BEFORE + 1, BACK + 100, END)])
     assert (outage.idle, outage.made, outage.missing, outage.complete) == (True, None, None, None)
 
 
-def test_without_a_counter_the_times_decide() -> None:
+def test_timestamps_are_used_if_there_is_no_counter() -> None:
     assert seen([birth(BACK), *REPLAY, *LIVE], counter=None).complete is True
     lost = seen([birth(BACK), *LIVE], counter=None)
     assert (lost.late, lost.complete) == (0, False)
@@ -74,7 +74,7 @@ def test_without_a_counter_the_times_decide() -> None:
     assert (some.late > 0, some.complete) == (True, None)
 
 
-def test_without_counter_and_times_only_the_flag_is_left() -> None:
+def test_historical_flag_is_used_without_counter_and_timestamps() -> None:
     before = [message(500 + n, None, -1) for n in range(5)]
     after = [birth(BACK), *(message(BACK + n, None, -1, historical=True) for n in range(3))]
     outage = account([*before, *after], Window(5, CUT, BACK, BACK - CUT, END), None, EVERY)
@@ -95,7 +95,7 @@ def test_restarted_counter_is_not_taken_for_stored_data() -> None:
     assert (kept.late, kept.missing) == (18, 0)
 
 
-def test_the_order_of_history_and_live_data() -> None:
+def test_order_of_history_and_live_data_is_detected() -> None:
     assert seen([birth(BACK), *LIVE[:3], *REPLAY, *LIVE[3:]]).order == "live_first"
     assert seen([birth(BACK), *REPLAY[:5], *LIVE[:3], *REPLAY[5:], *LIVE[3:]]).order == "mixed"
 
@@ -110,7 +110,7 @@ def test_history_in_one_message_counts_in_full() -> None:
     assert (outage.missing, outage.late, outage.dropped) == (5, 15, "oldest")
 
 
-def test_what_comes_before_the_birth_is_counted() -> None:
+def test_messages_before_the_birth_are_counted() -> None:
     assert seen([*REPLAY, birth(BACK + 50), *LIVE]).before_birth == 18
 
 
@@ -127,7 +127,7 @@ def numbered(messages: list[Message], first: int) -> list[Message]:
     ]
 
 
-def test_seq_is_given_when_queued_or_when_sent() -> None:
+def test_detects_whether_seq_is_assigned_at_enqueue_or_at_send() -> None:
     before = numbered(live(1, CUT - BEFORE * EVERY, CUT), 250)
     window = Window(BEFORE, CUT, BACK, BACK - CUT, END)
     sent = [birth(BACK), *numbered([*REPLAY, *LIVE], 1)]
@@ -139,7 +139,7 @@ def test_seq_is_given_when_queued_or_when_sent() -> None:
     assert seen([birth(BACK), *REPLAY, *LIVE]).seq_given is None, "there is no seq"
 
 
-def test_messages_that_overtook_retransmissions_before_the_cut_are_not_lost() -> None:
+def test_reordered_messages_before_the_outage_do_not_count_as_lost() -> None:
     before = [message(CUT - 50 + at, count) for at, count in enumerate((4, 5, 1, 2, 3))]
     window = Window(len(before), CUT, BACK, BACK - CUT, END)
     assert account([*before, birth(BACK), *REPLAY, *LIVE], window, "n", EVERY).missing == 0

@@ -55,7 +55,7 @@ def test_probe_does_nothing_without_confirmation() -> None:
     assert judged(lab) == ProbeVerdict("unknown", "none", ("ended early: declined by the user",))
 
 
-def test_no_restart_by_hand_leaves_that_step_out() -> None:
+def test_reboot_step_is_skipped_if_the_user_declines_it() -> None:
     lab = Lab(Policy(queue="disk"), answer=lambda question: not question.by_hand)
     assert [question.by_hand for question in lab.asked] == [False, True]
     assert lab.probe.findings.reboot is None
@@ -86,7 +86,7 @@ def test_the_outage_is_longer_than_one_and_a_half_keep_alives() -> None:
         assert least <= outage.away_ms < least + 1_000
 
 
-def test_a_dead_link_is_noticed_or_not() -> None:
+def test_probe_records_whether_the_device_detects_a_dead_link() -> None:
     plan = dataclasses.replace(SHORT, steps=("half_open",))
     found = Lab(Policy(), plan).probe.findings
     assert found.noticed_ms is not None and 3_000 <= found.noticed_ms < 4_500
@@ -100,7 +100,7 @@ def test_a_dead_link_is_noticed_or_not() -> None:
 
 
 @pytest.mark.parametrize("drops", ["oldest", "newest"])
-def test_overflow_tells_size_and_policy(drops: str) -> None:
+def test_overflow_step_measures_buffer_size_and_drop_policy(drops: str) -> None:
     plan = dataclasses.replace(SHORT, steps=("outage", "overflow"))
     lab = Lab(Policy(capacity=50, drops=drops), plan)
     overflow = lab.probe.findings.overflow
@@ -110,13 +110,13 @@ def test_overflow_tells_size_and_policy(drops: str) -> None:
     assert lab.asked[-1] == Question("Keep the node offline for 60 s to measure its buffer?")
 
 
-def test_overflow_is_asked_for_by_itself() -> None:
+def test_overflow_step_needs_its_own_confirmation() -> None:
     lab = Lab(Policy(), dataclasses.replace(SHORT, steps=STEPS), answer=lambda question: "buffer" not in question.text)
     assert lab.probe.findings.overflow is None
     assert lab.probe.findings.skipped["overflow"] == "declined by the user"
 
 
-def test_facts_of_the_connection_are_noted() -> None:
+def test_probe_records_the_connection_details() -> None:
     found = Lab(Policy(), dataclasses.replace(SHORT, steps=())).probe.findings
     assert found.connect is not None and found.connect.keep_alive_s == 2
     assert (found.data_qos(), found.counter, found.client_ids) == (1, "Counter", {"press"})
@@ -137,12 +137,12 @@ def test_too_little_data_ends_the_probe() -> None:
     assert judged(lab).verdict == "unknown"
 
 
-def test_a_counter_that_is_named_must_be_there() -> None:
+def test_probe_uses_the_counter_metric_that_the_user_names() -> None:
     lab = Lab(Policy(), dataclasses.replace(SHORT, counter="Level", steps=()))
     assert lab.probe.findings.counter == "Level"
 
 
-def test_the_interval_is_that_of_the_counter() -> None:
+def test_publish_interval_is_measured_on_the_counter_metric() -> None:
     lab = Lab(Policy(others=3), dataclasses.replace(SHORT, steps=()))
     assert 150 <= lab.probe.findings.interval_ms <= 250
 
@@ -152,6 +152,6 @@ def test_missing_counter_ends_the_probe() -> None:
     assert lab.probe.findings.failed == "no data with the counter None arrived"
 
 
-def test_a_message_acknowledged_before_the_fault_takes_effect_is_not_expected_again() -> None:
+def test_message_acknowledged_before_the_fault_is_not_expected_again() -> None:
     found = Lab(Policy(), lag_ms=2000).probe.findings
     assert found.unacked and found.resent == found.unacked

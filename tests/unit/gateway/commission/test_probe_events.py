@@ -39,7 +39,7 @@ def read(eyes: ProbeEventReader, event: dict[str, Any]) -> Message:
     return sighting
 
 
-def test_a_connection_with_its_will() -> None:
+def test_connection_events_are_decoded_with_the_will() -> None:
     will = encode(Payload(1, [metric("bdSeq", 7)]))
     event = {
         "kind": "connected", "at": 3, "connection": 2, "client_id": "press", "version": 5, "clean": False,
@@ -53,7 +53,7 @@ def test_a_connection_with_its_will() -> None:
     assert ProbeEventReader().see({"kind": "refused", "at": 4}) == Refused(4)
 
 
-def test_a_birth_and_data_by_alias() -> None:
+def test_data_aliases_are_resolved_with_the_birth() -> None:
     eyes = ProbeEventReader()
     birth = read(eyes, published("spBv1.0/g/NBIRTH/e", BIRTH, qos=0))
     assert (birth.type, birth.device, birth.seq, birth.bdseq, birth.bdseq_type) == ("NBIRTH", "", 0, 7, DataType.Int64)
@@ -85,13 +85,13 @@ def test_unknown_alias_has_no_name() -> None:
     )
 
 
-def test_history_is_marked_by_any_metric_of_it() -> None:
+def test_message_is_historical_if_any_of_its_metrics_is() -> None:
     payload = Payload(9, [metric("a", 1, timestamp=7), metric("b", 2, timestamp=5, is_historical=True)], 1)
     found = read(ProbeEventReader(), published("spBv1.0/g/NDATA/e", payload))
     assert (found.historical, found.made_at) == (True, 5)
 
 
-def test_a_repetition_has_the_same_digest_whatever_its_flags() -> None:
+def test_duplicate_has_the_same_digest_regardless_of_its_flags() -> None:
     eyes = ProbeEventReader()
     payload = Payload(1, [metric("n", 1)], 1)
     first = read(eyes, published("spBv1.0/g/NDATA/e", payload))

@@ -44,7 +44,7 @@ def findings(qos: int = 1, **fields: Any) -> Findings:
         (findings(0, failed="it left"), "unknown", "none"),
     ],
 )
-def test_the_verdict(found: Findings, verdict: str, confidence: str) -> None:
+def test_findings_give_the_expected_verdict_and_confidence(found: Findings, verdict: str, confidence: str) -> None:
     judged = judge(found)
     assert (judged.verdict, judged.confidence) == (verdict, confidence)
 
@@ -79,7 +79,7 @@ def drafted(tmp_path: Path, lab: Lab, node: str = "Plant 1/Press_2") -> Profile:
     return read(path)
 
 
-def test_a_draft_is_a_profile_that_fits_the_node(tmp_path: Path) -> None:
+def test_drafted_profile_is_valid_and_matches_the_node(tmp_path: Path) -> None:
     lab = Lab(Policy(queue="disk"))
     profile = drafted(tmp_path, lab)
     assert (profile.name, profile.match.topic) == ("plant-1-press-2", ("Plant 1/Press_2",))
@@ -96,7 +96,7 @@ def test_a_draft_is_a_profile_that_fits_the_node(tmp_path: Path) -> None:
     assert profile.upgrade.possible
 
 
-def test_draft_for_a_store_and_forward_device(tmp_path: Path) -> None:
+def test_drafted_profile_records_native_store_and_forward(tmp_path: Path) -> None:
     profile = drafted(tmp_path, Lab(Policy(qos=0, historical=True)))
     native = profile.native
     assert (native.available, native.is_historical, native.original_timestamps) == (True, True, True)

@@ -74,7 +74,7 @@ def test_built_in_profiles_name_their_source(ours: dict[str, Profile]) -> None:
             assert profile.native.available, profile.name
 
 
-def test_the_types_have_the_fields_of_the_schema() -> None:
+def test_profile_classes_have_the_fields_of_the_schema() -> None:
     properties = profiles.schema()["properties"]
     assert {field.name for field in dataclasses.fields(Profile)} - {"path"} == set(properties)
     kinds = {**profiles._SECTIONS, "upgrade": profiles.Upgrade}
@@ -97,7 +97,7 @@ def test_a_profile_is_read_as_it_was_written(tmp_path: Path) -> None:
     assert profile.own
 
 
-def test_a_date_may_be_a_date(tmp_path: Path) -> None:
+def test_evidence_date_may_be_a_toml_date(tmp_path: Path) -> None:
     path = write(tmp_path, MINIMAL)
     path.write_text(path.read_text().replace('"2026-11-30"', "2026-11-30"))
     assert read(path).evidence.date == "2026-11-30"
@@ -116,7 +116,7 @@ def test_a_date_may_be_a_date(tmp_path: Path) -> None:
         ({name: value for name, value in MINIMAL.items() if name != "upgrade"}, "upgrade", "expected a table"),
     ],
 )
-def test_a_fault_names_file_key_and_what_is_expected(
+def test_profile_error_names_the_file_key_and_expected_value(
     tmp_path: Path, values: dict[str, Any], key: str, expected: str
 ) -> None:
     path = write(tmp_path, values)

@@ -28,7 +28,7 @@ def measure(*sessions: dict[str, Any], decoded: int = 0, lasts_s: int | None = N
     return queued_load(Load(rate=20, payload=400), Reading({}, []), Reading(status, sessions), flows, 10)
 
 
-def test_decoded_messages_are_the_load() -> None:
+def test_load_is_measured_from_decoded_messages_if_they_are_collected() -> None:
     found = measure(session(DECODER, "spBv1.0/#", 200), session("t", "uns/#", 2000, 2000), decoded=2000)
     load = found.load
     assert (load.rate, load.payload + load.topic, load.burst, load.collectors) == (200, 250, 10, 1)
@@ -36,7 +36,7 @@ def test_decoded_messages_are_the_load() -> None:
     assert found.stored == 0.25 * (250 + ENTRY_BYTES)
 
 
-def test_the_store_tells_the_size_of_messages_that_are_collected_at_once() -> None:
+def test_message_size_comes_from_the_store_if_queues_are_empty() -> None:
     found = measure(session("t", "a", 100), lasts_s=10_000)
     assert found.load.payload + found.load.topic == pytest.approx(564 - ENTRY_BYTES)
     assert found.stored is None and not found.load.sparkplug
@@ -49,6 +49,6 @@ def test_a_message_counts_once_and_only_if_it_is_queued(filters: list[str], rate
     assert (load.rate, load.collectors) == (rate, collectors)
 
 
-def test_without_a_collector_everything_counts() -> None:
+def test_without_a_collector_all_messages_count_as_load() -> None:
     assert measure().load == Load(rate=20, payload=400)
     assert measure(session(DECODER, "spBv1.0/#", 200), decoded=2000).load.rate == 220

@@ -29,7 +29,7 @@ LOAD = Load(rate=100, payload=100)
 BOARD = board("x86")
 
 
-def test_a_row_spills_into_overflow_pages_as_sqlite_has_it() -> None:
+def test_large_row_spills_into_overflow_pages_as_in_sqlite() -> None:
     assert pages_of(LOCAL_MAX)[1] == 0
     assert pages_of(LOCAL_MAX + 1)[1] == 1
     assert pages_of(100_000)[1] in (24, 25)
@@ -70,7 +70,7 @@ def test_prompt_online_collector_causes_almost_no_writes() -> None:
     assert prompt.years > 10 * late.years
 
 
-def test_packet_ids_cost_less_the_more_of_them_are_used() -> None:
+def test_packet_id_write_cost_per_message_falls_at_higher_rates() -> None:
     def a_message(rate: float) -> float:
         return ids_bytes_s(Load(rate=rate, payload=100)) / rate
 
@@ -79,7 +79,7 @@ def test_packet_ids_cost_less_the_more_of_them_are_used() -> None:
     assert a_message(100_000) == pytest.approx((FRAME + JOURNAL) / 8192)
 
 
-def test_commits_are_paced_once_the_allowance_is_spent() -> None:
+def test_commits_are_rate_limited_once_the_write_allowance_is_spent() -> None:
     load, pi = Load(rate=1000, payload=200, outage_s=3600), board("pi-4")
     fresh, spent = size(load, pi), size(load, pi, allowance=0)
     assert (fresh.per_commit, fresh.unpaced_s) == (20, 3600)
@@ -91,12 +91,12 @@ def test_commits_are_paced_once_the_allowance_is_spent() -> None:
     )  # the allowance and the reserve
 
 
-def test_bursts_leave_the_card_ten_years_but_a_steady_load_may_not() -> None:
+def test_sd_card_lasts_ten_years_with_bursts_but_not_with_a_steady_load() -> None:
     assert size(Load(rate=50, payload=200, away_days=20), board("pi-4")).years == pytest.approx(10, rel=0.02)
     assert size(Load(rate=50, payload=200, prompt=False), board("pi-4")).years < 2
 
 
-def test_sparkplug_as_it_was_measured() -> None:
+def test_model_matches_the_sparkplug_measurements() -> None:
     load = Load(rate=500, payload=1259, outage_s=86_400, sparkplug=True, compression=typical_compression(1259))
     sized = size(load, board("pi-4"))
     assert sized.disk_per_message == pytest.approx(235, rel=0.1)
@@ -117,12 +117,12 @@ def test_a_larger_payload_always_needs_more_disk(rate: int, sparkplug: bool, pro
     assert all(less < more for less, more in itertools.pairwise(disks))
 
 
-def test_the_model_has_the_brokers_figures() -> None:
+def test_model_constants_match_those_of_the_broker() -> None:
     assert Limits().qos0_delay_ms == model.QOS0_DELAY_MS
     assert (model.SCALE_SEGMENTS, model.SCALE_MAX) == (segments.SCALE_SEGMENTS, segments.SCALE_MAX)
 
 
-def test_the_budget_holds_the_outage_and_grows_with_it() -> None:
+def test_recommended_disk_quota_covers_the_outage_and_grows_with_it() -> None:
     short, long = size(LOAD, BOARD), size(dataclasses.replace(LOAD, outage_s=10 * LOAD.outage_s), BOARD)
     assert long.disk == pytest.approx(10 * short.disk)
     assert int(str(long.settings["store.max_bytes"]).removesuffix("MiB")) << 20 > long.disk
@@ -146,7 +146,7 @@ def test_load_that_does_not_fit_is_reported() -> None:
     assert size(LOAD, BOARD).fits
 
 
-def test_ram_grows_with_connections_and_with_the_time_away() -> None:
+def test_ram_grows_with_connections_and_outage_length() -> None:
     base = ram_bytes(LOAD, 1)
     assert ram_bytes(dataclasses.replace(LOAD, connections=1020), 1) - base == pytest.approx(6_400_000)
     assert ram_bytes(dataclasses.replace(LOAD, outage_s=7 * 86_400), 1) > base

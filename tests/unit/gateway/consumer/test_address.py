@@ -8,14 +8,14 @@ from gateway.consumer.address import address_of
 from gateway.consumer.source import DeclarationError
 
 
-def test_url_parts() -> None:
+def test_url_is_split_into_host_port_and_credentials() -> None:
     assert address_of("mqtt://gateway") == ("gateway", 1883, None, None, None)
     assert address_of("mqtt://user@gateway:1884/") == ("gateway", 1884, "user", None, None)
     assert address_of("mqtt://a%40b:p%3Aw@[::1]") == ("::1", 1883, "a@b", b"p:w", None)
     assert address_of("mqtt://user:old@gateway", password="new").password == b"new"
 
 
-def test_tls() -> None:
+def test_mqtts_url_enables_tls_with_certificate_verification() -> None:
     found = address_of("mqtts://gateway")
     assert found.port == 8883
     assert found.tls is not None

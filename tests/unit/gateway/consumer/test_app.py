@@ -54,7 +54,7 @@ def test_the_journal_is_named_after_the_client() -> None:
     assert Consumer("mqtt://nowhere", client_id="c", journal="/x/y").journal == Path("/x/y")
 
 
-def test_the_decorator_gives_the_handler_back() -> None:
+def test_subscribe_decorator_returns_the_handler() -> None:
     app = Consumer("mqtt://nowhere", client_id="c")
 
     def handler(message: Message[bytes]) -> int:
@@ -81,7 +81,7 @@ def consumer(broker: Broker, path: Path, name: str, **said: Any) -> Consumer:
     return Consumer(f"mqtt://127.0.0.1:{broker.port}", client_id=name, journal=path / "j", **said)
 
 
-async def test_complete_run(broker: Broker, tmp_path: Path) -> None:
+async def test_consumer_handles_messages_from_start_to_stop(broker: Broker, tmp_path: Path) -> None:
     app = consumer(broker, tmp_path, "run")
     got: list[bytes] = []
 
@@ -108,7 +108,7 @@ async def test_complete_run(broker: Broker, tmp_path: Path) -> None:
     await running
 
 
-async def test_a_failure_is_raised_and_the_message_comes_again(broker: Broker, tmp_path: Path) -> None:
+async def test_handler_failure_is_raised_and_the_message_is_redelivered(broker: Broker, tmp_path: Path) -> None:
     app = consumer(broker, tmp_path, "fails")
     got: list[bool] = []
 
@@ -131,7 +131,7 @@ async def test_a_failure_is_raised_and_the_message_comes_again(broker: Broker, t
     await running
 
 
-async def test_a_session_that_another_takes_ends_the_run(broker: Broker, tmp_path: Path) -> None:
+async def test_session_takeover_ends_the_run(broker: Broker, tmp_path: Path) -> None:
     app = consumer(broker, tmp_path, "taken")
     app.subscribe("taken/t")(print)
     running = asyncio.ensure_future(app.run())
@@ -142,7 +142,7 @@ async def test_a_session_that_another_takes_ends_the_run(broker: Broker, tmp_pat
     assert raised.value.code == 0x8E
 
 
-async def test_a_broker_that_is_not_there_yet(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_consumer_waits_for_a_broker_that_starts_later(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     late = Broker(tmp_path / "data")
     app = consumer(late, tmp_path, "early")
     app.subscribe("t")(print)
@@ -154,7 +154,7 @@ async def test_a_broker_that_is_not_there_yet(tmp_path: Path, caplog: pytest.Log
         await running
 
 
-def test_outgoing_message_fields() -> None:
+def test_outgoing_message_has_no_properties_by_default() -> None:
     assert Outgoing("t", b"", 1) == ("t", b"", 1, None)
 
 

@@ -128,7 +128,7 @@ async def test_lower_granted_qos_is_logged(tmp_path: Path, caplog: pytest.LogCap
 
 
 @pytest.mark.parametrize("code", [0, 0x10, 0x87, 0x97])
-async def test_a_publish_ends_with_the_code_of_the_broker(tmp_path: Path, code: int) -> None:
+async def test_publish_returns_the_reason_code_from_the_broker(tmp_path: Path, code: int) -> None:
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.code = code
     async with bench:
@@ -162,7 +162,7 @@ async def test_warns_if_the_session_cannot_queue(tmp_path: Path, caplog: pytest.
         assert said(caplog.records)[1:] == ["the broker no longer has the session; its queued messages are lost"]
 
 
-async def test_the_first_of_several_ends_the_wait() -> None:
+async def test_wait_ends_when_the_first_of_several_events_occurs() -> None:
     event, forever = asyncio.Event(), asyncio.Event()
     task = asyncio.ensure_future(forever.wait())
     waiting = asyncio.ensure_future(first(task, event, forever))  # type: ignore[arg-type]

@@ -47,7 +47,9 @@ def topics(peer: Peer) -> list[str]:
     return [message.topic for message in peer.published]
 
 
-async def test_a_copy_at_once_is_safe_when_the_broker_has_it(copies: Copies, peer: Peer, tmp_path: Path) -> None:
+async def test_immediate_copy_completes_when_the_broker_acknowledges_it(
+    copies: Copies, peer: Peer, tmp_path: Path
+) -> None:
     peer.open.clear()
     making = asyncio.ensure_future(copies.make(COPY, 0))
     await until(lambda: peer.log)
@@ -58,14 +60,14 @@ async def test_a_copy_at_once_is_safe_when_the_broker_has_it(copies: Copies, pee
     assert not (tmp_path / "j").exists()
 
 
-async def test_a_broker_that_is_full_for_a_while_is_asked_again(copies: Copies, peer: Peer) -> None:
+async def test_copy_is_retried_after_a_temporary_refusal(copies: Copies, peer: Peer) -> None:
     peer.codes = [0x97, 0x80, 0x83, 0]
     assert await copies.make(COPY, 0)
     assert topics(peer) == ["t"] * 4
 
 
 @pytest.mark.parametrize("code", [0x87, 0x90, 0x95, 0x99])
-async def test_a_broker_that_refuses_is_not_asked_again(
+async def test_copy_is_not_retried_after_a_permanent_refusal(
     copies: Copies, peer: Peer, code: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     peer.codes = [code]
@@ -80,7 +82,7 @@ async def test_copy_without_subscribers_is_logged(copies: Copies, peer: Peer, ca
 
 
 @pytest.mark.parametrize(("delay_s", "topic"), [(5, "$delayed/5/t"), (0.2, "$delayed/1/t"), (1.01, "$delayed/2/t")])
-async def test_the_broker_delays_where_it_can(
+async def test_copy_uses_delayed_publish_if_the_broker_supports_it(
     copies: Copies, peer: Peer, delay_s: float, topic: str, tmp_path: Path
 ) -> None:
     copies.through_broker = True
@@ -113,7 +115,7 @@ async def test_copy_that_the_broker_refuses_to_delay_goes_to_the_journal(copies:
     assert copies.journaled == 2
 
 
-async def test_many_at_once_are_one_commit(copies: Copies, clock: Clock, peer: Peer) -> None:
+async def test_concurrent_copies_are_journaled_in_one_commit(copies: Copies, clock: Clock, peer: Peer) -> None:
     assert all(await asyncio.gather(*[copies.make(COPY._replace(payload=b"%d" % i), 1) for i in range(500)]))
     assert copies.journaled == 500
     clock.ms += 1000
@@ -154,7 +156,7 @@ async def test_refused_copy_stays_in_the_journal(
     assert all("it stays in the journal" in line for line in said(caplog.records))
 
 
-async def test_a_journal_that_cannot_be_written_keeps_nothing(
+async def test_copy_fails_while_the_journal_cannot_be_written(
     peer: Peer, clock: Clock, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     copies = Copies(peer.publish, tmp_path / "none" / "j", clock)
@@ -188,7 +190,7 @@ async def test_a_journal_that_another_process_has_locked_is_waited_for(
     await copies.close()
 
 
-async def test_a_copy_that_cannot_be_sent_does_not_end_the_others(
+async def test_unsendable_copy_does_not_block_the_others(
     clock: Clock, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     sent: list[str] = []
@@ -245,7 +247,7 @@ async def test_a_topic_that_is_too_long_for_the_broker_to_delay_waits_in_the_jou
     await until(lambda: topics(peer) == ["t" * 65_535])
 
 
-async def test_unreachable_delay_fails_the_copy_and_blocks_nothing(
+async def test_excessive_delay_fails_the_copy_and_blocks_nothing(
     copies: Copies, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert not await copies.make(COPY, 2.0**70)

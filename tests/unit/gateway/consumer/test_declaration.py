@@ -58,7 +58,7 @@ def test_consumer_without_handlers_is_refused() -> None:
     [{"max_attempts": 3}, {"max_attempts": 3, "dead_letter": "dead"}, {"on_error": retry_after(1)},
      {"on_decode_error": retry_after(1)}],
 )  # fmt: skip
-def test_a_filter_with_retries_needs_a_topic(said: dict[str, Any]) -> None:
+def test_wildcard_filter_with_retries_needs_a_retry_topic(said: dict[str, Any]) -> None:
     with pytest.raises(DeclarationError, match="expected MqttFilter"):
         subscriptions([one(MqttFilter("press/#"), **said)], 5)
     assert wire(one(MqttFilter("press/#", retry_to="press/retry"), **said)) == {"press/#": 1}
@@ -67,11 +67,11 @@ def test_a_filter_with_retries_needs_a_topic(said: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     "said", [{}, {"dead_letter": "dead"}, {"max_attempts": 1}, {"on_error": drop()}, {"on_error": "retry"}]
 )
-def test_a_filter_that_makes_no_copies_needs_none(said: dict[str, Any]) -> None:
+def test_wildcard_filter_without_retries_needs_no_retry_topic(said: dict[str, Any]) -> None:
     assert wire(one(MqttFilter("press/#"), **said)) == {"press/#": 1}
 
 
-def test_attempts_on_3_1_1_are_refused_with_the_reason() -> None:
+def test_max_attempts_is_refused_on_mqtt_3_1_1_with_the_reason() -> None:
     with pytest.raises(DeclarationError, match=r"max_attempts needs MQTT 5\.0: attempts are counted in"):
         subscriptions([one(MqttTopic("t"), max_attempts=3)], 4)
     with pytest.raises(DeclarationError, match=r"shared subscriptions need MQTT 5\.0"):
@@ -79,7 +79,7 @@ def test_attempts_on_3_1_1_are_refused_with_the_reason() -> None:
     assert wire(one(MqttTopic("t"), dead_letter="dead"), version=4) == {"t": 1}
 
 
-def test_a_dead_letter_that_any_own_filter_reads_is_refused() -> None:
+def test_dead_letter_topic_that_matches_an_own_filter_is_refused() -> None:
     first = one(MqttTopic("a"), dead_letter="press/dead")
     for reader in (MqttFilter("press/#"), MqttTopic("press/dead"), MqttFilter("+/dead")):
         with pytest.raises(DeclarationError, match=r'dead_letter="press/dead" matches'):
@@ -88,7 +88,7 @@ def test_a_dead_letter_that_any_own_filter_reads_is_refused() -> None:
             subscriptions([first, one(reader, handler=other, shared="g")], 5)
 
 
-def test_a_dead_letter_that_is_a_topic_of_copies_is_refused() -> None:
+def test_dead_letter_topic_that_is_also_a_retry_topic_is_refused() -> None:
     first = one(MqttTopic("a"), dead_letter="again")
     second = one(MqttFilter("b/#", retry_to="again"), handler=other, max_attempts=2)
     for order in ([first, second], [second, first]):
@@ -98,14 +98,14 @@ def test_a_dead_letter_that_is_a_topic_of_copies_is_refused() -> None:
         subscriptions([one(MqttFilter("b/#", retry_to="again"), max_attempts=2, dead_letter="again")], 5)
 
 
-def test_copies_that_no_filter_reads_are_read_by_their_handler() -> None:
+def test_retry_topic_is_subscribed_unless_another_filter_covers_it() -> None:
     first = one(MqttFilter("press/#", retry_to="press-retry"), qos=2, max_attempts=3, shared="g")
     assert wire(first) == {"$share/g/press/#": 2, "$share/g/press-retry": 2}
     second = one(MqttTopic("press-retry"), handler=other)
     assert wire(first, second) == {"$share/g/press/#": 2, "press-retry": 1}
 
 
-def test_one_filter_is_one_subscription_whose_handlers_take_turns() -> None:
+def test_handlers_with_the_same_filter_share_one_subscription() -> None:
     made = subscriptions([one(MqttTopic("t")), one(MqttTopic("t"), handler=other)], 5)
     assert [[each.handler for each in subscription.registrations] for subscription in made] == [[handler, other]]
     with pytest.raises(DeclarationError, match="QoS 1 and 2"):
@@ -121,7 +121,7 @@ def test_identifiers_depend_on_the_filter_not_the_order() -> None:
     assert all(1 <= identifier <= 268_435_455 for identifier in there.values())
 
 
-def test_overlaps_are_refused_where_nothing_tells_them_apart() -> None:
+def test_overlapping_filters_are_refused_without_subscription_identifiers() -> None:
     def made(*filters: str) -> list[Subscription]:
         return subscriptions([one(MqttFilter(filter), handler=object()) for filter in filters], 5)
 
@@ -130,7 +130,7 @@ def test_overlaps_are_refused_where_nothing_tells_them_apart() -> None:
         check_overlaps(made("a/#", "b/#", "a/b"), "why")
 
 
-def test_handler_name() -> None:
+def test_handler_name_is_derived_from_the_callable() -> None:
     class Callee:
         async def method(self, message: object) -> None: ...
         async def __call__(self, message: object) -> None: ...

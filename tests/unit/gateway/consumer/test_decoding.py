@@ -50,27 +50,27 @@ def made(decode: Any, payload: bytes) -> Any:
     return found(payload)
 
 
-def test_bytes_are_the_payload() -> None:
+def test_bytes_type_needs_no_decoder() -> None:
     assert decoder(bytes) is None
     assert decoder("bytes") is None
 
 
 @pytest.mark.parametrize("decode", ["json", json])
-def test_json(decode: Any) -> None:
+def test_json_is_decoded_and_invalid_json_is_refused(decode: Any) -> None:
     assert made(decode, b'{"a": [1, null]}') == {"a": [1, None]}
     for bad in (b"{", b"\xff", b"", b"[" * 100_000):
         with pytest.raises(DecodeError, match="not JSON"):
             made(decode, bad)
 
 
-def test_text() -> None:
+def test_text_is_decoded_as_utf_8() -> None:
     assert made(str, "21,5 °C".encode()) == "21,5 °C"
     with pytest.raises(DecodeError, match="not UTF-8"):
         made(str, b"\xff")
 
 
 @pytest.mark.parametrize("decode", ["sparkplug", sparkplug])
-def test_sparkplug(decode: Any) -> None:
+def test_sparkplug_payload_is_decoded(decode: Any) -> None:
     payload = Payload(timestamp=1, seq=2, metrics=[Metric("a", datatype=DataType.Int32, value=-3)])
     value = made(decode, encode(payload))
     assert (value.seq, value.metrics[0].value) == (2, -3)
@@ -78,7 +78,7 @@ def test_sparkplug(decode: Any) -> None:
         made(decode, b"\xff\xff")
 
 
-def test_a_dataclass() -> None:
+def test_json_is_decoded_into_a_dataclass() -> None:
     value = made(Reading, b'{"press": 7, "celsius": 21, "spots": [{"x": 1, "y": 2.5}], "unknown": 1, "extra": [1]}')
     assert value == Reading(7, 21.0, None, [Spot(1.0, 2.5)], [1])
     assert isinstance(value.celsius, float)
@@ -98,25 +98,25 @@ def test_a_dataclass() -> None:
         (b'{"press": 7, "celsius": 1, "spots": [{"x": 1, "y": "a"}]}', r"Reading\.spots\[0\]\.y: expected float"),
     ],
 )
-def test_invalid_dataclass_input(payload: bytes, what: str) -> None:
+def test_invalid_dataclass_input_is_refused(payload: bytes, what: str) -> None:
     with pytest.raises(DecodeError, match=what):
         made(Reading, payload)
 
 
-def test_a_pydantic_model() -> None:
+def test_json_is_decoded_into_a_pydantic_model() -> None:
     assert made(Model, b'{"press": 7}').press == 7
     with pytest.raises(DecodeError, match="press"):
         made(Model, b"{}")
 
 
 @pytest.mark.parametrize(("kind", "payload", "value"), [(float, b"21.5", 21.5), (int, b" 42 ", 42)])
-def test_numbers(kind: Any, payload: bytes, value: float) -> None:
+def test_numbers_are_parsed_from_text(kind: Any, payload: bytes, value: float) -> None:
     assert made(kind, payload) == value
     with pytest.raises(DecodeError, match="not a number"):
         made(kind, b"21,5")
 
 
-def test_a_function() -> None:
+def test_function_can_be_used_as_a_decoder() -> None:
     whole: Callable[[bytes], int] = int
     assert made(lambda payload: whole(payload) + 1, b"41") == 42
     with pytest.raises(ValueError, match="invalid literal"):

@@ -73,7 +73,7 @@ async def test_one_delivery_for_several_filters_waits_for_all_handlers(
     await bench.dispatcher.finish(1)
 
 
-async def test_handlers_of_one_filter_take_turns(tmp_path: Path) -> None:
+async def test_handlers_of_one_filter_get_messages_round_robin(tmp_path: Path) -> None:
     readers = [Reader(), Reader()]
     bench = Bench(tmp_path, [Registration(reader, MqttTopic("t")) for reader in readers])
     await bench.start()
@@ -83,7 +83,7 @@ async def test_handlers_of_one_filter_take_turns(tmp_path: Path) -> None:
     await bench.dispatcher.finish(1)
 
 
-async def test_an_unknown_identifier_is_found_by_topic(tmp_path: Path) -> None:
+async def test_message_with_an_unknown_subscription_identifier_is_routed_by_topic(tmp_path: Path) -> None:
     reader = Reader()
     bench = Bench(tmp_path, [Registration(reader, MqttFilter("press/#"))])
     await bench.start()
@@ -103,7 +103,7 @@ async def test_unroutable_message_is_acknowledged_and_logged(tmp_path: Path, cap
 
 
 @pytest.mark.parametrize(("version", "why"), [(4, "MQTT 3.1.1 has none"), (5, "this broker has none")])
-async def test_without_identifiers_overlaps_do_not_start(tmp_path: Path, version: int, why: str) -> None:
+async def test_overlapping_filters_fail_at_start_without_identifiers(tmp_path: Path, version: int, why: str) -> None:
     bench = Bench(
         tmp_path, [Registration(Reader(), MqttFilter("press/#")), Registration(Reader(), MqttTopic("press/7"))], version
     )
@@ -158,7 +158,7 @@ async def test_failure_stops_all_handlers_and_the_first_is_raised(tmp_path: Path
     assert reader.got == []
 
 
-async def test_shutdown_waits_for_copies(tmp_path: Path) -> None:
+async def test_shutdown_waits_for_pending_retry_copies(tmp_path: Path) -> None:
     bench = Bench(tmp_path, [Registration(Reader(retry()), MqttTopic("t"), max_attempts=2)])
     await bench.start()
     bench.peer.open.clear()
@@ -185,6 +185,6 @@ async def test_shutdown_does_not_wait_for_an_unreachable_broker(tmp_path: Path) 
     assert given.answer == "left"
 
 
-async def test_two_handlers_of_one_name_are_two_in_the_stats(tmp_path: Path) -> None:
+async def test_handlers_with_the_same_name_have_separate_stats(tmp_path: Path) -> None:
     bench = Bench(tmp_path, [Registration(Reader(), MqttTopic("a")), Registration(Reader(), MqttTopic("b"))])
     assert list(bench.dispatcher.stats().handlers) == ["Reader", "Reader'"]

@@ -74,7 +74,7 @@ async def test_outcomes_are_returned_or_raised(
     await bench.end()
 
 
-async def test_one_worker_keeps_the_order_and_several_overlap(tmp_path: Path) -> None:
+async def test_one_worker_keeps_the_order_and_several_run_concurrently(tmp_path: Path) -> None:
     order: list[str] = []
 
     async def handler(message: Message[bytes]) -> None:
@@ -116,7 +116,9 @@ async def test_a_plain_function_runs_in_a_thread(tmp_path: Path) -> None:
     [("drop", ["ack t"]), ("retry", ["publish t", "puback t 0x00", "ack t"]), (let_go(), ["leave t"]),
      (retry_after(0), ["publish t", "puback t 0x00", "ack t"])],
 )  # fmt: skip
-async def test_on_error(tmp_path: Path, policy: Any, log: list[str], caplog: pytest.LogCaptureFixture) -> None:
+async def test_handler_exception_follows_the_on_error_policy(
+    tmp_path: Path, policy: Any, log: list[str], caplog: pytest.LogCaptureFixture
+) -> None:
     async def handler(message: Message[bytes]) -> None:
         raise ZeroDivisionError("a")
 
@@ -129,7 +131,7 @@ async def test_on_error(tmp_path: Path, policy: Any, log: list[str], caplog: pyt
     await bench.end()
 
 
-async def test_on_error_stop_leaves_the_message_and_takes_no_other(tmp_path: Path) -> None:
+async def test_stop_policy_leaves_the_message_unacknowledged_and_takes_no_more(tmp_path: Path) -> None:
     async def handler(message: Message[bytes]) -> None:
         raise ZeroDivisionError("a")
 
@@ -157,7 +159,7 @@ async def test_invalid_return_value_is_a_failure(tmp_path: Path, returned: objec
     await bench.end()
 
 
-async def test_a_handler_that_cancels_itself_lets_go(tmp_path: Path) -> None:
+async def test_handler_that_cancels_itself_leaves_its_message_unacknowledged(tmp_path: Path) -> None:
     async def handler(message: Message[bytes]) -> None:
         if message.topic == "a":
             raise asyncio.CancelledError
@@ -176,7 +178,7 @@ async def test_a_handler_that_cancels_itself_lets_go(tmp_path: Path) -> None:
      (retry_after(0), None, ["publish t", "puback t 0x00", "ack x"]),
      ("stop", "dead", ["leave x"])],
 )  # fmt: skip
-async def test_on_decode_error(
+async def test_decode_failure_follows_the_decode_error_policy(
     tmp_path: Path, policy: Any, dead_letter: str | None, log: list[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     called = False
@@ -199,7 +201,7 @@ async def test_on_decode_error(
 # Batches
 
 
-async def test_a_batch_closes_at_n(tmp_path: Path) -> None:
+async def test_batch_closes_at_its_maximum_size(tmp_path: Path) -> None:
     sizes: list[int] = []
 
     async def handler(batch: list[Message[bytes]]) -> None:
@@ -216,7 +218,7 @@ async def test_a_batch_closes_at_n(tmp_path: Path) -> None:
     await bench.end()
 
 
-async def test_a_batch_closes_20_ms_after_its_first(tmp_path: Path) -> None:
+async def test_batch_closes_20_ms_after_its_first_message(tmp_path: Path) -> None:
     loop = asyncio.get_running_loop()
     closed: list[float] = []
 
@@ -245,7 +247,7 @@ async def test_a_batch_closes_20_ms_after_its_first(tmp_path: Path) -> None:
         ([ack(), ack(), ack(), drop()], ["ack a", "ack b", "ack c"]),
     ],
 )
-async def test_outcomes_of_a_batch(
+async def test_batch_handler_outcomes_are_applied_to_its_messages(
     tmp_path: Path, returned: Any, log: list[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     async def handler(batch: list[Message[bytes]]) -> Any:
@@ -260,7 +262,7 @@ async def test_outcomes_of_a_batch(
     await bench.end()
 
 
-async def test_the_rest_of_a_short_list_is_retried_under_a_cap(tmp_path: Path) -> None:
+async def test_batch_messages_without_an_outcome_are_retried_if_max_attempts_is_set(tmp_path: Path) -> None:
     async def handler(batch: list[Message[bytes]]) -> list[Outcome]:
         return [ack()]
 
@@ -271,7 +273,7 @@ async def test_the_rest_of_a_short_list_is_retried_under_a_cap(tmp_path: Path) -
     await bench.end()
 
 
-async def test_one_wrong_answer_in_a_batch_is_one_failure(tmp_path: Path) -> None:
+async def test_invalid_outcome_in_a_batch_fails_only_its_message(tmp_path: Path) -> None:
     async def handler(batch: list[Message[bytes]]) -> list[object]:
         return [ack(), 5]
 
@@ -336,7 +338,7 @@ async def test_deliveries_of_qos_0_are_bounded(tmp_path: Path, caplog: pytest.Lo
     assert not await bench.handling.finish(0.01)
 
 
-async def test_running_handlers_finish_and_queued_deliveries_stay(tmp_path: Path) -> None:
+async def test_running_handlers_finish_and_queued_deliveries_stay_unacknowledged(tmp_path: Path) -> None:
     going = asyncio.Event()
 
     async def handler(message: Message[bytes]) -> None:
@@ -353,7 +355,7 @@ async def test_running_handlers_finish_and_queued_deliveries_stay(tmp_path: Path
 
 
 @pytest.mark.parametrize("batch", [None, 2])
-async def test_a_handler_that_does_not_finish_lets_go(tmp_path: Path, batch: int | None) -> None:
+async def test_stuck_handler_leaves_its_messages_unacknowledged_at_shutdown(tmp_path: Path, batch: int | None) -> None:
     async def handler(message: object) -> None:
         await asyncio.Event().wait()
 

@@ -37,7 +37,7 @@ def vars_of(properties: Properties) -> dict[str, str]:
     return {name: repr(getattr(properties, name)) for name in names}
 
 
-def test_a_message_comes_back_as_it_was(tmp_path: Path) -> None:
+def test_message_round_trips_through_the_journal(tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     journal.add([(full(), 10), (Outgoing("t", b"", 1), 5)], 100)
     assert [shown(one.message) for one in journal.due(110, 9)] == [shown(Outgoing("t", b"", 1)), shown(full())]
@@ -103,7 +103,7 @@ def test_invalid_row_is_set_aside(tmp_path: Path, frame: object) -> None:
     assert database.execute("SELECT count(*) FROM damaged").fetchone() == (1,)
 
 
-def test_a_file_that_is_locked_says_so(tmp_path: Path) -> None:
+def test_locked_file_raises_a_busy_error(tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     other = sqlite3.connect(tmp_path / "j", isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
@@ -115,7 +115,7 @@ def test_a_file_that_is_locked_says_so(tmp_path: Path) -> None:
     assert journal.count() == 1
 
 
-def test_all_of_a_commit_or_nothing(tmp_path: Path) -> None:
+def test_journal_writes_are_atomic(tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     database = sqlite3.connect(tmp_path / "j")
     database.execute(
@@ -142,7 +142,7 @@ def test_forced_read_only_disk_fails_the_write(tmp_path: Path) -> None:
     journal.close()
 
 
-def test_versions_with_the_wal_reset_bug() -> None:
+def test_sqlite_versions_with_the_wal_reset_bug_are_recognized() -> None:
     assert all(map(has_wal_reset_bug, [(3, 40, 1), (3, 44, 5), (3, 46, 1), (3, 50, 6), (3, 51, 2)]))
     assert not any(map(has_wal_reset_bug, [(3, 44, 6), (3, 50, 7), (3, 51, 3), (3, 53, 0)]))
 

@@ -25,13 +25,13 @@ def test_json_has_one_object_per_line() -> None:
     }  # fmt: skip
 
 
-def test_text() -> None:
+def test_text_line_has_the_level_message_and_fields() -> None:
     assert TextLines().format(record()) == "warning a is slow"
     assert TextLines().format(record(topic="t", qos=1)) == "warning a is slow (topic=t qos=1)"
 
 
 @pytest.mark.parametrize("lines", [JsonLines(), TextLines()])
-def test_a_traceback_is_there(lines: logging.Formatter) -> None:
+def test_log_line_includes_the_traceback(lines: logging.Formatter) -> None:
     try:
         raise KeyError("k")
     except KeyError:

@@ -8,7 +8,7 @@ from gateway.mqtt.packets import Properties
 from tests.unit.gateway.consumer.rig import Given
 
 
-def test_message_fields() -> None:
+def test_message_exposes_its_fields_and_properties() -> None:
     properties = Properties()
     properties.content_type, properties.response_topic, properties.correlation_data = "text/plain", "answers", b"7"
     properties.message_expiry_interval = 60
@@ -25,7 +25,7 @@ def test_message_fields() -> None:
     ("says", "answer"),
     [("aaa", "ack"), ("laa", "left"), ("aal", "left"), ("lll", "left"), ("aa", ""), ("la", "")],
 )
-def test_a_joint_delivery_is_answered_when_all_are_done_with_it(says: str, answer: str) -> None:
+def test_shared_delivery_is_acknowledged_after_all_its_handlers_finish(says: str, answer: str) -> None:
     given = Given("t", b"", 1)
     joint = Joint(given, 3)
     for one in says:

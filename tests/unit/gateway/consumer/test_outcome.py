@@ -11,7 +11,7 @@ from gateway.consumer.outcome import Kind, Outcome, ack, drop, let_go, retry, re
     ("made", "kind"),
     [(ack(), Kind.ACK), (drop(), Kind.DROP), (retry(), Kind.RETRY), (let_go(), Kind.LET_GO)],
 )
-def test_each_function_makes_its_kind(made: Outcome, kind: Kind) -> None:
+def test_each_outcome_function_returns_its_own_kind(made: Outcome, kind: Kind) -> None:
     assert made.kind is kind
     assert str(made) == kind.value
 

@@ -63,7 +63,7 @@ def said(qos: int, count: int, outcome: Outcome, declared: Declared) -> list[str
         (retry(), Declared(1, None, None), 0, ["give up", "ack"], ["give up"]),
     ],
 )
-def test_settlement_table(
+def test_each_outcome_gives_the_expected_actions_at_each_qos(
     outcome: Outcome, declared: Declared, count: int, with_ack: list[str], without: list[str]
 ) -> None:
     assert said(1, count, outcome, declared) == with_ack
@@ -76,7 +76,9 @@ DECLARED = st.builds(Declared, st.none() | st.integers(1, 9), st.none() | st.jus
 
 
 @given(st.integers(0, 2), st.integers(0, 10), OUTCOMES, DECLARED)
-def test_settlement_invariants(qos: int, count: int, outcome: Outcome, declared: Declared) -> None:
+def test_actions_satisfy_the_invariants_for_any_outcome(
+    qos: int, count: int, outcome: Outcome, declared: Declared
+) -> None:
     actions = settle(qos, count, outcome, declared)
     kinds = [type(action) for action in actions]
     assert (Acknowledge in kinds) + (Leave in kinds) == (1 if qos else 0)
@@ -99,17 +101,17 @@ def test_undecodable_message_is_dead_lettered_or_dropped(qos: int) -> None:
     [("0", 0), ("3", 3), ("007", 7), ("", 0), ("x", 0), ("-1", 0), ("+3", 0), ("3.0", 0), (" 3", 0), ("³", 0), ("٣", 0),
      ("18446744073709551615", 2**64 - 1), ("18446744073709551616", 0), ("9" * 5000, 0)],
 )  # fmt: skip
-def test_a_count_that_is_malformed_is_0(value: str, count: int) -> None:
+def test_malformed_retry_count_is_read_as_0(value: str, count: int) -> None:
     assert count_of([("a", "1"), (RETRY_COUNT, value)]) == count
     assert count_of([("tries", value)], "tries") == count
 
 
-def test_an_absent_count_is_0() -> None:
+def test_absent_retry_count_is_read_as_0() -> None:
     assert count_of([]) == 0
     assert count_of([("x-ruststream-retry-counts", "4")]) == 0
 
 
-def test_the_count_replaces_every_other() -> None:
+def test_new_retry_count_replaces_all_earlier_count_properties() -> None:
     before = [("a", "1"), (RETRY_COUNT, "x"), ("b", "2"), (RETRY_COUNT, "7"), ("a", "1")]
     assert counted(before, 2) == [("a", "1"), ("b", "2"), ("a", "1"), (RETRY_COUNT, "2")]
     assert count_of(counted(before, 2)) == 2

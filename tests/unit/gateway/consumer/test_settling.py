@@ -54,7 +54,7 @@ class Bench:
 
 
 @pytest.mark.parametrize("qos", [1, 2])
-async def test_the_copy_is_safe_before_the_acknowledgement(tmp_path: Path, qos: int) -> None:
+async def test_retry_copy_is_confirmed_before_the_original_is_acknowledged(tmp_path: Path, qos: int) -> None:
     bench = Bench(tmp_path, max_attempts=3)
     bench.peer.open.clear()
     bench.settler.settle(bench.given(qos=qos), retry())
@@ -66,7 +66,7 @@ async def test_the_copy_is_safe_before_the_acknowledgement(tmp_path: Path, qos: 
     assert bench.peer.published[0].qos == 1
 
 
-async def test_a_copy_has_all_the_message_had_and_its_count(tmp_path: Path) -> None:
+async def test_retry_copy_keeps_the_message_properties_and_adds_a_retry_count(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     bench.copies.through_broker = True
     await bench.settle(bench.given(count="1", expiry_s=60), retry_after(5))
@@ -81,7 +81,7 @@ async def test_a_copy_has_all_the_message_had_and_its_count(tmp_path: Path) -> N
     assert bench.stats.delayed == 1
 
 
-async def test_a_dead_letter_is_unchanged(tmp_path: Path) -> None:
+async def test_dead_letter_keeps_the_original_message_unchanged(tmp_path: Path) -> None:
     bench = Bench(tmp_path, max_attempts=2, dead_letter="dead")
     assert await bench.settle(bench.given(count="1"), retry()) == ["publish dead", "puback dead 0x00", "ack t"]
     properties = bench.peer.published[0].properties
@@ -90,13 +90,13 @@ async def test_a_dead_letter_is_unchanged(tmp_path: Path) -> None:
     assert bench.stats.dead_lettered == 1
 
 
-async def test_a_copy_of_qos_0_is_acknowledged_too(tmp_path: Path) -> None:
+async def test_retry_copy_of_a_qos_0_message_is_published_at_qos_1(tmp_path: Path) -> None:
     bench = Bench(tmp_path, max_attempts=2)
     assert await bench.settle(bench.given(qos=0), retry()) == ["publish t", "puback t 0x00"]
     assert bench.peer.published[0].qos == 1
 
 
-async def test_on_3_1_1_a_copy_has_no_properties(tmp_path: Path) -> None:
+async def test_retry_copy_has_no_properties_on_mqtt_3_1_1(tmp_path: Path) -> None:
     bench = Bench(tmp_path, version=4, dead_letter="dead")
     await bench.settle(bench.given(), retry())
     assert bench.peer.published[0].properties is None
@@ -111,7 +111,7 @@ async def test_rejected_copy_leaves_the_original_unacknowledged(tmp_path: Path, 
     assert (bench.stats.copies_refused, bench.stats.left, bench.left) == (1, qos, qos)
 
 
-async def test_a_copy_that_is_under_way_at_the_end_leaves_its_original(tmp_path: Path) -> None:
+async def test_original_stays_unacknowledged_if_its_copy_is_cancelled_in_flight(tmp_path: Path) -> None:
     bench = Bench(tmp_path, max_attempts=2)
     bench.peer.open.clear()
     bench.settler.settle(bench.given(), retry())
@@ -123,7 +123,7 @@ async def test_a_copy_that_is_under_way_at_the_end_leaves_its_original(tmp_path:
     assert bench.log == ["publish t", "leave t"]
 
 
-async def test_message_that_expires_first_needs_no_copy(tmp_path: Path) -> None:
+async def test_message_that_expires_before_its_retry_is_not_copied(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     assert await bench.settle(bench.given(expiry_s=5), retry_after(5)) == ["ack t"]
     assert bench.stats.expired == 1
@@ -132,7 +132,7 @@ async def test_message_that_expires_first_needs_no_copy(tmp_path: Path) -> None:
     await bench.copies.close()
 
 
-async def test_a_topic_made_for_each_delivery(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_retry_topic_is_computed_per_delivery(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     def again(message: Message[Any]) -> str:
         if message.topic == "press/0":
             raise KeyError("press")
@@ -147,7 +147,7 @@ async def test_a_topic_made_for_each_delivery(tmp_path: Path, caplog: pytest.Log
 
 
 @pytest.mark.parametrize("outcome", [ack(), drop()])
-async def test_at_qos_0_an_acknowledgement_is_unsupported(
+async def test_settling_a_qos_0_message_is_reported_as_unsupported(
     tmp_path: Path, outcome: Outcome, caplog: pytest.LogCaptureFixture
 ) -> None:
     bench = Bench(tmp_path)
@@ -162,7 +162,9 @@ async def test_at_qos_0_an_acknowledgement_is_unsupported(
     assert bench.stats.unsupported == 3
 
 
-async def test_a_retry_with_nothing_declared_stays(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_retry_without_a_retry_policy_leaves_the_message_unacknowledged(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     bench = Bench(tmp_path, MqttFilter("t", retry_to=lambda message: 1 / 0))  # type: ignore[arg-type]
     for _ in range(2):
         bench.log.clear()
@@ -172,7 +174,7 @@ async def test_a_retry_with_nothing_declared_stays(tmp_path: Path, caplog: pytes
     assert (bench.stats.left, bench.left, bench.stats.unsupported) == (2, 2, 2)
 
 
-async def test_a_dead_letter_needs_no_topic_for_copies(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_dead_lettering_needs_no_retry_topic(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     def never(message: Message[Any]) -> str:
         raise AssertionError("asked for a topic")
 
@@ -181,13 +183,13 @@ async def test_a_dead_letter_needs_no_topic_for_copies(tmp_path: Path, caplog: p
     assert (bench.log, caplog.records) == (["publish dead", "puback dead 0x00", "ack t"], [])
 
 
-async def test_let_go_sends_nothing(tmp_path: Path) -> None:
+async def test_let_go_outcome_sends_no_packet(tmp_path: Path) -> None:
     bench = Bench(tmp_path, max_attempts=2, dead_letter="dead")
     assert await bench.settle(bench.given(), let_go()) == ["leave t"]
     assert bench.stats.unsupported == 0
 
 
-async def test_undecodable_message(tmp_path: Path) -> None:
+async def test_undecodable_message_is_dead_lettered_or_else_dropped(tmp_path: Path) -> None:
     bench = Bench(tmp_path, dead_letter="dead")
     bench.settler.undecoded(bench.given())
     await until(lambda: not bench.settler.tasks)

@@ -26,13 +26,13 @@ def test_invalid_filter_is_refused(filter: str) -> None:
         MqttFilter(filter)
 
 
-def test_a_share_is_not_written_into_the_filter() -> None:
+def test_share_prefix_in_a_filter_is_refused() -> None:
     with pytest.raises(DeclarationError, match='shared="GROUP"'):
         MqttFilter("$share/g/a")
 
 
 @pytest.mark.parametrize("retry_to", ["a/+", "#", ""])
-def test_copies_need_a_topic(retry_to: str) -> None:
+def test_invalid_retry_topic_is_refused(retry_to: str) -> None:
     with pytest.raises(DeclarationError, match="retry_to"):
         MqttFilter("a/#", retry_to=retry_to)
 
@@ -50,7 +50,7 @@ def test_topic_is_its_own_retry_topic() -> None:
      ("+/+", "/#", True),
      ("a/b/#", "a/+", True), ("a/b/c/#", "a/+", False)],
 )  # fmt: skip
-def test_overlap(one: str, other: str, expected: bool) -> None:
+def test_filter_overlap_is_detected_in_either_order(one: str, other: str, expected: bool) -> None:
     assert overlap(one, other) is expected
     assert overlap(other, one) is expected
 

@@ -16,7 +16,7 @@ from gateway.consumer.app import (
 from gateway.consumer.testing import TestConsumer
 
 
-async def test_a_retry_comes_back_until_the_dead_letter() -> None:
+async def test_retried_message_is_redelivered_until_it_is_dead_lettered() -> None:
     app = Consumer("mqtt://nowhere", client_id="c")
     attempts: list[int] = []
 
@@ -36,7 +36,7 @@ async def test_a_retry_comes_back_until_the_dead_letter() -> None:
         assert test.stats.handlers["handler"].dead_lettered == 2
 
 
-async def test_time_passes_when_the_test_says_so() -> None:
+async def test_virtual_time_advances_only_on_request() -> None:
     app = Consumer("mqtt://nowhere", client_id="c")
     seen: list[tuple[str, int]] = []
 
@@ -69,7 +69,7 @@ async def test_unacknowledged_deliveries_are_recorded() -> None:
         assert (test.stats.unsettled, test.stats.slots, test.stats.receive_maximum) == (3, 3, 4)
 
 
-async def test_a_failure_is_raised_at_the_end() -> None:
+async def test_handler_exception_is_raised_when_the_test_consumer_exits() -> None:
     app = Consumer("mqtt://nowhere", client_id="c")
 
     @app.subscribe("t")

@@ -32,7 +32,7 @@ def test_publisher_waits_for_the_engine_and_nothing_is_written_locally() -> None
     assert stored(broker) == []
 
 
-def test_local_disk_acknowledges_for_a_slow_local_reader() -> None:
+def test_message_for_a_slow_local_subscriber_is_stored_then_acknowledged() -> None:
     broker = with_engine()
     device = TimedClient(broker, "device", persistent=True)
     device.subscribe("plant/#")
@@ -82,7 +82,7 @@ def test_engine_backlog_survives_a_crash() -> None:
     assert broker.store.segments == {}
 
 
-def test_crash_repeats_few_drained_messages() -> None:
+def test_crash_redelivers_at_most_16_drained_messages() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -119,7 +119,7 @@ def test_uncommitted_progress_is_counted_until_stored() -> None:
     assert not port.take_news()
 
 
-def test_failing_disk_is_not_waited_for() -> None:
+def test_drain_does_not_wait_for_a_failing_disk() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -133,7 +133,7 @@ def test_failing_disk_is_not_waited_for() -> None:
     assert port_of(broker).repeats() == 0
 
 
-def test_hanging_disk_is_not_waited_for() -> None:
+def test_drain_does_not_wait_for_a_hanging_disk() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -196,7 +196,7 @@ def test_a_rejected_qos_0_message_is_counted() -> None:
     assert row["drops"] == {"too_large": 1}
 
 
-def test_full_driver_pauses_further_appends() -> None:
+def test_full_engine_driver_buffer_pauses_appends() -> None:
     broker = with_engine()
     p = publisher(broker)
     port_of(broker).unsent(10_000_000, broker.now)

@@ -8,7 +8,7 @@ WILL = (STATE, b"{}", 1, True)
 DATA = "spBv1.0/g/NDATA/n"
 
 
-def test_a_client_that_takes_the_place_of_the_host_does_not_inherit_its_subscriptions() -> None:
+def test_client_replacing_the_host_does_not_inherit_its_subscriptions() -> None:
     b = broker(host_topics=[STATE])
     other = connect(b, "other", will=WILL)
     other.drop()
@@ -20,7 +20,7 @@ def test_a_client_that_takes_the_place_of_the_host_does_not_inherit_its_subscrip
     assert not b.router.host.receives(DATA)
 
 
-def test_the_host_receives_only_what_it_may_read() -> None:
+def test_host_receives_only_topics_its_acl_allows() -> None:
     b = broker(host_topics=[STATE], acl=Acl([Rule(True, READ | WRITE, "#"), Rule(False, READ, DATA)], [], {}))
     host = connect(b, "host", will=WILL)
     host.subscribe("spBv1.0/g/#")

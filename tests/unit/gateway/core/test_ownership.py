@@ -48,7 +48,7 @@ def violations(source: str, module: Path) -> list[str]:
     return found
 
 
-def test_only_owners_change_their_fields() -> None:
+def test_state_fields_are_changed_only_by_the_owning_module() -> None:
     for path in [*GATEWAY.glob("core/**/*.py"), *GATEWAY.glob("net/*.py"), *GATEWAY.glob("services/**/*.py")]:
         assert violations(path.read_text(), path) == [], path
 
@@ -66,7 +66,7 @@ def test_only_owners_change_their_fields() -> None:
         "d.backlog.ahead.add(1)",
     ],
 )
-def test_a_foreign_change_is_found(code: str) -> None:
+def test_field_change_outside_the_owning_module_is_detected(code: str) -> None:
     assert violations(f"def f(): {code}", Path("other.py"))
 
 
@@ -78,5 +78,5 @@ def test_drivers_reach_the_core_only_through_the_router() -> None:
     assert modules_with(r"router\.core\b", "net", "server", "store", "services", "commission") == []
 
 
-def test_the_engine_attaches_to_the_publish_path_in_the_route() -> None:
+def test_only_the_route_cache_refers_to_the_engine_in_the_publish_path() -> None:
     assert modules_with(r"core\.engine\b", "core/inbound", "core/routing", "core/outbound") == ["route_cache.py"]

@@ -57,7 +57,7 @@ def with_dead_letters(topic: str, qos: int = 2) -> ScriptedRemote:
 
 
 @pytest.mark.parametrize("topic", ["", "dead/up"])
-def test_dead_letters_return_to_the_uplink_alone(topic: str) -> None:
+def test_requeued_dead_letters_go_only_to_their_uplink(topic: str) -> None:
     remote = with_dead_letters(topic)
     b = remote.b
     connect(b, "other").subscribe("t", qos=1)
@@ -87,7 +87,7 @@ def test_a_requeue_ends_when_its_copies_are_delivered_before_their_commit() -> N
     assert finished(b, "") == 2
 
 
-def test_a_crash_during_a_replay_loses_nothing() -> None:
+def test_crash_during_a_dead_letter_requeue_loses_nothing() -> None:
     remote = with_dead_letters("")
     b = remote.b
     assert remote.peer is not None
@@ -102,7 +102,7 @@ def test_a_crash_during_a_replay_loses_nothing() -> None:
     assert session_of(b, "$dead/up").owed() + session_of(b, "$uplink/up").owed() == 2
 
 
-def test_a_suspect_is_dropped() -> None:
+def test_suspected_poison_message_can_be_dropped() -> None:
     b = gateway(uplink(Rule(OUT, "t")))
     first = b.router.core.log.next_seq
     fill(b, "t", 2)

@@ -30,7 +30,7 @@ def test_the_first_packet_must_be_a_connect() -> None:
     assert router.take_log() == []
 
 
-def test_connection_limit() -> None:
+def test_router_reports_full_at_the_connection_limit() -> None:
     limits = Limits()
     limits.max_connections = 2
     router = Router(limits, None, 0, 1)

@@ -28,7 +28,7 @@ def test_all_state_is_restored() -> None:
     assert not b.store.segments
 
 
-def test_a_damaged_state_row_means_that_all_is_sent_again() -> None:
+def test_damaged_session_state_row_causes_redelivery_of_all_messages() -> None:
     b = filled()
     sid = session_of(b, "a").sid
     b.store.cursors[sid] = b.store.cursors[sid][:-1]
@@ -37,7 +37,7 @@ def test_a_damaged_state_row_means_that_all_is_sent_again() -> None:
     assert any("damaged" in line for line in b.router.take_log() + b.router.take_alarms())
 
 
-def test_damaged_targets_are_read_from_the_records() -> None:
+def test_damaged_target_list_is_rebuilt_from_the_records() -> None:
     b = filled()
     id = next(iter(b.store.segments))
     last, targets, records = b.store.segments[id]
@@ -59,7 +59,7 @@ def test_segment_with_damaged_targets_and_records_is_reported_and_dropped() -> N
     assert id not in b.store.segments
 
 
-def test_a_damaged_retained_message_and_will_are_left_out() -> None:
+def test_damaged_retained_message_and_will_are_skipped_at_startup() -> None:
     b = broker()
     connect(b, "p").put("r", b"kept", 1, retain=True)
     connect(b, "s", will=("w", b"gone", 1, False))
@@ -72,7 +72,7 @@ def test_a_damaged_retained_message_and_will_are_left_out() -> None:
     assert len([line for line in log if "damaged" in line]) == 2
 
 
-def test_a_group_without_members_ends_with_the_start() -> None:
+def test_shared_group_without_members_is_removed_at_startup() -> None:
     """The group has no durable member left, so its queue could never be drained."""
     b = broker()
     client = connect(b, "s")
@@ -87,7 +87,7 @@ def test_a_group_without_members_ends_with_the_start() -> None:
     assert not b.store.segments
 
 
-def test_a_group_whose_row_is_lost_is_made_anew() -> None:
+def test_shared_group_whose_row_is_lost_is_recreated() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("$share/g/t", qos=1)
@@ -101,7 +101,7 @@ def test_a_group_whose_row_is_lost_is_made_anew() -> None:
     assert read(b, "s") == [b"0", b"1"]
 
 
-def test_sids_and_positions_are_never_given_twice() -> None:
+def test_session_ids_and_log_offsets_are_never_reused() -> None:
     b = filled()
     sids = set(b.store.sessions)
     b.crash()

@@ -5,7 +5,7 @@ from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 
 
-def test_acknowledgements_leave_with_their_commit_and_in_order() -> None:
+def test_acknowledgements_are_sent_in_order_after_their_commit() -> None:
     b = broker()
     connect(b, "away").subscribe("t", qos=1)
     giver = TimedClient(b, "giver")
@@ -18,14 +18,14 @@ def test_acknowledgements_leave_with_their_commit_and_in_order() -> None:
     assert giver.pids(mqtt.PUBACK) == first[1:]
 
 
-def test_packet_ids_may_be_used_when_their_block_is_on_disk() -> None:
+def test_packet_ids_are_usable_once_their_reservation_is_committed() -> None:
     b = broker()
     connect(b, "s")
     s = session_of(b, "s")
     assert s.packet_ids.end == s.packet_ids.wanted > 0
 
 
-def test_disconnected_client_gets_nothing() -> None:
+def test_commit_completes_after_its_publisher_disconnected() -> None:
     b = broker()
     connect(b, "away").subscribe("t", qos=1)
     giver = TimedClient(b, "giver")

@@ -32,7 +32,7 @@ def test_unrequested_read_result_is_ignored() -> None:
     assert backlog_of(b, "s").count == 9
 
 
-def test_an_answer_counts_once() -> None:
+def test_read_result_is_applied_only_once() -> None:
     b = rig("s")
     core = core_of(b)
     ((token, ids),) = asked(b, "s")

@@ -93,7 +93,7 @@ def test_long_store_failure_refuses_publishes(version: int) -> None:
     assert not b.store.segments
 
 
-def test_a_refused_id_is_free_again_also_after_a_crash_and_without_its_connection() -> None:
+def test_refused_packet_id_is_freed_even_after_a_crash_or_disconnect() -> None:
     """Else the next message of that id is taken for a duplicate and lost."""
     b, _, publisher = trouble(5)
     publisher.publish("t", b"1", 2, pid=7)
@@ -128,7 +128,7 @@ def test_commit_in_progress_is_not_refused() -> None:
     assert not b.store.segments
 
 
-def test_a_delivery_whose_id_cannot_be_stored_waits_when_its_message_is_on_disk() -> None:
+def test_stored_qos_2_message_is_kept_while_its_id_cannot_be_committed() -> None:
     b = broker(error_hold_ms=2_000)
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=2)
@@ -149,7 +149,7 @@ def test_a_delivery_whose_id_cannot_be_stored_waits_when_its_message_is_on_disk(
     assert core_of(b).ledger.drops(session_of(b, "s").sid) == {"disk": 1}
 
 
-def test_qos_0_goes_on_while_the_store_fails() -> None:
+def test_qos_0_is_still_delivered_while_the_store_fails() -> None:
     b, client, publisher = trouble(5)
     publisher.publish("t", b"1", 1)
     b.fail()

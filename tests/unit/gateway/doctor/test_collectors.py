@@ -43,7 +43,7 @@ V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}
         ({"asked": {"line/#": 1, "line/#/x": 0x80}}, {}, "subscription_refused", "topics", "always"),
     ],
 )  # fmt: skip
-def test_non_persistent_collector_session(
+def test_non_persistent_collector_session_is_reported(
     collector: dict[str, Any], session: dict[str, Any], code: str, setting: str, loses: str
 ) -> None:
     found = only(scene(collector=collector, session=session))
@@ -65,7 +65,7 @@ def test_a_drain_rate_below_the_traffic_never_catches_up() -> None:
     assert codes(scene(session={"drain_rate": 100, "rate": 50.0}, gateway=roomy)) == []
 
 
-def test_a_declared_collector_without_any_subscription() -> None:
+def test_declared_collector_without_a_subscription_is_reported() -> None:
     declared = {"collectors": (CollectorRule("h", HISTORIAN, "other", ("line/#",)),)}
     found = codes(
         scene(collector={"asked": {}}, session={"subscriptions": {}}, route={"targets": {}}, gateway=declared)
@@ -73,7 +73,7 @@ def test_a_declared_collector_without_any_subscription() -> None:
     assert "subscription_missing" in found
 
 
-def test_a_reader_of_decoded_topics_is_the_end_of_a_sparkplug_flow() -> None:
+def test_subscriber_of_decoded_topics_is_the_sparkplug_flow_collector() -> None:
     route = {"topic": "spBv1.0/g/NDATA/e", "sparkplug": True, "targets": {"$sparkplug/decoded": 1}}
     decoded = {"prefix": "uns", "session": "$sparkplug/decoded", "error": None, "dead_letters": 0, "dropped": 0}
     for topic, collectors in (("uns/g/#", [HISTORIAN]), ("uns/other/#", [])):
@@ -81,23 +81,23 @@ def test_a_reader_of_decoded_topics_is_the_end_of_a_sparkplug_flow() -> None:
         assert [flow.collector for flow in report(dataclasses.replace(plant, decoded=decoded)).flows] == collectors
 
 
-def test_the_gateway_caps_what_the_collector_asks_for() -> None:
+def test_session_expiry_capped_by_the_gateway_is_reported() -> None:
     found = only(scene(collector=V5, session={"expiry_s": 3600}, gateway={"max_session_expiry_s": 3600}))
     assert (found.code, found.where) == ("session_expiry_capped", "gateway")
     assert found.setting == 'mqtt.max_session_expiry_interval = "8h"'
     assert found.only_while == "the collector is offline for less than 60 min"
 
 
-def test_an_outage_that_the_session_outlives_is_no_finding() -> None:
+def test_session_expiry_covering_the_outage_gives_no_finding() -> None:
     assert codes(scene(collector={**V5, "expiry_s": 3600}, session={"expiry_s": 3600}), outage_s=3600) == []
 
 
-def test_a_rule_of_the_gateway_makes_a_session_last() -> None:
+def test_session_expiry_granted_by_a_gateway_rule_gives_no_finding() -> None:
     assert codes(scene(collector={**V5, "expiry_s": 0}, session={"granted_s": 604_800, "expiry_s": 604_800})) == []
 
 
 @pytest.mark.parametrize("gateway", [{"upgrade_qos": True}, {"store_qos0": True}, {}])
-def test_a_subscription_at_qos_0(gateway: dict[str, Any]) -> None:
+def test_qos_0_subscription_is_reported_unless_the_gateway_compensates(gateway: dict[str, Any]) -> None:
     snapshot = scene(session={"subscriptions": {"line/#": 0}}, gateway=gateway)
     assert codes(snapshot) == ([] if gateway else ["subscription_qos0"])
 
@@ -108,7 +108,7 @@ def test_advice_uses_the_products_setting_names() -> None:
     assert found.setting == "qosCollector = 1"
 
 
-def test_a_group_lasts_as_long_as_a_member() -> None:
+def test_shared_group_without_a_persistent_member_is_reported() -> None:
     share = "$share/g/line/#"
     group = Session(client_id=share, kind="group", persistent=False, subscriptions={"line/#": 1}, members=(HISTORIAN,))
     snapshot = scene(
@@ -121,7 +121,7 @@ def test_a_group_lasts_as_long_as_a_member() -> None:
     assert (found.code, found.machine) == ("group_not_persistent", HISTORIAN)
 
 
-def test_abandoned_session() -> None:
+def test_abandoned_session_is_reported() -> None:
     old = Client(client_id="historian-old", peer="10.0.0.2:1", connected=False, since_ms=5000, asked={"line/#": 1})
     left = Session(client_id="historian-old", connected=False, subscriptions={"line/#": 1}, queued=7)
     snapshot = scene(clients={"historian-old": old}, sessions={"historian-old": left})
@@ -143,11 +143,11 @@ def test_client_id_is_quoted_in_suggested_commands(client_id: str, command: str)
     assert only(scene(clients={client_id: old}, sessions={client_id: left})).setting == command
 
 
-def test_a_collector_that_is_away_is_no_orphan() -> None:
+def test_offline_collector_is_not_reported_as_abandoned() -> None:
     assert codes(scene(collector={"connected": False}, session={"connected": False})) == []
 
 
-def test_subscriptions_asked_for_and_held() -> None:
+def test_subscription_no_longer_requested_is_reported_as_stale() -> None:
     stale = scene(session={"subscriptions": {"line/#": 1, "old/#": 1}})
     assert only(stale).code == "subscription_stale"
     silent = scene(collector={"asked": {}}, session={"subscriptions": {"line/#": 1, "old/#": 1}})
@@ -158,7 +158,7 @@ def test_subscriptions_asked_for_and_held() -> None:
     assert codes(many) == [], "of too many not all are remembered"
 
 
-def test_a_collector_that_does_not_acknowledge() -> None:
+def test_collector_that_does_not_acknowledge_is_reported() -> None:
     session = {"inflight": 32, "queued": 500, "unacked_ms": 61_000}
     assert only(scene(session=session)).code == "collector_stuck"
     found = only(scene(session={**session, "unacked_ms": 9_000}))
@@ -166,17 +166,17 @@ def test_a_collector_that_does_not_acknowledge() -> None:
     assert codes(scene(session={**session, "unacked_ms": 100})) == []
 
 
-def test_two_clients_with_one_id() -> None:
+def test_duplicate_client_id_is_reported_with_both_addresses() -> None:
     found = only(scene(collector={"quarrels": 3, "rival": "10.0.0.9:1"}))
     assert found.code == "duplicate_client_id"
     assert "10.0.0.9:1" in found.what and "10.0.0.2:4712" in found.what
 
 
-def test_a_link_that_falls_silent() -> None:
+def test_repeatedly_silent_connection_is_reported() -> None:
     assert only(scene(publisher={"silences": 3})).code == "connection_silent"
 
 
-def test_expected_collectors() -> None:
+def test_missing_declared_collector_is_reported() -> None:
     row = CollectorRule("historian", HISTORIAN, "other", ("line/#",))
     assert codes(scene(gateway={"collectors": (row,)})) == []
     more = row._replace(topics=("line/#", "energy/+/power"))
@@ -186,7 +186,7 @@ def test_expected_collectors() -> None:
     assert "collector_missing" in codes(scene(gateway={"collectors": (row, nobody)}))
 
 
-def test_a_wider_filter_covers_what_is_expected() -> None:
+def test_wider_subscription_covers_the_declared_filters() -> None:
     row = CollectorRule("historian", HISTORIAN, "other", ("line/+/x", "line/a/#"))
     assert codes(scene(gateway={"collectors": (row,)})) == []
 
@@ -200,7 +200,7 @@ def test_undeclared_subscribers_are_skipped_once_collectors_are_declared() -> No
     assert codes(scene(gateway={"collectors": (row,)}, **others)) == []
 
 
-def test_a_subscriber_that_has_left_with_its_session() -> None:
+def test_disconnected_clean_session_subscriber_is_still_reported() -> None:
     gone = Client(client_id="spare", clean=True, connected=False, since_ms=10, connects=2, asked={"line/#": 1})
     found = report(scene(clients={"spare": gone}))
     assert [f.code for f in found.findings] == ["collector_clean_session"]

@@ -8,7 +8,7 @@ from gateway.manage.control import ask
 from tests.support.process.harness import Broker, beside_env
 
 
-def test_settings_and_state_of_the_gateway(tmp_path: Path) -> None:
+def test_diagnostics_include_gateway_settings_and_state(tmp_path: Path) -> None:
     with Broker(
         tmp_path / "data", {"durability": "os", "mqtt.session_expiry_interval": 60, "mqtt.max_inflight": 7}
     ) as broker:

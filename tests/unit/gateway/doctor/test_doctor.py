@@ -31,13 +31,13 @@ def test_correct_plant_has_no_findings() -> None:
         ({"collector": {"keep_alive_s": 0}}, "yes", "QoS, session, client id and limits are sufficient"),
     ],
 )  # fmt: skip
-def test_flow_verdicts(change: dict[str, Any], buffered: str, because: str) -> None:
+def test_flow_verdict_says_whether_and_why_it_is_buffered(change: dict[str, Any], buffered: str, because: str) -> None:
     (flow,) = report(scene(**change)).flows
     assert flow.buffered == buffered
     assert flow.because.startswith(because)
 
 
-def test_topics_with_the_same_path_are_one_flow() -> None:
+def test_topics_with_the_same_publisher_and_collector_form_one_flow() -> None:
     more = tuple(Route(publisher=PLC, topic=f"line/{n}", qos=(1,), targets={HISTORIAN: 1}) for n in range(2, 9))
     (flow,) = report(scene(routes=more)).flows
     assert flow.topic_count == 8
@@ -59,7 +59,7 @@ def test_flow_omits_findings_about_other_clients() -> None:
     assert {flow.publisher: flow.findings for flow in flows} == {PLC: (), "plc2": ("publish_qos0",)}
 
 
-def test_of_too_many_flows_the_buffered_ones_are_left_out_first() -> None:
+def test_buffered_flows_are_omitted_first_at_the_flow_limit() -> None:
     more = tuple(
         Route(publisher=f"p{n}", topic=f"line/{n}", qos=(n % 2,), targets={HISTORIAN: 1}) for n in range(FLOWS_MAX)
     )

@@ -31,7 +31,7 @@ def test_backlog_and_its_cost_are_reported() -> None:
     assert finding.only_while == "the local store has space"
 
 
-def test_kafka_durability_risks() -> None:
+def test_kafka_durability_risks_are_reported() -> None:
     log = {"replicas": 1, "replicas_behind": [], "fallen_off": 7}
     found = list(check({"name": "kafka", "state": "up", "log": log}))
     assert [one.code for one in found] == ["engine_one_replica", "engine_fallen_off"]
@@ -40,12 +40,12 @@ def test_kafka_durability_risks() -> None:
     assert codes(name="kafka", state="up", log={"replicas": 3, "replicas_behind": ["server 2"]}) == ["engine_replicas"]
 
 
-def test_replicas_without_a_quorum() -> None:
+def test_too_few_required_in_sync_replicas_are_reported() -> None:
     assert codes(name="kafka", state="up", log={"replicas": 3, "min_insync_replicas": 1}) == ["engine_min_insync"]
     assert codes(name="kafka", state="up", log={"replicas": 3, "min_insync_replicas": 2}) == []
 
 
-def test_messages_that_do_not_move() -> None:
+def test_stalled_engine_and_stalled_readers_are_reported() -> None:
     assert codes(name="nats", state="stalled", error="denied", log={}) == ["engine_down"]
     applications = [{"client_id": "a", "error": "cannot read: no codec"}, {"client_id": "b", "error": None}]
     (finding,) = check({"name": "kafka", "state": "degraded", "log": {}, "applications": applications})

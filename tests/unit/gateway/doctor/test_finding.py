@@ -19,7 +19,7 @@ LOSSES = (
 FINDING = Finding("c", "warning", "what", "why", "a = 1", "gateway", "this gateway", loses=("power_cut",))
 
 
-def test_the_names_of_a_report_are_stable() -> None:
+def test_report_field_names_are_stable() -> None:
     flow = Flow("p", ("t",), 1, "c", (1,), 1, 1, "yes", "all is right")
     told = json.loads(json.dumps(Report(60, [flow], [FINDING]).as_dict()))
     assert told.keys() == {
@@ -42,7 +42,7 @@ def test_the_names_of_a_report_are_stable() -> None:
     assert told["counts"] == {"error": 0, "warning": 1, "note": 0}
 
 
-def test_ranked_is_the_worst_first_and_each_once() -> None:
+def test_ranked_sorts_by_severity_and_removes_duplicates() -> None:
     note = Finding("n", "note", "", "", "", "gateway", "")
     bad = Finding("e", "error", "", "", "", "gateway", "")
     assert ranked([note, FINDING, bad, note]) == [bad, FINDING, note]
@@ -50,7 +50,7 @@ def test_ranked_is_the_worst_first_and_each_once() -> None:
     assert SEVERITIES[0] == "error"
 
 
-def test_the_page_lists_every_code_with_its_severity() -> None:
+def test_documentation_lists_every_finding_code_with_its_severity() -> None:
     found: dict[str, set[str]] = {}
     for path in (ROOT / "gateway" / "doctor").glob("*.py"):
         for code, severity in re.findall(r'\b(?:Finding|_queue_limit)\(\s*"(\w+)",\s*(\w+)?', path.read_text()):

@@ -24,7 +24,7 @@ DEVICE = "mqtt.persistent-session.device.persisted-messages"
          'max_bytes = "33MiB" in the [[client_type]] row of historian, or application_log'),
     ],
 )  # fmt: skip
-def test_limit_too_small_for_an_outage(
+def test_limit_too_small_for_an_outage_is_reported(
     gateway: dict[str, Any], session: dict[str, Any], code: str, setting: str
 ) -> None:
     found = only(scene(gateway=gateway, session=session))
@@ -33,7 +33,7 @@ def test_limit_too_small_for_an_outage(
     assert found.only_while.endswith(found.why.split(" is ")[-1].split(" of ")[0]) or "less than" in found.only_while
 
 
-def test_limits_that_suffice() -> None:
+def test_sufficient_limits_give_no_finding() -> None:
     assert codes(scene(gateway={"device_limit": 400_000, "device_ttl_s": 86_400}, session={"rate": 10.0})) == []
     assert codes(scene(gateway={"device_limit": 1000, "device_ttl_s": 60}, session={"application": True})) == []
 
@@ -63,24 +63,26 @@ def test_no_size_findings_without_a_rate() -> None:
          "an NTP server (systemd-timesyncd or chrony); on a flashed gateway: forebay network set --ntp SERVER"),
     ],
 )  # fmt: skip
-def test_gateway_wide_findings(gateway: dict[str, Any], code: str, severity: str, setting: str) -> None:
+def test_gateway_wide_findings_name_severity_and_setting(
+    gateway: dict[str, Any], code: str, severity: str, setting: str
+) -> None:
     found = only(scene(gateway=gateway))
     assert (found.code, found.severity, found.setting) == (code, severity, setting)
 
 
-def test_storage_that_lasts() -> None:
+def test_healthy_or_unknown_flash_wear_gives_no_finding() -> None:
     assert codes(scene(gateway={"flash_left": 0.5, "flash_years": 2.5})) == []
     assert codes(scene(gateway={"flash_left": None, "flash_years": None})) == []
 
 
-def test_drops_that_nothing_else_explains() -> None:
+def test_drops_without_a_more_specific_finding_are_reported() -> None:
     found = only(scene(session={"drops": {"evicted": 3, "qos0_offline": 9}}))
     assert (found.code, found.setting) == ("messages_dropped", "store.max_bytes")
     assert "3 evicted" in found.what
     assert codes(scene(session={"drops": {"qos0_offline": 9, "discarded": 5}})) == []
 
 
-def test_uplink_findings() -> None:
+def test_uplink_problems_are_reported() -> None:
     row: dict[str, Any] = {
         "name": "cloud",
         "state": "forwarding",
@@ -108,13 +110,13 @@ def test_uplink_findings() -> None:
         ({"dead_letters": 2}, "uplink_dead_letters"),
     ],
 )
-def test_an_uplink_that_does_not_move_has_its_cause_named(fields: dict[str, Any], code: str) -> None:
+def test_stalled_uplink_finding_names_the_cause(fields: dict[str, Any], code: str) -> None:
     found = only(scene(uplinks=({"name": "cloud", "state": "forwarding", "address": "mqtt://b:1883", **fields},)))
     assert found.code == code
     assert fields.get("blocked", "") in found.why
 
 
-def test_the_disk_budget_follows_the_measured_compression() -> None:
+def test_disk_quota_check_uses_the_measured_compression() -> None:
     plant = scene(gateway={"store_max": 1 << 30, "message_bytes": 1259}, session={"rate": 100.0})
     assert codes(plant) == ["disk_budget"]
     assert codes(dataclasses.replace(plant, store={"stored_share": 0.2})) == []

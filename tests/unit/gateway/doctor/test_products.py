@@ -52,6 +52,6 @@ def test_random_id_suffix_is_detected(client_id: str, root: str) -> None:
 
 
 @pytest.mark.parametrize("client_id", ["a" * 65_535, "1-" * 32_767, "-" * 65_535])
-def test_the_longest_ids_cost_no_more_than_their_length(client_id: str) -> None:
+def test_id_suffix_detection_is_fast_for_very_long_ids(client_id: str) -> None:
     """A backtracking pattern would take hours for a thousand such ids."""
     assert {stem(client_id) for _ in range(1000)} == {""}

@@ -11,7 +11,7 @@ V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}
 NDATA = "spBv1.0/g/NDATA/n"
 
 
-def test_qos_0() -> None:
+def test_publishing_at_qos_0_is_an_error() -> None:
     found = only(scene(route={"qos": (0,)}))
     assert (found.code, found.severity, found.setting, found.machine) == (
         "publish_qos0", "error", "QoS = 1", "plc at 10.0.0.1",
@@ -19,21 +19,21 @@ def test_qos_0() -> None:
     assert "collector_away" in found.loses
 
 
-def test_qos_0_that_the_gateway_raises_is_lost_on_the_link_alone() -> None:
+def test_upgraded_qos_0_can_be_lost_only_before_it_reaches_the_gateway() -> None:
     found = only(scene(route={"qos": (0,)}, gateway={"upgrade_qos": True}))
     assert (found.severity, found.loses) == ("warning", ("gateway_down", "dead_link"))
     kept = only(scene(route={"qos": (0,)}, gateway={"store_qos0": True}))
     assert "collector_away" not in kept.loses
 
 
-def test_one_topic_of_several_at_qos_0() -> None:
+def test_only_the_qos_0_topic_of_a_publisher_is_unbuffered() -> None:
     other = Route(publisher="plc", topic="line/2", qos=(0,), targets={HISTORIAN: 1})
     found = report(scene(routes=(other,)))
     assert [f.topic for f in found.findings] == ["line/2"]
     assert {flow.topics[0]: flow.buffered for flow in found.flows} == {"line/1": "yes", "line/2": "no"}
 
 
-def test_sparkplug_is_kept_from_its_arrival_on() -> None:
+def test_sparkplug_qos_0_is_buffered_once_it_reaches_the_gateway() -> None:
     route = {"topic": NDATA, "qos": (0,), "sparkplug": True}
     found = only(scene(route=route))
     assert (found.code, found.severity, found.loses) == ("sparkplug_qos0", "note", ("gateway_down", "dead_link"))
@@ -71,26 +71,28 @@ def test_node_guarantee_level_is_reported() -> None:
         ({"keep_alive_s": 600}, "keep_alive_long", "keep alive = 30 s"),
     ],
 )  # fmt: skip
-def test_publisher_offline_losses(publisher: dict[str, Any], code: str, setting: str) -> None:
+def test_publisher_that_loses_messages_while_offline_is_reported(
+    publisher: dict[str, Any], code: str, setting: str
+) -> None:
     found = only(scene(publisher=publisher))
     assert (found.code, found.setting, found.where) == (code, setting, "publisher")
 
 
-def test_the_keep_alive_of_a_client_that_drops_offline() -> None:
+def test_publisher_without_offline_buffer_gets_no_keep_alive_finding() -> None:
     found = only(scene(publisher={"client_id": "nodered_line1", "keep_alive_s": 0}))
     assert (found.code, found.severity) == ("publisher_drops_offline", "note")
 
 
-def test_library_that_buffers_regardless_of_its_session() -> None:
+def test_library_that_always_buffers_gets_no_clean_session_finding() -> None:
     assert codes(scene(publisher={"client_id": "mqttjs_line1", "clean": True})) == []
 
 
-def test_the_keep_alive_of_a_collector() -> None:
+def test_collector_with_keep_alive_off_is_reported() -> None:
     found = only(scene(collector={"keep_alive_s": 0}))
     assert (found.code, found.where, found.loses) == ("keep_alive_off", "collector", ())
 
 
-def test_a_collector_that_takes_small_packets_only() -> None:
+def test_collector_with_too_small_a_maximum_packet_size_is_reported() -> None:
     found = only(scene(publisher={"largest": 5000}, collector={**V5, "max_packet": 4096}))
     assert (found.code, found.setting) == ("collector_max_packet", "maximum packet size = 10000 or more")
 

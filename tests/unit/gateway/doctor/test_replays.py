@@ -10,7 +10,7 @@ def test_a_working_replay_has_no_finding() -> None:
     assert found() == {}
 
 
-def test_the_cause_of_a_wait_is_named() -> None:
+def test_finding_names_why_a_replay_is_waiting() -> None:
     assert "TCP: refused" in found(state="disconnected", error="TCP: refused")["replay_waiting"]
     assert "scada has no online STATE" in found(state="waiting_for_host")["replay_waiting"]
     assert "scada has no online STATE" in found(state="disconnected", uplink=None)["replay_waiting"]

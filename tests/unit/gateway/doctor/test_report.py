@@ -41,7 +41,7 @@ def examined(
     return report(read(collect(facts(core_of(b), b.now), found, settings, nodes)), ask or Ask())
 
 
-def test_correct_and_faulty_plant() -> None:
+def test_only_a_misconfigured_plant_has_findings() -> None:
     assert examined(clean=False)["findings"] == []
     (finding,) = examined(clean=True)["findings"]
     assert finding["code"] == "collector_clean_session"

@@ -7,7 +7,7 @@ from gateway.doctor.snapshot import Client, clients_of, routes_of, sessions_of
 from tests.support.core.core_rig import broker, connect, core_of, fill
 
 
-def test_all_rows_of_the_core_are_understood() -> None:
+def test_all_diagnostic_rows_of_the_core_are_parsed() -> None:
     b = broker()
     connect(b, "s", 4).subscribe("t", qos=1)
     connect(b, "g").subscribe("$share/x/t", qos=1)
@@ -22,7 +22,7 @@ def test_all_rows_of_the_core_are_understood() -> None:
     ]
 
 
-def test_a_session_ends_by_what_its_version_means() -> None:
+def test_session_persistence_depends_on_the_protocol_version() -> None:
     assert Client(client_id="c", clean=True).ends_with_connection
     assert not Client(client_id="c", clean=False).ends_with_connection
     assert Client(client_id="c", version="5.0", clean=False).ends_with_connection

@@ -8,7 +8,7 @@ from gateway.settings.groups.collector import CollectorRule
 from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, scene
 
 
-def test_a_device_that_waits_for_its_commands_is_no_collector() -> None:
+def test_device_subscribed_only_to_its_commands_is_not_a_collector() -> None:
     held = Session(client_id=PLC, persistent=False, subscriptions={"cmd/plc": 0})
     found = case(scene(sessions={PLC: held}))
     assert [session.client_id for session in found.collectors] == [HISTORIAN]
@@ -16,12 +16,12 @@ def test_a_device_that_waits_for_its_commands_is_no_collector() -> None:
     assert len(case(scene(sessions={PLC: wide})).collectors) == 2
 
 
-def test_tools_are_no_collectors() -> None:
+def test_command_line_tools_are_not_collectors() -> None:
     tool = Session(client_id="mosq-2Ab3Cd4Ef5Gh6Ij7Kl", persistent=False, subscriptions={"#": 0})
     assert len(case(scene(sessions={tool.client_id: tool})).collectors) == 1
 
 
-def test_declared_by_a_pattern() -> None:
+def test_collector_is_declared_by_a_client_id_pattern() -> None:
     rule = CollectorRule("h", "hist*", "telegraf", ())
     found = case(scene(gateway={"collectors": (rule,)}))
     assert found.rule(HISTORIAN) is rule
@@ -53,6 +53,6 @@ def test_long_gone_client_is_not_reported() -> None:
     assert len(case(scene(clients={"spare": once})).collectors) == 1, "somebody who looked in"
 
 
-def test_duration_formats() -> None:
+def test_durations_are_formatted_for_display_and_for_settings() -> None:
     assert [span(s) for s in (2, 600, 28_800, 604_800)] == ["2 s", "10 min", "8 h", "7 d"]
     assert [setting_span(s) for s in (28_800, 90, 86_400, 5400)] == ["8h", "90s", "1d", "90m"]

@@ -13,7 +13,7 @@ from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, codes, only, r
 NODE = {"node": "g/n", "client_id": PLC, "step": "ingest", "remains": "", "why": (), "advice": []}
 
 
-def test_an_edge_node_keeps_its_clean_session() -> None:
+def test_edge_node_with_a_clean_session_gives_no_finding() -> None:
     commands = Session(client_id=PLC, persistent=False, subscriptions={"spBv1.0/g/DCMD/n/#": 0})
     death = {"topic": "spBv1.0/g/NDEATH/n", "sparkplug": True}
     assert codes(scene(publisher={"clean": True}, route=death, sessions={PLC: commands})) == []
@@ -42,7 +42,7 @@ def test_host_is_advised_to_use_the_replay(state: str) -> None:
         ("spBv1.0/#", (NODE,), True, False),
     ],
 )
-def test_raw_sparkplug_on_a_plain_uplink(filter: str, nodes: object, replayed: bool, warned: bool) -> None:
+def test_raw_sparkplug_on_a_plain_uplink_is_reported(filter: str, nodes: object, replayed: bool, warned: bool) -> None:
     session = Session(client_id="$uplink/wan", subscriptions={filter: 1})
     snapshot = scene(sessions={session.client_id: session}, uplinks=({"name": "wan"},), nodes=nodes)
     if replayed:

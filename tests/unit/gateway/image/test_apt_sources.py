@@ -30,7 +30,7 @@ Components: main
 """
 
 
-def test_deb822() -> None:
+def test_deb822_sources_are_parsed() -> None:
     assert list(parse_deb822(DEB822)) == [
         Source("http://one.example/debian", "bookworm", ("main", "contrib"), "/usr/share/keyrings/one.gpg"),
         Source("http://one.example/debian", "bookworm-updates", ("main", "contrib"), "/usr/share/keyrings/one.gpg"),
@@ -38,7 +38,7 @@ def test_deb822() -> None:
     ]
 
 
-def test_lines() -> None:
+def test_one_line_sources_are_parsed() -> None:
     text = (
         "deb http://one.example/debian bookworm main # all\n"
         "# deb http://two.example/debian bookworm main\n"
@@ -66,7 +66,7 @@ def test_only_debian_sources_are_used_and_components_added(tmp_path: Path) -> No
     assert f"[signed-by={KEYRING}]" in Source("http://one.example/debian", "bookworm", ("main",)).line()
 
 
-def test_non_debian_host(tmp_path: Path) -> None:
+def test_host_without_debian_sources_fails_the_build(tmp_path: Path) -> None:
     with pytest.raises(BuildError, match="no source for bookworm or trixie"):
         find(tmp_path)
 

@@ -39,7 +39,7 @@ def files(folder: Path) -> set[str]:
     return {str(path.relative_to(folder)) for path in folder.rglob("*") if path.is_file()}
 
 
-def test_uefi(tmp_path: Path) -> None:
+def test_uefi_boot_partition_has_the_loader_and_a_slot_entry(tmp_path: Path) -> None:
     out = tmp_path / "out"
     plan = read_plan(IMAGES, "x86-64")
     fill(plan, a_root(tmp_path), b"initrd", "1.2.3", out)
@@ -54,7 +54,7 @@ def test_uefi(tmp_path: Path) -> None:
     assert "editor no" in loader_settings()
 
 
-def test_the_pi_finds_firmware_device_trees_and_a_slot(tmp_path: Path) -> None:
+def test_pi_boot_partition_has_firmware_device_trees_and_a_slot(tmp_path: Path) -> None:
     out = tmp_path / "out"
     plan = read_plan(IMAGES, "rpi")
     fill(plan, a_root(tmp_path), b"initrd", "1.2.3", out)
@@ -116,7 +116,7 @@ def test_missing_package_files_are_named(tmp_path: Path) -> None:
         fill(read_plan(IMAGES, "rpi"), root, b"", "1", tmp_path / "other")
 
 
-def test_two_kernels(tmp_path: Path) -> None:
+def test_two_installed_kernels_fail_the_build(tmp_path: Path) -> None:
     root = a_root(tmp_path)
     (root / "boot/vmlinuz-6.2").touch()
     with pytest.raises(BuildError, match="expected one kernel, found 2"):

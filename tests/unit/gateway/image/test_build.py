@@ -8,7 +8,7 @@ from gateway.image.plan import BuildError
 TOP = Path(__file__).parents[4]
 
 
-def test_one_build_at_a_time_in_a_folder(tmp_path: Path) -> None:
+def test_second_build_in_the_same_folder_is_refused(tmp_path: Path) -> None:
     for _ in range(2):
         with (
             locked_work_folder(tmp_path / "out"),
@@ -18,7 +18,9 @@ def test_one_build_at_a_time_in_a_folder(tmp_path: Path) -> None:
             pass
 
 
-def test_the_time_of_a_build_is_that_of_its_sources(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_build_time_comes_from_source_date_epoch_or_the_last_commit(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setenv("SOURCE_DATE_EPOCH", "1790000000")
     assert source_epoch(tmp_path) == 1_790_000_000
     monkeypatch.setenv("SOURCE_DATE_EPOCH", "today")

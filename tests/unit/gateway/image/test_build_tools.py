@@ -21,7 +21,7 @@ def test_failure_includes_the_tools_error() -> None:
         run(["/no/such"], environment(0))
 
 
-def test_input_and_output() -> None:
+def test_tool_receives_stdin_and_its_output_is_returned() -> None:
     assert run(["cat"], environment(0), b"abc") == b"abc"
 
 

@@ -33,7 +33,7 @@ def content(bundle: Path, keys: Path, folder: Path) -> Path:
 
 
 @needs_rauc
-def test_bundle_for_a_pc(tmp_path: Path) -> None:
+def test_update_bundle_is_built_for_a_pc(tmp_path: Path) -> None:
     plan, keys = read_plan(IMAGES, "x86-64"), open_signing(tmp_path / "keys")
     made = make_bundle(plan, built(tmp_path / "built"), VERSION, keys, tmp_path / "out")
     assert made == tmp_path / "out/forebay-1.3.0-x86-64.raucb"
@@ -51,7 +51,7 @@ def test_bundle_for_a_pc(tmp_path: Path) -> None:
 
 
 @needs_rauc
-def test_bundle_for_a_raspberry_pi(tmp_path: Path) -> None:
+def test_update_bundle_is_built_for_a_raspberry_pi(tmp_path: Path) -> None:
     plan, keys = read_plan(IMAGES, "rpi"), open_signing(tmp_path / "keys")
     folder = built(tmp_path / "built", "bcm2711-rpi-4-b.dtb", "cmdline.txt")
     made = make_bundle(plan, folder, VERSION, keys, tmp_path / "out")
@@ -67,7 +67,7 @@ def test_bundle_for_a_raspberry_pi(tmp_path: Path) -> None:
     assert "forebay.slot=@" in (boot / "cmdline.txt").read_text()
 
 
-def test_without_a_build(tmp_path: Path) -> None:
+def test_bundling_without_a_build_fails(tmp_path: Path) -> None:
     plan, keys = read_plan(IMAGES, "x86-64"), open_signing(tmp_path / "keys")
     with pytest.raises(BuildError, match=r"root\.squashfs: not found: run forebay image build"):
         make_bundle(plan, tmp_path, VERSION, keys, tmp_path)

@@ -17,7 +17,7 @@ needs_tools = pytest.mark.skipif(
 )
 
 
-def test_a_gpt_with_fixed_ids() -> None:
+def test_pc_layout_is_a_gpt_with_fixed_ids() -> None:
     plan = read_plan(IMAGES, "x86-64")
     text = layout(plan, "1.0.0", {"boot": "boot.fat"})
     assert 'partition-table-type = "gpt"' in text
@@ -28,7 +28,7 @@ def test_a_gpt_with_fixed_ids() -> None:
     assert 'partition settings {\n    offset = 1281M\n    size = 16M\n    partition-type-uuid = "F"' in text
 
 
-def test_an_mbr_for_the_pi() -> None:
+def test_pi_layout_is_an_mbr_with_four_partitions() -> None:
     plan = read_plan(IMAGES, "rpi")
     text = layout(plan, "1.0.0", {})
     assert 'partition-table-type = "mbr"' in text
@@ -37,14 +37,14 @@ def test_an_mbr_for_the_pi() -> None:
     assert text.count("  partition ") == 4
 
 
-def test_sizes() -> None:
+def test_fits_compares_bytes_with_the_partition_size() -> None:
     assert fits(MIB, 1)
     assert not fits(MIB + 1, 1)
 
 
 @needs_tools
 @pytest.mark.parametrize("board", ["x86-64", "rpi"])
-def test_two_disks_are_the_same_bytes_and_have_the_partitions(tmp_path: Path, board: str) -> None:
+def test_disk_image_is_reproducible_and_has_its_partitions(tmp_path: Path, board: str) -> None:
     plan = dataclasses.replace(read_plan(IMAGES, board), boot_mib=24, slot_mib=4, data_mib=48)  # small ones are quick
     disks = []
     for name in ("one", "two"):

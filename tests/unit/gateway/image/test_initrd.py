@@ -22,7 +22,7 @@ def test_kept_modules_include_dependencies() -> None:
     assert kept(needs, ["sound/snd.ko", "nothing"]) == {"kernel/sound/snd.ko"}
 
 
-def test_modules_by_name() -> None:
+def test_modules_are_found_by_name_with_their_dependencies() -> None:
     needs = dependencies(DEP)
     assert named(needs, ["usb_storage", "built_in"]) == [
         "kernel/drivers/usb/core/usbcore.ko",
@@ -79,7 +79,7 @@ def unpacked(data: bytes) -> dict[str, tuple[int, bytes]]:
         at += -at % 4
 
 
-def test_cpio_format() -> None:
+def test_cpio_archive_round_trips_and_is_reproducible() -> None:
     some = [
         CpioEntry("a", 0o040755),
         CpioEntry("a/bc", 0o100600, b"x" * 5),
@@ -92,14 +92,14 @@ def test_cpio_format() -> None:
     assert newc(some) == data
 
 
-def test_the_shell_takes_the_script() -> None:
+def test_init_script_has_valid_shell_syntax() -> None:
     script = Path(__file__).parents[4] / "images/initramfs/init"
     subprocess.run(["sh", "-n", str(script)], check=True)
 
 
 @pytest.mark.parametrize("mount", ["settings", "boot"])
 @pytest.mark.parametrize("name", ["factory-reset", "factory-reset.txt"])
-def test_a_factory_reset_is_asked_for_where_the_initrd_can_write(tmp_path: Path, mount: str, name: str) -> None:
+def test_factory_reset_flag_is_removed_through_a_writable_mount(tmp_path: Path, mount: str, name: str) -> None:
     """On a Raspberry Pi that is /boot: /settings is the same file system again, mounted read-only."""
     (tmp_path / mount).mkdir()
     flag = tmp_path / mount / name

@@ -22,7 +22,7 @@ def built(tmp_path: Path) -> tuple[Path, Signing]:
     return image, signing
 
 
-def test_build_verifies_compressed_and_uncompressed(built: tuple[Path, Signing]) -> None:
+def test_compressed_and_uncompressed_images_both_verify(built: tuple[Path, Signing]) -> None:
     image, signing = built
     assert verify(image, signing.authority)["board"] == "rpi"
     assert verify(image.with_suffix(""), signing.authority)["compatible"] == "forebay-rpi"
@@ -40,7 +40,7 @@ def test_build_verifies_compressed_and_uncompressed(built: tuple[Path, Signing])
         ("f-1-rpi.manifest.sig", b"", "invalid signature"),
     ],
 )
-def test_a_flipped_byte_is_found(built: tuple[Path, Signing], name: str, data: bytes, said: str) -> None:
+def test_corrupted_file_fails_verification(built: tuple[Path, Signing], name: str, data: bytes, said: str) -> None:
     image, signing = built
     (image.parent / name).write_bytes(data)
     with pytest.raises(BuildError) as error:
@@ -48,7 +48,7 @@ def test_a_flipped_byte_is_found(built: tuple[Path, Signing], name: str, data: b
     assert said in str(error.value)
 
 
-def test_a_manifest_of_something_else(built: tuple[Path, Signing]) -> None:
+def test_manifest_that_does_not_describe_an_image_is_refused(built: tuple[Path, Signing]) -> None:
     image, signing = built
     manifest = image.parent / "f-1-rpi.manifest.json"
     manifest.write_text('{"files": 7}')
@@ -57,7 +57,7 @@ def test_a_manifest_of_something_else(built: tuple[Path, Signing]) -> None:
         verify(image, signing.authority)
 
 
-def test_names() -> None:
+def test_stem_strips_image_suffixes_and_rejects_others() -> None:
     assert stem(Path("/x/f-1-rpi.img.zst")) == stem(Path("/x/f-1-rpi.img")) == Path("/x/f-1-rpi")
     with pytest.raises(BuildError, match=r"expected a file that ends in \.img\.zst, \.img\.xz or \.img"):
         stem(Path("x.iso"))

@@ -39,7 +39,7 @@ def test_overlay_is_added_and_unreproducible_files_removed(tmp_path: Path) -> No
     assert os.readlink(tmp_path / "etc/systemd/network") == "/data/appliance/network"
 
 
-def test_links_take_the_place_of_empty_folders_and_modes_are_plain(tmp_path: Path) -> None:
+def test_links_replace_empty_folders_and_file_modes_are_normalized(tmp_path: Path) -> None:
     source, target = tmp_path / "source", tmp_path / "target"
     (source / "a").mkdir(parents=True)
     (source / "a/link").symlink_to("/elsewhere")
@@ -54,7 +54,7 @@ def test_links_take_the_place_of_empty_folders_and_modes_are_plain(tmp_path: Pat
     assert (target / "a/read").stat().st_mode & 0o777 == 0o644
 
 
-def test_one_kernel(tmp_path: Path) -> None:
+def test_root_must_contain_exactly_one_kernel(tmp_path: Path) -> None:
     (tmp_path / "lib/modules/6.1").mkdir(parents=True)
     assert kernel_release(tmp_path) == "6.1"
     (tmp_path / "lib/modules/6.2").mkdir()

@@ -22,20 +22,20 @@ Version: 1
 """
 
 
-def test_debian_packages() -> None:
+def test_debian_packages_are_listed_from_dpkg_status() -> None:
     assert list(debian(STATUS)) == [
         Part("libc6", "2:2.36-9+deb12u10", "pkg:deb/debian/libc6@2%3A2.36-9%2Bdeb12u10?arch=amd64&distro=debian-12")
     ]
 
 
-def test_python_packages(tmp_path: Path) -> None:
+def test_python_packages_are_listed_from_dist_info(tmp_path: Path) -> None:
     folder = tmp_path / "Rich_Text-15.0.dist-info"
     folder.mkdir()
     (folder / "METADATA").write_text("Name: Rich_Text\nVersion: 15.0\nLicense-Expression: MIT\n\nText: more\n")
     assert list(python([tmp_path])) == [Part("Rich_Text", "15.0", "pkg:pypi/rich-text@15.0", "MIT")]
 
 
-def test_the_document_is_cyclonedx_and_always_the_same() -> None:
+def test_sbom_is_cyclonedx_and_reproducible() -> None:
     plan = read_plan(IMAGES, "rpi")
     parts = [Part("b", "2", "pkg:pypi/b@2", "MIT"), Part("a", "1", "pkg:pypi/a@1")]
     text = document(plan, "1.0.0", parts)

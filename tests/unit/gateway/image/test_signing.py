@@ -17,7 +17,7 @@ def test_keys_are_made_once_and_only_their_owner_reads_them(tmp_path: Path) -> N
     assert open_signing(folder).key.read_bytes() == before
 
 
-def test_a_folder_with_something_else_is_not_touched(tmp_path: Path) -> None:
+def test_incomplete_signing_folder_is_refused_and_left_unchanged(tmp_path: Path) -> None:
     (tmp_path / "ca.crt").write_text("mine")
     with pytest.raises(BuildError, match=r"signer\.crt: not found"):
         open_signing(tmp_path)

@@ -25,13 +25,13 @@ def test_only_non_default_values_are_written_with_their_origin() -> None:
     assert list(convert(_ORIGIN, [FileSetting("window", "32", 3)]).toml()) == []
 
 
-def test_of_a_key_given_twice_the_last_counts() -> None:
+def test_last_value_of_a_repeated_key_wins() -> None:
     given = [FileSetting("window", "64", 3), FileSetting("window", "32", 4)]
     assert list(convert(_ORIGIN, given).toml()) == []
     assert list(convert(_ORIGIN, given[::-1]).toml()) == ['# window = "64" (line 3)', "mqtt.max_inflight = 64"]
 
 
-def test_each_key_that_does_not_carry_over_is_one_remark() -> None:
+def test_each_unconverted_key_gives_one_remark() -> None:
     given = [
         FileSetting("window", "64", 1),
         FileSetting("cache.size", "1", 2),
@@ -48,7 +48,7 @@ def test_each_key_that_does_not_carry_over_is_one_remark() -> None:
     ]
 
 
-def test_a_value_beyond_our_range_is_a_remark() -> None:
+def test_out_of_range_value_gives_a_remark_and_keeps_the_default() -> None:
     result = convert(_ORIGIN, [FileSetting("window", "70000", 1)])
     assert not result.taken
     assert result.remarks == [
@@ -75,6 +75,6 @@ def test_bad_input_names_line_key_value_and_allowed_values(given: FileSetting, l
     assert str(raised.value) == line
 
 
-def test_long_values_are_cut() -> None:
+def test_long_values_are_truncated() -> None:
     assert len(shown("x" * 1000)) == 120
     assert "\x7f" not in shown("a\x7fb")

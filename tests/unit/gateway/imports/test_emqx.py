@@ -88,7 +88,7 @@ def test_each_documented_setting_is_known(key: str, default: str, ours: list[str
             assert result.remarks == [f"line 7: {key}: no counterpart in this version"]
 
 
-def test_every_row_is_documented_or_a_group_and_every_target_a_setting() -> None:
+def test_mapping_has_only_documented_keys_and_existing_target_settings() -> None:
     documented = {key for key, *_ in DOCUMENTED}
     assert {row.key for row in EMQX.rows if not row.key.endswith("*")} <= documented
     assert {row.target for row in EMQX.rows if isinstance(row, Mapped)} <= set(TABLE)
@@ -179,7 +179,7 @@ def test_documented_fragment_keeps_its_queue_settings(tmp_path: Path) -> None:
         ('"a/b" = high', 'mqtt.mqueue_priorities = "a/b" = high: expected "disabled" or a table of topics'),
     ],
 )
-def test_a_priority_that_emqx_would_not_take_is_an_error(entry: str, said: str) -> None:
+def test_priority_that_emqx_would_reject_is_an_error(entry: str, said: str) -> None:
     with pytest.raises(ImportFileError, match=re.escape(said)):
         convert(EMQX, read(f"mqtt.mqueue_priorities {{ {entry} }}\n", MAPS))
 

@@ -26,7 +26,7 @@ _EXPECTED = {"MQTT_MAX_IN_FLIGHT_MSGS": "500", "MQTT_MSG_WRITE_AND_FLUSH": "fals
         "---\nkind: StatefulSet\nspec:\n  env:\n    - name: MQTT_MSG_WRITE_AND_FLUSH\n      value: 'false'\n",
     ],
 )
-def test_equivalent_notations(text: str) -> None:
+def test_equivalent_notations_give_the_same_settings(text: str) -> None:
     assert {given.name: given.text for given in read(text)} == _EXPECTED
 
 
@@ -39,14 +39,14 @@ def test_keys_without_a_variable_keep_their_dotted_name() -> None:
     ]
 
 
-def test_values_defined_elsewhere() -> None:
+def test_values_defined_elsewhere_are_read_as_unknown() -> None:
     assert read("A_B=$OTHER\nC_D=${OTHER}\n") == [FileSetting("A_B", None, 1), FileSetting("C_D", None, 2)]
     assert read("kind: Pod\nenv:\n  - name: A_B\n    valueFrom: {}\n") == [FileSetting("A_B", None, 3)]
     assert read("a: ${A_B}\n") == [FileSetting("A_B", None, 1)]
 
 
 @pytest.mark.parametrize("text", ["", "\n\n# nothing\n", "---\n"])
-def test_empty_input(text: str) -> None:
+def test_empty_input_gives_no_settings(text: str) -> None:
     assert read(text) == []
 
 

@@ -27,16 +27,16 @@ def _pairs(text: str) -> dict[str, Text | None]:
         "\ufeffmqtt\t{ max_inflight=64\n\n\n,idle_timeout=15s}",
     ],
 )
-def test_equivalent_notations(text: str) -> None:
+def test_equivalent_notations_give_the_same_settings(text: str) -> None:
     assert _pairs(text) == {"mqtt.max_inflight": "64", "mqtt.idle_timeout": "15s"}
 
 
-def test_lines_are_counted() -> None:
+def test_settings_carry_their_line_numbers() -> None:
     given = read("# one\nmqtt {\n  a = 1\n\n  b = 2\n}\nc.d = 3", _MAPS)
     assert [(item.name, item.line) for item in given] == [("mqtt.a", 3), ("mqtt.b", 5), ("c.d", 7)]
 
 
-def test_zones_lists_and_strings() -> None:
+def test_zones_lists_and_strings_are_parsed() -> None:
     text = """
     zones.iot.mqtt { max_inflight = 5 }
     listeners.tcp.default { bind = "0.0.0.0:1883", acceptors = 16 }

@@ -137,7 +137,7 @@ def test_file_is_converted(folder: Path, name: str, monkeypatch: pytest.MonkeyPa
     assert "hidden" not in "".join(remarks)
 
 
-def test_a_bridge_is_an_uplink(folder: Path) -> None:
+def test_bridge_is_converted_to_an_uplink(folder: Path) -> None:
     settings, _ = imported(folder, CASES["a bridge"].text)
     (uplink,) = settings.uplink
     assert [str(remote.host) for remote in uplink.addresses] == ["broker.example", "spare.example"]
@@ -204,7 +204,7 @@ def test_unsafe_settings_stop_the_import(folder: Path, text: str, where: str) ->
         mosquitto.convert(text, folder)
 
 
-def test_each_certificate_of_a_bridge_needs_its_root(folder: Path) -> None:
+def test_each_certificate_in_a_bridge_ca_file_needs_a_valid_root_ca(folder: Path) -> None:
     lower, text = Party("lower", MIDDLE), f"{BRIDGE}bridge_cafile ca.crt"
     for parties in ((lower, OTHER, ROOT, MIDDLE), (ROOT, Party("expired", OTHER, days=(-9, -2)))):
         (folder / "ca.crt").write_bytes(b"".join(one.pem for one in parties))
@@ -236,7 +236,7 @@ def test_a_denying_pattern_restricts_only_other_patterns(folder: Path, more: str
     assert remarks[-1].startswith("own line 3: pattern: " + ("differs" if denies else "not imported"))
 
 
-def test_values_as_mosquitto_reads_them(folder: Path) -> None:
+def test_values_are_parsed_as_mosquitto_parses_them(folder: Path) -> None:
     text = f"{TLS}cafile /mosquitto/config/ca.crt\nrequire_certificate true # PLCs\nacl_file empty\n"
     settings, _ = imported(folder, f"{text}{BRIDGE}bridge_tls_use_os_certs true\n", empty="# nothing\n")
     assert settings.listeners_mtls and settings.tls_client_ca == folder / "ca.crt"

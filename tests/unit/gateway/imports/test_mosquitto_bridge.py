@@ -17,7 +17,7 @@ def bridge(*lines: str) -> Bridge:
     return made
 
 
-def test_addresses_rules_and_remote_options() -> None:
+def test_addresses_rules_and_remote_options_are_converted() -> None:
     made = bridge(
         "address a:1 b",
         "topic x/# out 2 local/ remote/",
@@ -44,7 +44,7 @@ def test_addresses_rules_and_remote_options() -> None:
     assert made.remarks == []
 
 
-def test_one_topic_under_another_name_needs_the_same_last_level() -> None:
+def test_remapped_single_topic_must_keep_its_last_level() -> None:
     made = bridge("address a", 'topic "" out 1 x/t y/z/t')
     assert made.row()["rules"] == [
         {"direction": "out", "filter": "t", "qos": 1, "local_prefix": "x/", "remote_prefix": "y/z/"}
@@ -53,14 +53,14 @@ def test_one_topic_under_another_name_needs_the_same_last_level() -> None:
         bridge("address a", 'topic "" out 1 x/t y/u')
 
 
-def test_3_1_1_stays_unless_a_topic_goes_both_ways() -> None:
+def test_bridge_stays_on_mqtt_311_unless_a_topic_is_bidirectional() -> None:
     assert bridge("address a", "topic t out 1").row()["version"] == "3.1.1"
     both = bridge("address a", "topic t both 1")
     assert both.row()["version"] == "5"
     assert len(both.remarks) == 1
 
 
-def test_non_bridge_and_invalid_keys() -> None:
+def test_non_bridge_keys_are_skipped_and_invalid_values_refused() -> None:
     made = bridge("address a")
     assert not made.take(Line("line 3", "max_packet_size", "1"))
     for key, value in (("topic", "a out 3"), ("topic", ""), ("bridge_protocol_version", "6"), ("notifications", "x")):

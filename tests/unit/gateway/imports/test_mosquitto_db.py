@@ -12,7 +12,7 @@ from tests.support.mqtt.mosquitto_db import sample
 
 @pytest.mark.parametrize(("order", "padding"), [("little", True), ("little", False), ("big", True)])
 @pytest.mark.parametrize("version", [3, 4, 5, 6])
-def test_each_format_and_machine(version: int, order: str, padding: bool) -> None:
+def test_each_format_byte_order_and_padding_is_parsed(version: int, order: str, padding: bool) -> None:
     database = parse(sample(version, order, padding))
     session, message = database.sessions["historian"], database.messages[3]
     assert database.is_final and database.retained == [5]

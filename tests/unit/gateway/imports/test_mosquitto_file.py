@@ -8,7 +8,7 @@ from gateway.imports.mosquitto_file import AclLine, read, read_acl
 from gateway.imports.table import ImportFileError
 
 
-def test_settings_without_comments_and_blanks(tmp_path: Path) -> None:
+def test_comments_and_blank_lines_are_skipped(tmp_path: Path) -> None:
     found = read("# why\n\n  port 1883  \nlog_dest file /a b\npersistence\n", tmp_path)
     assert [(line.where, line.key, line.value) for line in found] == [
         ("line 3", "port", "1883"),
@@ -18,7 +18,7 @@ def test_settings_without_comments_and_blanks(tmp_path: Path) -> None:
     assert found[0].source == "port 1883 (line 3)"
 
 
-def test_a_folder_is_not_included_from_an_included_file(tmp_path: Path) -> None:
+def test_include_dir_in_an_included_file_is_refused(tmp_path: Path) -> None:
     (tmp_path / "d").mkdir()
     (tmp_path / "d" / "a.conf").write_text("include_dir d\n")
     with pytest.raises(ImportFileError, match=r"a\.conf line 1: include_dir: expected in the first file only"):
@@ -28,7 +28,7 @@ def test_a_folder_is_not_included_from_an_included_file(tmp_path: Path) -> None:
         read("include_dir d\n", tmp_path)
 
 
-def test_rules() -> None:
+def test_acl_file_rules_are_parsed() -> None:
     text = "topic a/#\nuser Jane Doe\ntopic read b c\ntopic deny\npattern write d/%c\n"
     assert read_acl(text, "acl") == [
         AclLine("acl line 1", None, False, "readwrite", "a/#"),

@@ -35,7 +35,7 @@ from gateway.imports.table import Text, ValueParser
         (Priorities(), {"a/b": "10", "a/#": "255"}, {"a/b": 10, "a/#": 255}),
     ],
 )
-def test_valid_values(reading: ValueParser, text: Text, value: object) -> None:
+def test_valid_values_are_converted(reading: ValueParser, text: Text, value: object) -> None:
     assert reading.toml(text) == value
 
 
@@ -54,7 +54,7 @@ def test_valid_values(reading: ValueParser, text: Text, value: object) -> None:
         (Priorities(), ["enabled", {"a": "0"}, {"a": "256"}, {"a": "high"}]),
     ],
 )
-def test_invalid_values(reading: ValueParser, texts: list[Text]) -> None:
+def test_invalid_values_are_refused(reading: ValueParser, texts: list[Text]) -> None:
     assert reading.allowed
     for text in texts:
         with pytest.raises(ValueError, match=r"^$"):

@@ -9,7 +9,7 @@ _GROUP = Unmapped("a.*", "why", "A_*")
 _INNER = Unmapped("a.c.*", "why else")
 
 
-def test_the_exact_name_goes_before_its_group_and_the_longest_group_first() -> None:
+def test_exact_key_wins_over_a_group_and_the_longest_group_wins() -> None:
     origin = SourceBroker("Other", [_GROUP, _INNER, _A, _ALSO])
     assert origin.find("a.b") == [_A, _ALSO]
     assert origin.find("A_B") == [_A]

@@ -200,7 +200,7 @@ def test_each_documented_setting_is_known(key: str, env: str, default: str, ours
         assert list(by_env.taken) == ours.split()
 
 
-def test_every_row_is_documented_or_a_group_and_every_target_a_setting() -> None:
+def test_mapping_has_only_documented_keys_and_existing_target_settings() -> None:
     documented = {key for key, *_ in DOCUMENTED}
     assert {row.key for row in TBMQ.rows if not row.key.endswith("*")} <= documented
     assert {row.target for row in TBMQ.rows if isinstance(row, Mapped)} <= set(TABLE)
@@ -238,7 +238,7 @@ def test_values_keep_their_meaning(env: str, text: str, ours: str, value: object
     assert convert(TBMQ, [FileSetting(env, text, 1)]).taken[ours].value == value
 
 
-def test_of_the_payload_limits_the_largest_is_taken() -> None:
+def test_largest_payload_limit_is_used() -> None:
     sizes = {"TCP": "70000", "SSL": "90000", "WS": "65536"}
     given = [FileSetting(f"{name}_NETTY_MAX_PAYLOAD_SIZE", size, 1) for name, size in sizes.items()]
     for order in (given, given[::-1]):
@@ -254,7 +254,7 @@ def test_differences_are_reported() -> None:
     assert "dropped" in remark and "backpressure" in remark
 
 
-def test_pacing_is_carried_over_where_it_is_switched_on() -> None:
+def test_rate_limit_is_imported_only_if_enabled() -> None:
     on, off, rates = (
         FileSetting("MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_ENABLED", "true", 1),
         FileSetting("MQTT_APPLICATION_PERSISTED_MSGS_RATE_LIMITS_ENABLED", "false", 1),
@@ -264,6 +264,6 @@ def test_pacing_is_carried_over_where_it_is_switched_on() -> None:
     assert not convert(TBMQ, [off, rates]).taken
 
 
-def test_a_property_that_is_not_there_changes_nothing() -> None:
+def test_absent_topic_property_sets_nothing() -> None:
     result = convert(TBMQ, [FileSetting(_TOPIC, "segment.bytes:26214400", 3)])
     assert not result.taken

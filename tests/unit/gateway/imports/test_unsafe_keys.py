@@ -18,7 +18,7 @@ from gateway.imports.table import ImportFileError
         ('bridges.mqtt.up { server = "cloud:1883", enable = false }', []),
     ],
 )
-def test_emqx(text: str, closed: list[str]) -> None:
+def test_emqx_access_controls_are_imported_as_restrictions(text: str, closed: list[str]) -> None:
     assert list(convert(emqx.EMQX, hocon.read(text, emqx.MAPS)).taken) == closed
 
 
@@ -30,7 +30,7 @@ def test_emqx(text: str, closed: list[str]) -> None:
         ("SECURITY_MQTT_BASIC_ENABLED=false", []),
     ],
 )
-def test_tbmq(text: str, closed: list[str]) -> None:
+def test_tbmq_access_controls_are_imported_as_restrictions(text: str, closed: list[str]) -> None:
     assert list(convert(tbmq.TBMQ, environment.read(text)).taken) == closed
 
 

@@ -23,7 +23,7 @@ def test_the_log_is_bounded_and_keeps_the_newest(tmp_path: Path, monkeypatch: py
     assert len(list(tmp_path.iterdir())) == 5 and all(path.stat().st_size <= 500 for path in tmp_path.iterdir())
 
 
-def test_a_torn_line_does_not_swallow_the_next(tmp_path: Path) -> None:
+def test_truncated_line_does_not_corrupt_the_next_entry(tmp_path: Path) -> None:
     (tmp_path / audit.FILE).write_text('{"time_ms": 17')
     audit.record(gateway_in(tmp_path), "users.remove", {})
     assert [(entry["operation"], entry["author"]) for entry in audit.entries(tmp_path, 5)] == [

@@ -34,13 +34,13 @@ def answering(path: Path, answer: bytes) -> Iterator[list[bytes]]:
         thread.join()
 
 
-def test_a_result(tmp_path: Path) -> None:
+def test_ask_returns_the_result(tmp_path: Path) -> None:
     with answering(tmp_path / "s", b'{"ok": true, "result": {"n": 1}}\n') as asked:
         assert ask(tmp_path / "s", {"cmd": "session", "client_id": "ä\n"}) == {"n": 1}
     assert json.loads(asked[0]) == {"cmd": "session", "client_id": "ä\n"}
 
 
-def test_a_refusal(tmp_path: Path) -> None:
+def test_error_response_raises_refused_error(tmp_path: Path) -> None:
     with (
         answering(tmp_path / "s", b'{"ok": false, "error": "no session x"}\n'),
         pytest.raises(RefusedError, match=r"^no session x$"),
@@ -48,17 +48,17 @@ def test_a_refusal(tmp_path: Path) -> None:
         ask(tmp_path / "s", {"cmd": "session", "client_id": "x"})
 
 
-def test_half_an_answer(tmp_path: Path) -> None:
+def test_truncated_response_raises_no_broker_error(tmp_path: Path) -> None:
     with answering(tmp_path / "s", b'{"ok": true'), pytest.raises(NoBrokerError, match="without a response"):
         ask(tmp_path / "s", {"cmd": "status"})
 
 
-def test_no_broker(tmp_path: Path) -> None:
+def test_missing_socket_raises_no_broker_error(tmp_path: Path) -> None:
     with pytest.raises(NoBrokerError, match=r"no broker is running with .* as its data folder"):
         ask(tmp_path / "s", {"cmd": "status"})
 
 
-def test_a_path_longer_than_a_socket_address(tmp_path: Path) -> None:
+def test_path_longer_than_the_socket_address_limit_works(tmp_path: Path) -> None:
     folder = tmp_path / ("x" * 150)
     folder.mkdir()
     with ShortPath(folder / "s") as short, answering(Path(short), b'{"ok": true, "result": 1}\n'):

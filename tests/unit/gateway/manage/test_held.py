@@ -13,7 +13,7 @@ def resource(closed: threading.Event):
     closed.set()
 
 
-def test_closes_when_its_caller_has_gone() -> None:
+def test_resource_is_closed_after_its_idle_timeout() -> None:
     held, closed = Held("probe", 1, 0.05), threading.Event()
     id = held.open(resource(closed))
     assert closed.wait(30)
@@ -21,7 +21,7 @@ def test_closes_when_its_caller_has_gone() -> None:
         pass
 
 
-def test_the_number_is_limited() -> None:
+def test_number_of_open_resources_is_limited() -> None:
     held, closed = Held("probe", 1, 600), threading.Event()
     id = held.open(resource(closed))
     with held.use(id) as value:

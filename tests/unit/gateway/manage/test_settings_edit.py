@@ -33,7 +33,9 @@ def uplink(password_file: object, port: int = 1, **more: object) -> dict[str, ob
         "data/certs/card-cloud.txt",
     ],
 )
-def test_other_names_of_a_secret_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+def test_alternative_paths_to_a_secret_file_are_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
     gateway = gateway_in(tmp_path, "operator")
     (tmp_path / "keys").mkdir()
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path / "keys"))

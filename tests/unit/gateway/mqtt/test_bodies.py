@@ -65,7 +65,7 @@ ACCEPTED = [
 
 
 @pytest.mark.parametrize(("version", "first", "body", "again"), ACCEPTED)
-def test_valid_bodies(version: int, first: int, body: str, again: str | None) -> None:
+def test_valid_bodies_round_trip(version: int, first: int, body: str, again: str | None) -> None:
     packet = decode(wire_format.frame(first, bytes.fromhex(body)), version)
     expected = body if again is None else again
     assert encode(packet, version) == wire_format.frame(first, bytes.fromhex(expected))
@@ -128,13 +128,13 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("version", "first", "body", "reason"), REFUSED)
-def test_invalid_bodies(version: int, first: int, body: str, reason: int) -> None:
+def test_invalid_bodies_raise_with_their_reason_code(version: int, first: int, body: str, reason: int) -> None:
     with pytest.raises(PacketError) as caught:
         decode(wire_format.frame(first, bytes.fromhex(body)), version)
     assert caught.value.reason == reason
 
 
-def test_subscription_options() -> None:
+def test_subscription_options_are_decoded() -> None:
     raw = wire_format.frame(0x82, bytes.fromhex("0007 00 0001 61 2e 0001 62 11"))
     packet = decode(raw, 5)
     assert isinstance(packet, packets.Subscribe)
@@ -143,7 +143,7 @@ def test_subscription_options() -> None:
     assert found == [("a", 2, True, True, 2), ("b", 1, False, False, 1)]
 
 
-def test_connect_with_everything() -> None:
+def test_connect_with_all_fields_round_trips() -> None:
     will = wire_format.Will("w/t", b"\xff", 2, True, [(0x18, 7), (0x01, 1), (0x02, 60), (0x26, ("k", "v"))])
     props = [(0x11, 100), (0x21, 5), (0x15, "m"), (0x16, b"d"), (0x26, ("a", "b"))]
     raw = wire_format.connect("me", 5, False, 30, will, props, "user", b"\x00\xff")
@@ -166,7 +166,7 @@ def test_connect_with_everything() -> None:
 
 
 @pytest.mark.parametrize("version", [3, 4, 5])
-def test_plain_connects(version: int) -> None:
+def test_minimal_connect_round_trips_in_each_version(version: int) -> None:
     raw = wire_format.connect("", version, True, 0, wire_format.Will("w"), username="u")
     packet = decode(raw, version)
     assert isinstance(packet, packets.Connect)
@@ -209,7 +209,7 @@ BAD_CONNECTS = [
 
 
 @pytest.mark.parametrize(("body", "reason"), BAD_CONNECTS)
-def test_bad_connects(body: str, reason: int) -> None:
+def test_invalid_connects_raise_with_their_reason_code(body: str, reason: int) -> None:
     decoder = Decoder(0)
     decoder.feed(wire_format.frame(0x10, bytes.fromhex(body)))
     with pytest.raises(PacketError) as caught:
@@ -217,13 +217,13 @@ def test_bad_connects(body: str, reason: int) -> None:
     assert caught.value.reason == reason
 
 
-def test_password_without_user_name_in_5() -> None:
+def test_mqtt_5_allows_a_password_without_a_user_name() -> None:
     packet = decode(wire_format.connect("c", 5, password="p"), 5)
     assert isinstance(packet, packets.Connect)
     assert (packet.username, packet.password) == (None, b"p")
 
 
-def test_3_1_sends_again_with_dup() -> None:
+def test_only_mqtt_31_allows_dup_on_pubrel_subscribe_and_unsubscribe() -> None:
     for first in (0x6A, 0x8A, 0xAA):
         body = {0x6A: "0001", 0x8A: "0001 0001 61 01", 0xAA: "0001 0001 61"}[first]
         raw = wire_format.frame(first, bytes.fromhex(body))

@@ -44,7 +44,7 @@ def reason_of(decoder: Decoder) -> int:
 @pytest.mark.parametrize(
     ("qos", "retain", "dup"), [(0, False, False), (0, True, False), (1, True, True), (2, False, True)]
 )
-def test_publish(version: int, size: int, qos: int, retain: bool, dup: bool) -> None:
+def test_publish_is_decoded_at_each_qos_and_size(version: int, size: int, qos: int, retain: bool, dup: bool) -> None:
     pid = 0x1234 if qos else 0
     payload = bytes(size)
     raw = publish("a/b", payload, qos, retain, dup, pid, version)
@@ -58,7 +58,7 @@ def test_publish(version: int, size: int, qos: int, retain: bool, dup: bool) -> 
     assert (packet.props, packet.expiry, packet.alias, packet.subscription_identifiers) == (b"", -1, 0, None)
 
 
-def test_publish_properties_are_sorted_out() -> None:
+def test_publish_properties_are_split_into_fields_and_forwarded_bytes() -> None:
     props = [(0x02, 60), (0x26, ("b", "1")), (0x23, 4), (0x01, 1), (0x0B, 9), (0x26, ("a", "2")), (0x0B, 300)]
     raw = publish("", b"pay", 1, pid=7, version=5, props=props)
     packet = one_publish(raw, 5)
@@ -97,7 +97,7 @@ BAD_PUBLISHES = [
 
 
 @pytest.mark.parametrize(("version", "first", "body", "reason"), BAD_PUBLISHES)
-def test_bad_publishes(version: int, first: int, body: str, reason: int) -> None:
+def test_invalid_publish_is_refused_with_its_reason_code(version: int, first: int, body: str, reason: int) -> None:
     # what follows must not be taken for a part of it
     assert reason_of(fed(frame(first, bytes.fromhex(body)) + bytes(99), version)) == reason
 
@@ -105,7 +105,7 @@ def test_bad_publishes(version: int, first: int, body: str, reason: int) -> None
 CONNECT = {version: wire_format.connect("c", version) for version in (3, 4, 5)}
 
 
-def test_the_server_side_learns_its_version() -> None:
+def test_server_side_decoder_takes_its_protocol_version_from_connect() -> None:
     for version, raw in CONNECT.items():
         decoder = fed(raw + publish("a", b"x", version=version))
         assert decoder.version == 0
@@ -116,7 +116,7 @@ def test_the_server_side_learns_its_version() -> None:
         assert decoder.next() is None
 
 
-def test_version_after_a_bad_connect() -> None:
+def test_protocol_version_is_known_after_an_invalid_connect() -> None:
     """Known as soon as the level was read, so that the refusal can be sent in it."""
     decoder = fed(frame(0x10, bytes.fromhex("0004 4d515454 05 01")))
     assert reason_of(decoder) == 0x81
@@ -134,7 +134,7 @@ def test_first_packet_must_be_connect(first: int) -> None:
 
 
 @pytest.mark.parametrize("first", [0x10, 0x20, 0x90, 0xB0, 0xD0])
-def test_a_client_may_not_send(first: int) -> None:
+def test_second_connect_and_server_only_packets_are_protocol_errors(first: int) -> None:
     """A second CONNECT [MQTT-3.1.0-2] and what only servers send."""
     decoder = fed(CONNECT[5])
     decoder.next()
@@ -150,7 +150,7 @@ def test_a_client_may_not_send_subscription_identifiers() -> None:
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("packet_type", [0, *range(1, 3), *range(4, 16)])
-def test_reserved_flags(packet_type: int, version: int) -> None:
+def test_wrong_reserved_flags_are_malformed(packet_type: int, version: int) -> None:
     """Every flag but the one pattern is malformed, in the first byte [MQTT-2.1.3-1]."""
     right = 2 if packet_type in (6, 8, 10) else 0
     for flags in range(16):
@@ -161,14 +161,14 @@ def test_reserved_flags(packet_type: int, version: int) -> None:
             assert reason_of(decoder) == 0x81
 
 
-def test_remaining_length_of_five_bytes() -> None:
+def test_remaining_length_of_five_bytes_is_malformed() -> None:
     for version in (4, 5):
         for raw in (b"\x30\xff\xff\xff\xff", b"\x30\x80\x80\x80\x80"):
             assert reason_of(fed(raw, version)) == 0x81  # without waiting for the fifth
     assert reason_of(fed(b"\x10\x80\x80\x80\x80")) == 0x81
 
 
-def test_padded_remaining_length() -> None:
+def test_padded_remaining_length_is_malformed_only_in_mqtt_5() -> None:
     """Against [MQTT-1.5.5-1] in 5.0; 3.1.1 does not forbid it."""
     body = wire_format.text("a") + b"x"
     padded = b"\x30" + bytes([len(body) | 0x80, 0x80, 0x00]) + body
@@ -199,7 +199,7 @@ STREAM = (
 
 
 @pytest.mark.parametrize("size", [*range(1, 20), 64, 127, 128, 129, 1000])
-def test_any_chunk_size(size: int) -> None:
+def test_decoding_does_not_depend_on_the_chunk_size(size: int) -> None:
     decoder = Decoder(0)
     found = []
     for at in range(0, len(STREAM), size):
@@ -226,7 +226,7 @@ def test_unread_bytes_are_buffered() -> None:
     assert decoder.buffered == 0
 
 
-def test_a_small_packet_behind_a_big_one_that_came_in_parts() -> None:
+def test_small_packet_after_a_large_fragmented_one_is_decoded() -> None:
     big = publish("a", bytes(500))
     decoder = fed(big[:100], 4)
     assert decoder.next() is None
@@ -238,7 +238,7 @@ def test_a_small_packet_behind_a_big_one_that_came_in_parts() -> None:
     assert isinstance(decoder.next(), packets.Pingreq)
 
 
-def test_buffered_of_a_part() -> None:
+def test_incomplete_packet_counts_as_buffered_bytes() -> None:
     decoder = fed(STREAM + b"\x30\x05ab")
     for _ in range(7):
         decoder.next()
@@ -271,7 +271,7 @@ def test_many_packets_in_one_chunk_are_not_quadratic() -> None:
     assert cpu_s(b"\xc0\x00" * 200_000, 1 << 20) < 9 * cpu_s(b"\xc0\x00" * 50_000, 1 << 20)
 
 
-def test_one_byte_chunks_do_not_hold_more_than_the_bytes() -> None:
+def test_one_byte_chunks_are_not_quadratic() -> None:
     assert cpu_s(publish("a", bytes(200_000)), 1) < 9 * cpu_s(publish("a", bytes(50_000)), 1)
 
 

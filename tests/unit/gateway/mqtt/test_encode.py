@@ -17,7 +17,7 @@ from tests.support.mqtt import wire_format
 from tests.support.mqtt.packet_data import plain
 
 
-def test_publish_head_and_properties_make_a_publish() -> None:
+def test_publish_head_and_properties_combine_into_a_valid_publish() -> None:
     for size in (0, 100, 120, 130, 20_000):
         rest = b"\0\7" + publish_properties(b"", -1, 0, None) + bytes(size)
         raw = publish_head(0x32, b"topic", len(rest)) + rest
@@ -25,7 +25,7 @@ def test_publish_head_and_properties_make_a_publish() -> None:
         assert raw == encode_publish(5, b"topic", bytes(size), 1, False, False, 7, b"")
 
 
-def test_publish_properties() -> None:
+def test_publish_properties_are_encoded_with_their_length() -> None:
     kept = wire_format.properties([(1, 1), (0x26, ("a", "b"))])[1:]
     assert publish_properties(kept, -1, 0, None) == bytes([len(kept)]) + kept
     full = publish_properties(kept, 0, 3, [1, 400])
@@ -36,7 +36,7 @@ def test_publish_properties() -> None:
 
 
 @pytest.mark.parametrize("version", [3, 4, 5])
-def test_encode_publish_flags(version: int) -> None:
+def test_publish_flags_and_properties_are_encoded(version: int) -> None:
     raw = encode_publish(version, b"t", b"x", 2, True, True, 9, b"\1\1", 5, 2, [3])
     props = [(2, 5), (0x23, 2), (0x0B, 3), (1, 1)]
     assert raw == wire_format.publish("t", b"x", 2, True, True, 9, version, props)
@@ -55,7 +55,7 @@ def test_encode_publish_flags(version: int) -> None:
         (packets.PUBCOMP, 0x92, 3, "70021234"),
     ],
 )
-def test_encode_ack(packet_type: int, reason: int, version: int, raw: str) -> None:
+def test_acknowledgements_encode_to_the_expected_bytes(packet_type: int, reason: int, version: int, raw: str) -> None:
     assert encode_ack(packet_type, 0x1234, reason, version).hex() == raw
     assert encode(Ack(packet_type, 0x1234, reason), version).hex() == raw
 
@@ -63,7 +63,7 @@ def test_encode_ack(packet_type: int, reason: int, version: int, raw: str) -> No
 @pytest.mark.parametrize("version", [3, 4, 5])
 @pytest.mark.parametrize("size", [0, 5, 119, 120, 121, 127, 128, 129, 16_384, 70_000])
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_make_publish_is_as_received(version: int, size: int, qos: int) -> None:
+def test_constructed_publish_equals_a_decoded_one(version: int, size: int, qos: int) -> None:
     props = wire_format.properties([(3, "text"), (0x26, ("k", "v"))])[1:] if version == 5 else b""
     expiry, alias = (60, 3) if version == 5 else (-1, 0)
     packet = make_publish(
@@ -86,11 +86,11 @@ def test_make_publish_is_as_received(version: int, size: int, qos: int) -> None:
         (0, 5, "2003010000"),
     ],
 )
-def test_session_present(reason: int, version: int, raw: str) -> None:
+def test_connack_encodes_the_session_present_flag(reason: int, version: int, raw: str) -> None:
     assert encode(Connack(True, reason), version).hex() == raw
 
 
-def test_refusals_below_5() -> None:
+def test_refusals_before_mqtt_5_use_the_older_packet_format() -> None:
     assert encode(Connack(False, reasons.NOT_AUTHORIZED), 4).hex() == "20020005"
     assert encode(Connack(False, reasons.MALFORMED_PACKET), 4) == b""  # [MQTT-3.2.2-6]
     assert encode(Suback(1, [1, reasons.NOT_AUTHORIZED]), 4).hex() == "900400010180"
@@ -106,7 +106,7 @@ def explained(reason: str | None, *user: tuple[str, str]) -> Properties:
     return props
 
 
-def test_fit_drops_the_reason_string_first() -> None:
+def test_oversized_packet_loses_its_reason_string_first() -> None:
     packet = Ack(packets.PUBACK, 1, 0x87, explained("because", ("k", "v")))
     size = len(encode(packet, 5))
     whole = fit(packet, 5, size)
@@ -120,7 +120,7 @@ def test_fit_drops_the_reason_string_first() -> None:
     assert fit(packet, 5, 4) is None
 
 
-def test_fit_keeps_a_short_packet_with_long_user_properties() -> None:
+def test_long_user_properties_are_dropped_to_fit_the_size_limit() -> None:
     packet = Disconnect(0x8E, explained("r", ("k", "v" * 100)))
     assert fit(packet, 5, 50) == bytes.fromhex("e0018e")
 
@@ -135,7 +135,7 @@ def test_fit_keeps_a_short_packet_with_long_user_properties() -> None:
         (Disconnect(0x80, explained("why", ("k", "v"))), True),
     ],
 )
-def test_fit_without_problem_information(packet: Packet, told: bool) -> None:
+def test_problem_information_is_omitted_unless_requested(packet: Packet, told: bool) -> None:
     """[MQTT-3.1.2-29]: only CONNACK, DISCONNECT and PUBLISH may say more."""
     raw = fit(packet, 5, 0, False)
     assert raw is not None
@@ -143,13 +143,13 @@ def test_fit_without_problem_information(packet: Packet, told: bool) -> None:
     assert (b"\x26\0\1k\0\1v" in raw) is told
 
 
-def test_fit_never_touches_a_publish() -> None:
+def test_publish_is_never_trimmed_to_fit_the_size_limit() -> None:
     packet = make_publish("t", b"x", props=wire_format.properties([(0x26, ("k", "v"))])[1:])
     assert fit(packet, 5, 0, False) == packet.frame
     assert fit(packet, 5, len(packet.frame) - 1) is None
 
 
-def test_unencodable_packets() -> None:
+def test_unencodable_packets_raise_value_error() -> None:
     with pytest.raises(ValueError, match="type 9"):
         encode(Packet(9), 5)
     with pytest.raises(ValueError, match="two bytes"):

@@ -12,7 +12,7 @@ VARINTS = [
 
 
 @pytest.mark.parametrize(("value", "raw"), VARINTS)
-def test_varint(value: int, raw: str) -> None:
+def test_varint_round_trip(value: int, raw: str) -> None:
     data = bytes.fromhex(raw)
     assert fields.varint(value) == data
     reader = Reader(b"\xff" + data + b"\xff", 1, 1 + len(data))
@@ -21,13 +21,13 @@ def test_varint(value: int, raw: str) -> None:
 
 
 @pytest.mark.parametrize("raw", ["80", "8080", "ffffffff7f", "8000", "80808000"])
-def test_varint_cut_too_long_or_padded(raw: str) -> None:
+def test_truncated_overlong_or_padded_varint_is_malformed(raw: str) -> None:
     data = bytes.fromhex(raw)
     with pytest.raises(MalformedPacket):
         Reader(data, 0, len(data)).varint()
 
 
-def test_fixed_numbers() -> None:
+def test_fixed_width_integers_round_trip() -> None:
     data = fields.u16(0xFEDC) + fields.u32(0xFEDCBA98) + b"\x07"
     assert data.hex() == "fedcfedcba9807"
     reader = Reader(data, 0, len(data))
@@ -36,7 +36,7 @@ def test_fixed_numbers() -> None:
         reader.u8()
 
 
-def test_values_that_do_not_fit() -> None:
+def test_values_that_do_not_fit_their_field_are_refused() -> None:
     with pytest.raises(ValueError, match="two bytes"):
         fields.u16(65_536)
     with pytest.raises(ValueError, match="four bytes"):
@@ -69,7 +69,7 @@ def test_a_field_never_reads_beyond_its_packet() -> None:
         b"a\0b",  # U+0000 [MQTT-1.5.4-2]
     ],
 )
-def test_strings_that_are_malformed(raw: bytes) -> None:
+def test_malformed_strings_are_refused(raw: bytes) -> None:
     with pytest.raises(MalformedPacket):
         Reader(fields.binary(raw), 0, len(raw) + 2).text()
     with pytest.raises(MalformedPacket):
@@ -83,12 +83,12 @@ def test_byte_order_mark_is_kept() -> None:
 @pytest.mark.parametrize(
     ("topic", "reason"), [(b"", 0x82), (b"a/+", 0x90), (b"#", 0x90), (b"a+b", 0x90), (b"\xff", 0x81)]
 )
-def test_bad_topic_names(topic: bytes, reason: int) -> None:
+def test_invalid_topic_names_are_refused_with_a_reason_code(topic: bytes, reason: int) -> None:
     with pytest.raises(PacketError) as caught:
         fields.check_topic_name(topic)
     assert caught.value.reason == reason
 
 
 @pytest.mark.parametrize("topic", ["/", "a//b", " ", "$SYS/x", "日本/温度"])
-def test_good_topic_names(topic: str) -> None:
+def test_valid_topic_names_are_accepted(topic: str) -> None:
     assert fields.check_topic_name(topic.encode()) == topic

@@ -12,7 +12,7 @@ SIZES = [0, 1, KEEP_MAX, COPY_MAX, COPY_MAX + 1, NEAR_MAX, NEAR_MAX + 1]
 
 
 @given(st.lists(st.tuples(st.sampled_from(SIZES), st.integers(1, 40), st.booleans()), max_size=8))
-def test_all_that_was_written_comes_once_and_in_order(steps: list[tuple[int, int, bool]]) -> None:
+def test_written_bytes_are_returned_once_and_in_order(steps: list[tuple[int, int, bool]]) -> None:
     out = Outgoing()
     expected = b""
     for number, (size, times, taken) in enumerate(steps):
@@ -31,7 +31,7 @@ def test_all_that_was_written_comes_once_and_in_order(steps: list[tuple[int, int
 
 @pytest.mark.parametrize("size", [0, 100, 117, 118, 119, 120, 2000, 16_370, 16_373, 16_374, 16_380, 2_100_000])
 @pytest.mark.parametrize("version", [V311, V5])
-def test_a_publish_is_that_of_the_encoder(version: int, size: int) -> None:
+def test_buffered_publish_matches_the_encoder_output(version: int, size: int) -> None:
     out = Outgoing()
     props = b"\x01\x01" if version == V5 else b""
     middle = publish_properties(props, -1, 0, None) if version == V5 else b""
@@ -43,7 +43,7 @@ def test_a_publish_is_that_of_the_encoder(version: int, size: int) -> None:
     assert out.take() == expected
 
 
-def test_a_long_topic() -> None:
+def test_publish_with_a_maximum_length_topic_matches_the_encoder_output() -> None:
     out = Outgoing()
     topic = b"t" * 65_535
     out.write_publish(topic, 7, b"", b"x")
@@ -51,7 +51,7 @@ def test_a_long_topic() -> None:
 
 
 @pytest.mark.parametrize("packet_id", [1, 255, 256, 65_535])
-def test_a_puback_is_that_of_the_encoder(packet_id: int) -> None:
+def test_buffered_puback_matches_the_encoder_output(packet_id: int) -> None:
     out = Outgoing()
     out.write_puback(packet_id)
     assert out.size == 4

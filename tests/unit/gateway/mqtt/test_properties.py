@@ -52,12 +52,12 @@ def reason_of(raw: bytes, packet_type: int) -> int:
     return caught.value.reason
 
 
-def test_the_table_is_complete() -> None:
+def test_test_cases_cover_every_property() -> None:
     assert {row[1] for row in ONE_BY_ONE} == {i for i, kind in enumerate(property_table.TYPES) if kind}
 
 
 @pytest.mark.parametrize(("name", "identifier", "packet_type", "value", "raw"), ONE_BY_ONE)
-def test_each_property(name: str, identifier: int, packet_type: int, value: object, raw: str) -> None:
+def test_each_property_round_trips(name: str, identifier: int, packet_type: int, value: object, raw: str) -> None:
     body = bytes([identifier]) + bytes.fromhex(raw)
     props = decode_properties(b"\x99" + body + b"\x99", 1, 1 + len(body), packet_type)
     assert plain(props) == {name: value}
@@ -65,7 +65,9 @@ def test_each_property(name: str, identifier: int, packet_type: int, value: obje
 
 
 @pytest.mark.parametrize(("name", "identifier", "packet_type", "value", "raw"), ONE_BY_ONE)
-def test_each_property_cut_short(name: str, identifier: int, packet_type: int, value: object, raw: str) -> None:
+def test_each_truncated_property_is_malformed(
+    name: str, identifier: int, packet_type: int, value: object, raw: str
+) -> None:
     body = bytes([identifier]) + bytes.fromhex(raw)
     last = body.rindex(identifier) if isinstance(value, list) else 0
     for cut in range(last + 1, len(body)):
@@ -73,7 +75,7 @@ def test_each_property_cut_short(name: str, identifier: int, packet_type: int, v
 
 
 @pytest.mark.parametrize(("name", "identifier", "packet_type", "value", "raw"), ONE_BY_ONE)
-def test_each_property_twice_and_where_it_does_not_belong(
+def test_repeated_or_misplaced_properties_are_refused(
     name: str, identifier: int, packet_type: int, value: object, raw: str
 ) -> None:
     body = bytes([identifier]) + bytes.fromhex(raw)
@@ -109,11 +111,11 @@ def test_each_property_twice_and_where_it_does_not_belong(
         (PUBLISH, "ffffff7f", 0x81),
     ],
 )
-def test_values_out_of_range(packet_type: int, raw: str, reason: int) -> None:
+def test_property_values_out_of_range_are_refused(packet_type: int, raw: str, reason: int) -> None:
     assert reason_of(bytes.fromhex(raw), packet_type) == reason
 
 
-def test_no_properties() -> None:
+def test_empty_properties_encode_as_a_zero_length() -> None:
     assert encode_properties(None, CONNECT) == b"\0"
     assert encode_properties(Properties(), CONNECT) == b"\0"
     assert plain(decode_properties(b"", 0, 0, CONNECT)) is None

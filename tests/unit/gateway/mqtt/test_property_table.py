@@ -23,12 +23,12 @@ CARRIED = {
 }
 
 
-def test_which_packet_carries_which_property() -> None:
+def test_table_lists_the_allowed_properties_of_each_packet_type() -> None:
     found = {kind: {ident for ident in range(43) if bits >> ident & 1} for kind, bits in enumerate(CARRIES)}
     assert found == CARRIED
 
 
-def test_data_types() -> None:
+def test_table_lists_the_data_type_of_each_property() -> None:
     expected = {
         property_table.TYPE_FLAG: {1, 23, 25, 36, 37, 40, 41, 42},
         property_table.TYPE_TWO: {19, 33, 34, 35},

@@ -27,7 +27,7 @@ def test_every_code_has_a_name() -> None:
         ("WILDCARD_SUBSCRIPTIONS_NOT_SUPPORTED", 0xA2),
     ],
 )
-def test_code_values(name: str, code: int) -> None:
+def test_reason_code_constants_have_the_expected_values(name: str, code: int) -> None:
     assert getattr(reasons, name) == code
 
 
@@ -47,7 +47,7 @@ def test_code_values(name: str, code: int) -> None:
         (packets.AUTH, [0x00, 0x18, 0x19], [0x01, 0x80]),
     ],
 )  # fmt: skip
-def test_which_packet_may_carry_which_code(packet_type: int, good: list[int], bad: list[int]) -> None:
+def test_reason_codes_are_allowed_per_packet_type(packet_type: int, good: list[int], bad: list[int]) -> None:
     assert [code for code in good if not reasons.allowed(packet_type, code)] == []
     assert [code for code in bad if reasons.allowed(packet_type, code)] == []
 
@@ -71,5 +71,5 @@ def test_which_packet_may_carry_which_code(packet_type: int, good: list[int], ba
         (reasons.PACKET_TOO_LARGE, -1),
     ],
 )
-def test_connack_return_codes_of_3_1_1(reason: int, code: int) -> None:
+def test_reason_codes_map_to_mqtt_3_1_1_connack_return_codes(reason: int, code: int) -> None:
     assert reasons.connack_v3(reason) == code

@@ -75,7 +75,7 @@ async def rig() -> AsyncIterator[Rig]:
     made.admission.close()
 
 
-async def test_without_users_the_rule_of_the_listener_holds_for_all(rig: Rig) -> None:
+async def test_without_users_the_anonymous_setting_applies_to_every_client(rig: Rig) -> None:
     assert await rig.connack(True) == 0
     assert await rig.connack(True, "ann", "any") == 0
     assert await rig.connack(False) == 5
@@ -83,7 +83,7 @@ async def test_without_users_the_rule_of_the_listener_holds_for_all(rig: Rig) ->
     assert await rig.connack(False, version=5) == 0x87
 
 
-async def test_with_users_a_name_must_be_right_everywhere(rig: Rig) -> None:
+async def test_with_users_credentials_are_checked_even_on_anonymous_listeners(rig: Rig) -> None:
     rig.admission.verify = rig.verify
     for anonymous in (True, False):
         assert await rig.connack(anonymous, "ann", "secret") == 0
@@ -94,7 +94,7 @@ async def test_with_users_a_name_must_be_right_everywhere(rig: Rig) -> None:
     assert await rig.connack(False) == 5
 
 
-async def test_many_at_once_share_the_threads(rig: Rig) -> None:
+async def test_concurrent_logins_share_a_limited_thread_pool(rig: Rig) -> None:
     rig.admission.verify = rig.verify
     codes = await asyncio.gather(*(rig.connack(False, f"x{number}", "wrong") for number in range(20)))
     assert codes == [4] * 20

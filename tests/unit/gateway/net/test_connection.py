@@ -144,7 +144,7 @@ def loop() -> Loop:
     return Loop()
 
 
-def test_many_packets_of_one_turn_are_one_write(loop: Loop) -> None:
+def test_packets_of_one_loop_iteration_are_sent_in_one_write(loop: Loop) -> None:
     sender, _ = loop.connect("sender")
     reader, transport = loop.connect("reader")
     reader.data_received(mqtt.subscribe([("t", 0)], 1))
@@ -157,7 +157,7 @@ def test_many_packets_of_one_turn_are_one_write(loop: Loop) -> None:
     assert transport.writes == [mqtt.publish("t", b"1") + mqtt.publish("t", b"2") + mqtt.publish("t", b"3")]
 
 
-def test_a_paced_drain_gets_one_batch_in_a_turn_and_others_do_not_wait_for_it() -> None:
+def test_rate_limited_drain_sends_one_batch_per_iteration_and_blocks_no_client() -> None:
     sets = ("client_type=app=application", "application_log.drain_rate=1000000", "mqtt.max_inflight=1000")
     loop = Loop(load(Sources(sets=sets), {}).limits())
     app, _ = loop.open()
@@ -196,7 +196,7 @@ def test_input_is_drained_after_disconnect_until_the_peer_closes(loop: Loop) -> 
     assert transport.is_reading()
 
 
-def test_the_clock_is_the_one_whose_offset_the_store_keeps() -> None:
+def test_clock_is_boot_time_plus_the_stored_offset() -> None:
     clock = Clock()
     clock.offset_ms = -5000
     assert boottime_ms() <= clock.now() + 5000 <= boottime_ms()
@@ -210,7 +210,7 @@ def test_packets_may_come_byte_by_byte(loop: Loop) -> None:
     assert b"".join(transport.writes) == b"\x20\x02\0\0\xd0\0"
 
 
-def test_while_authentication_is_open_nothing_more_is_read(loop: Loop) -> None:
+def test_reading_pauses_during_authentication(loop: Loop) -> None:
     loop.admit = False
     connection, transport = loop.open()
     connection.data_received(mqtt.connect("early", 4) + mqtt.frame(0xC0, b""))
@@ -260,7 +260,7 @@ def test_peer_that_does_not_read_the_final_packet_is_aborted(loop: Loop) -> None
     loop.lose(connection)
 
 
-def test_a_lost_connection_is_told_to_the_core_once(loop: Loop) -> None:
+def test_lost_connection_is_reported_to_the_core_once(loop: Loop) -> None:
     connection, _ = loop.connect("gone")
     assert loop.router.status(loop.now)["connections"] == 1
     loop.lose(connection)
@@ -268,7 +268,7 @@ def test_a_lost_connection_is_told_to_the_core_once(loop: Loop) -> None:
     assert loop.faults == []
 
 
-def test_a_reader_that_is_behind_gets_the_rest_when_it_can(loop: Loop) -> None:
+def test_slow_reader_gets_the_remaining_data_when_writing_resumes(loop: Loop) -> None:
     sender, _ = loop.connect("sender")
     reader, transport = loop.connect("reader")
     reader.data_received(mqtt.subscribe([("t", 0)], 1))
@@ -286,7 +286,7 @@ def test_a_reader_that_is_behind_gets_the_rest_when_it_can(loop: Loop) -> None:
     assert sum(map(len, transport.writes)) == 30 * len(mqtt.publish("t", b"x" * 100_000))
 
 
-def test_a_defect_costs_its_connection_only(loop: Loop) -> None:
+def test_internal_error_closes_only_the_affected_connection(loop: Loop) -> None:
     breaks, transport = loop.connect("breaks")
     other, healthy = loop.connect("other")
     for connection in (breaks, other):
@@ -313,7 +313,7 @@ def test_flooding_peer_waits_for_the_next_iteration(loop: Loop) -> None:
     assert transport.is_reading()
 
 
-def test_flood_after_disconnect_waits_too(loop: Loop) -> None:
+def test_flood_after_disconnect_also_pauses_reading(loop: Loop) -> None:
     connection, transport = loop.connect("flood")
     connection.data_received(mqtt.disconnect(4) + bytes(READ_BYTES_MAX))
     assert not transport.is_reading()
@@ -338,7 +338,7 @@ def test_reading_pauses_for_a_peer_that_reads_no_responses() -> None:
     assert transport.is_reading()
 
 
-def test_the_loop_sleeps_after_its_writes(loop: Loop) -> None:
+def test_no_further_iteration_is_scheduled_after_the_writes(loop: Loop) -> None:
     connection, transport = loop.connect("one")
     connection.data_received(PING)
     loop.soon.pop()()

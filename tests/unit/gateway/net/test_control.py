@@ -69,7 +69,7 @@ async def test_requests_pause_for_a_caller_that_reads_no_responses(tmp_path: Pat
     server.close()
 
 
-async def test_each_line_gets_its_answer(tmp_path: Path) -> None:
+async def test_each_request_line_gets_a_response(tmp_path: Path) -> None:
     server = await ControlServer.start(tmp_path / "control.sock", answer)
     answers = await ask(
         tmp_path / "control.sock",
@@ -87,7 +87,7 @@ async def test_each_line_gets_its_answer(tmp_path: Path) -> None:
     assert answers[4] == {"ok": True, "result": "xy"}
 
 
-async def test_only_the_owner_may_open_it_and_closing_removes_it(tmp_path: Path) -> None:
+async def test_control_socket_is_owner_only_and_removed_on_close(tmp_path: Path) -> None:
     path = tmp_path / "control.sock"
     server = await ControlServer.start(path, answer)
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -104,7 +104,7 @@ async def test_a_stale_socket_is_replaced(tmp_path: Path) -> None:
     server.close()
 
 
-async def test_a_file_of_that_name_is_not_removed(tmp_path: Path) -> None:
+async def test_regular_file_at_the_socket_path_is_not_removed(tmp_path: Path) -> None:
     path = tmp_path / "control.sock"
     path.write_text("not ours")
     with pytest.raises(OSError, match="in use"):
@@ -121,7 +121,7 @@ async def test_a_path_too_long_for_a_socket_is_served(tmp_path: Path) -> None:
     assert not (folder / "control.sock").exists()
 
 
-async def test_a_line_without_end_is_cut_off(tmp_path: Path) -> None:
+async def test_overlong_request_line_closes_the_connection(tmp_path: Path) -> None:
     server = await ControlServer.start(tmp_path / "control.sock", answer)
     reader, writer = await asyncio.open_unix_connection(str(tmp_path / "control.sock"))
     writer.write(b"x" * (LINE_BYTES_MAX + 1))
@@ -216,7 +216,7 @@ async def test_rows_for_a_stalled_caller_wait_and_end_with_the_connection(tmp_pa
     server.close()
 
 
-async def test_half_an_answer_is_no_answer(tmp_path: Path) -> None:
+async def test_error_while_streaming_a_response_closes_the_connection(tmp_path: Path) -> None:
     def rows() -> Iterator[int]:
         yield 1
         time.sleep(2 * SLICE_S)
@@ -241,7 +241,7 @@ async def test_half_an_answer_is_no_answer(tmp_path: Path) -> None:
     server.close()
 
 
-async def test_a_command_may_turn_the_connection_over_to_another_protocol(tmp_path: Path) -> None:
+async def test_command_can_switch_the_connection_to_another_protocol(tmp_path: Path) -> None:
     got: list[bytes] = []
 
     class Other(asyncio.Protocol):
@@ -275,7 +275,7 @@ async def test_read_only_folder_uses_the_fallback_socket(tmp_path: Path, monkeyp
     assert not elsewhere(path).exists()
 
 
-async def test_a_socket_file_that_cannot_be_taken_away_is_left(tmp_path: Path) -> None:
+async def test_close_tolerates_a_socket_file_that_cannot_be_removed(tmp_path: Path) -> None:
     folder = tmp_path / "folder"
     folder.mkdir()
     server = await ControlServer.start(folder / "sock", lambda command, peer: None)

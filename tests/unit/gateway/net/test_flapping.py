@@ -3,7 +3,7 @@
 from gateway.net.flapping import BANS_MAX, KEYS_MAX, Flapping
 
 
-def test_exceeding_the_count_bans_for_a_while() -> None:
+def test_exceeding_the_connection_count_bans_the_client_temporarily() -> None:
     flapping = Flapping(3, 1000, 5000)
     for now in (0, 300, 600):
         assert flapping.came("a", "10.0.0.1:1", now) is None
@@ -25,7 +25,7 @@ def test_occasional_reconnects_are_not_flapping() -> None:
         assert flapping.came("a", "10.0.0.1:1", number * 334) is None
 
 
-def test_two_clients_with_one_id_are_both_named() -> None:
+def test_ban_lists_both_addresses_of_clients_that_share_an_id() -> None:
     flapping = Flapping(5, 1000, 5000)
     peers = ["10.0.0.9:1", "10.0.0.1:1", "10.0.0.2:1", "10.0.0.1:2", "10.0.0.2:2", "10.0.0.1:3"]
     bans = [flapping.came("a", peer, 0) for peer in peers]

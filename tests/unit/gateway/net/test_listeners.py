@@ -32,11 +32,11 @@ from tests.support.mqtt import wire_format as mqtt
         ("", False),
     ],
 )
-def test_loopback_detection(host: str, expected: bool) -> None:
+def test_loopback_addresses_are_recognized(host: str, expected: bool) -> None:
     assert is_loopback(host) is expected
 
 
-def test_an_ipv6_address_stands_in_brackets() -> None:
+def test_ipv6_address_is_formatted_in_brackets() -> None:
     assert address_text("::1", 1883) == "[::1]:1883"
     assert address_text("127.0.0.1", 1883) == "127.0.0.1:1883"
 
@@ -55,7 +55,7 @@ def test_unresolvable_host_is_named() -> None:
         bind("no.such.invalid", 1883)
 
 
-def test_accepted_sockets_do_not_delay() -> None:
+def test_accepted_sockets_have_tcp_nodelay_set() -> None:
     (sock,) = bind("127.0.0.1", 0)
     sock.listen()
     sock.setblocking(True)
@@ -94,7 +94,7 @@ async def reached(rig: Rig, connections: int) -> None:
     raise AssertionError(f"{rig.turn.open_connections} connections instead of {connections}")
 
 
-async def test_more_than_max_connections_are_closed(rig: Rig) -> None:
+async def test_connections_beyond_the_maximum_are_closed(rig: Rig) -> None:
     writers = [(await asyncio.open_connection("127.0.0.1", rig.listener.port))[1] for _ in range(2)]
     await reached(rig, 2)
     reader, third = await asyncio.open_connection("127.0.0.1", rig.listener.port)
@@ -122,7 +122,7 @@ async def test_close_stops_accepting_and_keeps_connections(rig: Rig) -> None:
     await reached(rig, 0)
 
 
-async def test_more_connections_than_the_rate_allows_wait(rig: Rig) -> None:
+async def test_connections_above_the_rate_limit_wait(rig: Rig) -> None:
     times = iter(range(0, 10_000_000))
     rig.turn.now = lambda: next(times)  # a millisecond at each look
     rig.listener.bucket = Bucket(1, 1, 0)
@@ -154,7 +154,7 @@ async def test_banned_address_is_closed_and_logged(rig: Rig) -> None:
     assert "refused: banned" in rig.text.getvalue()
 
 
-async def test_a_tls_listener_without_a_certificate_admits_nobody(rig: Rig) -> None:
+async def test_tls_listener_without_a_certificate_refuses_all_clients(rig: Rig) -> None:
     (sock,) = bind("127.0.0.1", 0)
     listener = Listener(sock, rig.turn, Log(rig.text), TLS)
     listener.start()
@@ -168,7 +168,9 @@ async def test_a_tls_listener_without_a_certificate_admits_nobody(rig: Rig) -> N
 
 
 @pytest.mark.parametrize("mode", ["600", "660", "666"])
-async def test_a_unix_socket(rig: Rig, tmp_path: Path, mode: str) -> None:
+async def test_unix_socket_listener_accepts_clients_and_is_removed_on_close(
+    rig: Rig, tmp_path: Path, mode: str
+) -> None:
     path = tmp_path / ("x" * 120) / "m.sock"  # longer than a socket's address may be
     path.parent.mkdir()
     listener = Listener(bind_unix(path, mode), rig.turn, Log(rig.text), UNIX, path)
@@ -190,7 +192,7 @@ async def test_a_unix_socket(rig: Rig, tmp_path: Path, mode: str) -> None:
     assert not path.exists()
 
 
-async def test_a_socket_that_nobody_serves_is_replaced_and_a_file_is_not(tmp_path: Path) -> None:
+async def test_stale_unix_socket_is_replaced_but_a_regular_file_is_not(tmp_path: Path) -> None:
     path = tmp_path / "m.sock"
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(path))
@@ -210,7 +212,7 @@ class Heard(asyncio.Protocol):
         self.data += data
 
 
-async def test_a_websocket_leads_to_the_same_connection(rig: Rig) -> None:
+async def test_websocket_listener_serves_mqtt_and_refuses_plain_http(rig: Rig) -> None:
     (sock,) = bind("127.0.0.1", 0)
     listener = Listener(sock, rig.turn, Log(rig.text), WS)
     listener.start()

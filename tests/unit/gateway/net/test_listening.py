@@ -73,7 +73,7 @@ ALL = (
 )
 
 
-async def test_every_listener_kind(rig: Rig) -> None:
+async def test_every_kind_of_listener_can_be_opened(rig: Rig) -> None:
     rig.open(*ALL, f"listeners.unix={rig.folder}/m.sock", f"tls.client_ca={rig.folder}/ca.pem")
     found = rig.contexts()
     assert list(found) == ["tcp", "tls", "mtls", "ws", "wss", "unix"]
@@ -85,7 +85,7 @@ async def test_every_listener_kind(rig: Rig) -> None:
     assert len({str(listener) for listener in rig.listeners.all}) == 6
 
 
-async def test_anonymous_access_per_listener(rig: Rig) -> None:
+async def test_anonymous_access_is_decided_per_listener(rig: Rig) -> None:
     rig.open("listen=127.0.0.1:0,0.0.0.0:0", f"listeners.unix={rig.folder}/m.sock")
     assert [listener.anonymous for listener in rig.listeners.all] == [True, False, True]
     assert rig.text.getvalue().count("rejects all clients") == 1
@@ -101,7 +101,7 @@ async def test_client_certificates_work_without_users(rig: Rig) -> None:
     assert rig.text.getvalue().count("rejects all clients") == 1
 
 
-async def test_renewed_files_count_for_the_next_connections(rig: Rig) -> None:
+async def test_renewed_certificate_files_apply_to_new_connections(rig: Rig) -> None:
     rig.open(*ALL, f"tls.client_ca={rig.folder}/ca.pem")
     before = rig.contexts()
     rig.look()
@@ -116,7 +116,7 @@ async def test_renewed_files_count_for_the_next_connections(rig: Rig) -> None:
     assert rig.contexts()["mtls"] is not after["mtls"]
 
 
-async def test_a_file_that_is_being_written_is_left_alone(rig: Rig) -> None:
+async def test_certificate_file_is_not_loaded_while_it_is_being_written(rig: Rig) -> None:
     rig.open(*ALL[:1])
     before = rig.contexts()
     for size in (10, 20, 30):
@@ -146,7 +146,7 @@ async def test_bad_files_are_logged_once_and_previous_ones_stay(rig: Rig) -> Non
     assert rig.contexts() != before
 
 
-async def test_bad_files_at_the_start_leave_the_others_serving(rig: Rig) -> None:
+async def test_invalid_tls_files_at_start_do_not_affect_other_listeners(rig: Rig) -> None:
     (rig.folder / "key.pem").write_text("broken")
     settings = rig.settings(*ALL[:1])
     rig.listeners.bind(settings, InheritedSockets([]))
@@ -161,7 +161,7 @@ async def test_bad_files_at_the_start_leave_the_others_serving(rig: Rig) -> None
     assert rig.contexts()["tls"] is not None
 
 
-async def test_rates_and_bans_of_addresses(rig: Rig) -> None:
+async def test_listeners_apply_address_rate_limits_and_bans(rig: Rig) -> None:
     settings = rig.open("address_connection_rate=2")
     (listener,) = rig.listeners.all
     assert [listener.refuses("10.0.0.1") for _ in range(3)] == ["", "", "too many connections from this address"]
@@ -182,7 +182,7 @@ def listening(family: int, address: tuple[str, int] | str) -> socket.socket:
     return sock
 
 
-async def test_sockets_that_were_handed_over_are_taken_by_address_and_by_name(rig: Rig) -> None:
+async def test_inherited_sockets_are_matched_by_address_and_by_name(rig: Rig) -> None:
     path = str(rig.folder / "sock")
     given = [listening(socket.AF_INET, ("127.0.0.1", 0)) for _ in range(3)]
     given.append(listening(socket.AF_UNIX, path))

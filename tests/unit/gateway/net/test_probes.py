@@ -137,7 +137,7 @@ async def asker(rig: Rig) -> AsyncIterator[Asker]:
     made.writer.close()
 
 
-async def test_a_node_is_found_by_its_will_and_seen(rig: Rig, asker: Asker) -> None:
+async def test_probe_finds_a_node_by_its_will_and_reports_its_packets(rig: Rig, asker: Asker) -> None:
     device = await rig.connected()
     opened = await asker.ask(cmd="probe", node="g/e")
     assert opened["client_id"] == "press"
@@ -154,7 +154,7 @@ async def test_a_node_is_found_by_its_will_and_seen(rig: Rig, asker: Asker) -> N
     }  # fmt: skip
 
 
-async def test_withhold_cut_and_a_new_connection(rig: Rig, asker: Asker) -> None:
+async def test_withholding_acknowledgements_ends_with_the_connection(rig: Rig, asker: Asker) -> None:
     device = await rig.connected()
     await asker.ask(cmd="probe", node="g/e")
     await asker.do("withhold")
@@ -170,7 +170,7 @@ async def test_withhold_cut_and_a_new_connection(rig: Rig, asker: Asker) -> None
     assert await device.get(4) == b"\x40\x02\0\x07"
 
 
-async def test_release_lets_the_acknowledgements_go(rig: Rig, asker: Asker) -> None:
+async def test_release_sends_the_withheld_acknowledgements(rig: Rig, asker: Asker) -> None:
     device = await rig.connected()
     await asker.ask(cmd="probe", node="g/e")
     await asker.do("withhold")
@@ -180,7 +180,7 @@ async def test_release_lets_the_acknowledgements_go(rig: Rig, asker: Asker) -> N
     assert await device.get(4) == b"\x40\x02\0\x07"
 
 
-async def test_a_refused_device_is_turned_away_until_it_is_admitted(rig: Rig, asker: Asker) -> None:
+async def test_probe_refuses_a_device_until_the_admit_action(rig: Rig, asker: Asker) -> None:
     device = await rig.connected()
     await asker.ask(cmd="probe", node="g/e")
     await asker.do("refuse")
@@ -193,7 +193,7 @@ async def test_a_refused_device_is_turned_away_until_it_is_admitted(rig: Rig, as
     await rig.connected()
 
 
-async def test_a_dead_link_takes_all_and_answers_nothing(rig: Rig, asker: Asker) -> None:
+async def test_simulated_dead_link_discards_input_and_sends_nothing(rig: Rig, asker: Asker) -> None:
     device = await rig.connected()
     device.send(mqtt.subscribe([("cmd", 0)], 1))
     assert await device.get(5) == b"\x90\x03\0\x01\0"
@@ -212,7 +212,7 @@ async def test_a_dead_link_takes_all_and_answers_nothing(rig: Rig, asker: Asker)
     assert await device.ended(), "and not a byte came before"
 
 
-async def test_a_dead_link_that_the_core_closes_stays_silent(rig: Rig, asker: Asker) -> None:
+async def test_simulated_dead_link_stays_silent_when_the_broker_closes_it(rig: Rig, asker: Asker) -> None:
     device = await rig.connected()
     await asker.ask(cmd="probe", node="g/e")
     await asker.do("deaden")
@@ -245,7 +245,7 @@ async def test_closing_the_control_connection_undoes_all_actions(rig: Rig) -> No
     await rig.connected("another")
 
 
-async def test_when_the_broker_stops_all_is_undone(rig: Rig, asker: Asker) -> None:
+async def test_broker_shutdown_undoes_all_probe_actions(rig: Rig, asker: Asker) -> None:
     device = await rig.connected()
     await asker.ask(cmd="probe", node="g/e")
     await asker.do("deaden")

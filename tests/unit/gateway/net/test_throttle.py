@@ -7,7 +7,7 @@ from gateway.net.throttle import KEYS_MAX, Failures, Throttle, host_of, network_
     ("peer", "host"),
     [("10.0.0.1:5000", "10.0.0.1"), ("[fe80::1]:5000", "fe80::1"), ("unix:pid=7,uid=0", "unix")],
 )
-def test_the_host_of_a_peer(peer: str, host: str) -> None:
+def test_host_is_extracted_from_a_peer_address(peer: str, host: str) -> None:
     assert host_of(peer) == host
 
 
@@ -23,7 +23,7 @@ def test_the_host_of_a_peer(peer: str, host: str) -> None:
         ("no:address", "no:address"),
     ],
 )
-def test_address_grouping(host: str, network: str) -> None:
+def test_addresses_are_grouped_by_network(host: str, network: str) -> None:
     assert network_of(host) == network
 
 

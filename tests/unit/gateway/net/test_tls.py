@@ -105,7 +105,7 @@ def plant(tmp_path: Path) -> Plant:
 
 
 @pytest.mark.parametrize("required", [False, True])
-def test_a_client_shows_its_certificate(plant: Plant, required: bool) -> None:
+def test_client_certificate_is_verified_against_the_ca(plant: Plant, required: bool) -> None:
     context = plant.files.context(required)
     shown = handshake(context, trusting(plant.authority, plant.client)).getpeercert()
     assert user_of(shown, "cn") == "plc-1"
@@ -159,7 +159,7 @@ def test_files_that_cannot_be_used_are_named(plant: Plant, tmp_path: Path, name:
         (files._replace(crl=missing) if name == "crl" else files._replace(client_ca=missing)).context()
 
 
-def test_a_stamp_changes_with_any_file(plant: Plant, tmp_path: Path) -> None:
+def test_tls_files_stamp_changes_when_any_file_changes(plant: Plant, tmp_path: Path) -> None:
     before = plant.files.stamp()
     assert plant.files.stamp() == before
     plant.key.write_bytes(plant.key.read_bytes())
@@ -179,6 +179,6 @@ def test_a_stamp_changes_with_any_file(plant: Plant, tmp_path: Path) -> None:
         ({"subjectAltName": (("email", "a@b"), ("DNS", "c"))}, "", "a@b"),
     ],
 )
-def test_the_user_of_a_certificate(certificate: dict[str, object], cn: str, san: str) -> None:
+def test_user_name_is_taken_from_the_certificate_cn_or_san(certificate: dict[str, object], cn: str, san: str) -> None:
     assert user_of(certificate, "cn") == cn
     assert user_of(certificate, "san") == san

@@ -75,7 +75,7 @@ def test_a_client_that_knows_only_the_root_accepts_the_chain(folder: Path, cert:
 
 
 @pytest.mark.parametrize("ca", ["root.cer", "all.p7b", "bare", "root.trusted", "mid.crt"])
-def test_forms_of_a_ca(folder: Path, ca: str) -> None:
+def test_ca_file_is_accepted_in_several_formats(folder: Path, ca: str) -> None:
     handshake(server_context(folder / "notepad", folder / "gw.key"), client_context(folder / ca, None, None))
 
 
@@ -132,7 +132,7 @@ def test_an_rsa_ca_serves_devices_without_elliptic_curve_signatures(tmp_path: Pa
     assert handshake(Files(*authority.renew("gateway"), ciphers=suite).context(), device).cipher()[0] == suite
 
 
-def test_a_revocation_list_in_der(tmp_path: Path) -> None:
+def test_revocation_list_in_der_format_loads(tmp_path: Path) -> None:
     authority = Authority(tmp_path, read_clocks().wall_ms)
     authority.create("plant")
     files = authority.issue("gateway", server=True, key_type="rsa")

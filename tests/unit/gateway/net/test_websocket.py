@@ -137,7 +137,7 @@ class Raw:
             return await self.reader.read()
 
 
-async def test_both_sides_talk(listening: Listening) -> None:
+async def test_client_and_server_exchange_data(listening: Listening) -> None:
     here = Side()
     stream = await dial(here, "127.0.0.1", listening.port)
     (there,) = listening.sides
@@ -158,7 +158,7 @@ async def test_both_sides_talk(listening: Listening) -> None:
     assert listening.refused == []
 
 
-async def test_over_tls() -> None:
+async def test_websocket_works_over_tls() -> None:
     authority = trustme.CA()
     server_side = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("localhost").configure_cert(server_side)
@@ -174,7 +174,7 @@ async def test_over_tls() -> None:
     server.close()
 
 
-async def test_frames_may_be_cut_anywhere_and_have_pings_between(listening: Listening) -> None:
+async def test_frames_may_be_fragmented_anywhere_and_interleaved_with_pings(listening: Listening) -> None:
     raw = await Raw.open(listening.port)
     raw.send(frame(BINARY, b"ab", fin=False) + frame(PING, b"are you there"))
     assert await raw.frame() == (PONG, b"are you there")
@@ -259,7 +259,7 @@ async def test_reading_can_be_paused(listening: Listening) -> None:
         pytest.param(b"\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00\r\n\r\n", 400, id="MQTT without WebSocket"),
     ],
 )
-async def test_handshakes_that_are_refused(listening: Listening, head: bytes, status: int) -> None:
+async def test_invalid_handshakes_are_refused(listening: Listening, head: bytes, status: int) -> None:
     raw = await Raw.connect(listening.port)
     assert (await raw.ask(head)).startswith(f"HTTP/1.1 {status} ")
     assert await raw.end() == b""
@@ -268,7 +268,7 @@ async def test_handshakes_that_are_refused(listening: Listening, head: bytes, st
     assert not listening.sides[0].lost
 
 
-async def test_a_header_that_is_no_text_is_refused(listening: Listening) -> None:
+async def test_header_with_invalid_bytes_is_refused(listening: Listening) -> None:
     raw = await Raw.connect(listening.port)
     raw.send(request().replace(b"Protocol: mqtt", b"Protocol: \xff"))
     assert await raw.end() == b""
@@ -276,7 +276,7 @@ async def test_a_header_that_is_no_text_is_refused(listening: Listening) -> None
 
 
 @pytest.mark.parametrize("protocol", ["mqtt", "mqttv3.1", "chat, mqtt"])
-async def test_the_subprotocol_is_answered(listening: Listening, protocol: str) -> None:
+async def test_handshake_response_names_the_subprotocol(listening: Listening, protocol: str) -> None:
     raw = await Raw.connect(listening.port)
     answer = await raw.ask(request(protocol, "Origin: http://plant.example"))
     assert answer.startswith("HTTP/1.1 101 ")
@@ -326,7 +326,7 @@ async def test_client_refuses_invalid_servers(answer: bytes, why: str) -> None:
     server.close()
 
 
-async def test_handshake_request_fields() -> None:
+async def test_client_handshake_sends_the_expected_headers() -> None:
     heads: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -361,5 +361,7 @@ async def test_handshake_request_fields() -> None:
         ("null", "127.0.0.1:8083", ("*",), True),
     ],
 )
-def test_allowed_origins(origin: str, host: str, origins: tuple[str, ...], allowed: bool) -> None:
+def test_origin_is_checked_against_the_allowed_origins(
+    origin: str, host: str, origins: tuple[str, ...], allowed: bool
+) -> None:
     assert origin_allowed(origin, host, origins) is allowed

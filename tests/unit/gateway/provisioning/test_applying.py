@@ -24,7 +24,7 @@ def card(places: Places) -> str:
     return (places.fat / "forebay.toml").read_text()
 
 
-def test_a_card_is_applied_once_and_its_password_wiped(places: Places) -> None:
+def test_sd_card_settings_are_applied_once_and_the_password_is_wiped(places: Places) -> None:
     found = start(places, 'hostname = "line-4"\n[user]\nrole = "admin"\nname = "admin" # me\npassword = "12345678"\n')
     assert found == Outcome([], True, "")
     assert hostname(places) == "line-4"
@@ -35,7 +35,7 @@ def test_a_card_is_applied_once_and_its_password_wiped(places: Places) -> None:
     assert Passwords(places.users).verify("admin", b"changed since")
 
 
-def test_a_changed_card_is_applied_again_and_an_empty_password_changes_none(places: Places) -> None:
+def test_edited_card_is_applied_again_and_an_empty_password_keeps_the_old_one(places: Places) -> None:
     start(places, 'hostname = "line-4"\n[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n')
     found = start(places, card(places).replace("line-4", "line-5"))
     assert found == Outcome([], True, "")
@@ -43,7 +43,7 @@ def test_a_changed_card_is_applied_again_and_an_empty_password_changes_none(plac
     assert Passwords(places.users).verify("admin", b"12345678")
 
 
-def test_a_password_stays_on_the_card_when_nothing_else_lasts(places: Places) -> None:
+def test_password_stays_on_the_card_if_storage_is_not_persistent(places: Places) -> None:
     text = '[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n'
     (places.fat / "forebay.toml").write_text(text)
     assert apply(places, contextlib.nullcontext, NOW_MS, STAMP, lasts=False) == Outcome([], True, "")
@@ -51,7 +51,7 @@ def test_a_password_stays_on_the_card_when_nothing_else_lasts(places: Places) ->
     assert card(places) == text
 
 
-def test_without_a_card_or_a_user_there_is_a_setup_code(places: Places) -> None:
+def test_setup_code_is_created_without_a_card_file_or_user(places: Places) -> None:
     found = start(places)
     assert found.errors == []
     assert not found.applied
@@ -112,7 +112,7 @@ def test_each_error_is_one_line_and_the_rest_applies(places: Places, text: str) 
     assert f"\r\n\r\n{found.errors[0]}\r\n" in said
 
 
-def test_a_file_too_long_or_with_another_name_is_told_once(places: Places) -> None:
+def test_oversized_or_misnamed_card_file_is_reported_once(places: Places) -> None:
     opened: list[bool] = []
 
     def writable() -> contextlib.AbstractContextManager[None]:
@@ -146,7 +146,7 @@ def test_unwritable_data_folder_is_reported_without_raising(places: Places) -> N
     assert "12345678" in card(places)
 
 
-def test_a_card_that_cannot_be_written_is_applied_once_and_told(places: Places) -> None:
+def test_unwritable_card_is_applied_once_and_reported(places: Places) -> None:
     def refused() -> contextlib.AbstractContextManager[None]:
         raise OSError(30, "Read-only file system")
 
@@ -157,7 +157,7 @@ def test_a_card_that_cannot_be_written_is_applied_once_and_told(places: Places) 
     assert not apply(places, refused, NOW_MS, STAMP).applied
 
 
-def test_a_clock_that_was_never_set_makes_no_certificate_and_stops_nothing(places: Places) -> None:
+def test_unset_clock_prevents_only_the_certificate_creation(places: Places) -> None:
     found = start(places, 'hostname = "line-4"\n', now_ms=0)
     assert [line.partition(":")[0] for line in found.errors] == ["certificate"]
     assert load(Sources(places.settings), {}).tls_cert is None
@@ -165,7 +165,7 @@ def test_a_clock_that_was_never_set_makes_no_certificate_and_stops_nothing(place
     assert load(Sources(places.settings), {}).tls_cert is not None
 
 
-def test_damaged_files_of_the_gateway_are_told(places: Places) -> None:
+def test_damaged_gateway_files_are_reported(places: Places) -> None:
     places.access.write_text("no toml [")
     found = start(places, '[user]\nrole = "admin"\nname = "admin"\npassword = "12345678"\n')
     assert any(line.startswith("user admin:") for line in found.errors)
@@ -173,7 +173,7 @@ def test_damaged_files_of_the_gateway_are_told(places: Places) -> None:
     assert "12345678" in card(places)
 
 
-def test_every_collector_and_uplink_of_a_card(places: Places) -> None:
+def test_all_collectors_and_uplinks_on_a_card_are_applied(places: Places) -> None:
     text = (
         '[[collector]]\nname = "tele"\nproduct = "telegraf"\npassword = "12345678"\ntopics = ["a/#"]\n'
         '[[uplink]]\nname = "cloud"\naddresses = ["mqtt://a:1883"]\nrules = [{direction = "out", filter = "a/#"}]\n'
@@ -185,7 +185,7 @@ def test_every_collector_and_uplink_of_a_card(places: Places) -> None:
     assert [rule.username for rule in Access(places.access).rules] == ["tele"]
 
 
-def test_the_fat_is_read_only_again_whatever_happens(tmp_path: Path) -> None:
+def test_fat_partition_is_remounted_read_only_even_after_an_error(tmp_path: Path) -> None:
     calls: list[bool] = []
     with pytest.raises(KeyError), remounted(tmp_path, lambda mount, writing: calls.append(writing)):
         raise KeyError

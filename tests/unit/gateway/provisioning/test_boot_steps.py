@@ -9,7 +9,7 @@ def test_root_file_system_is_not_a_card(tmp_path: Path) -> None:
     assert mount_of(Path("/proc/self")) == Path("/proc")
 
 
-def test_a_reset_is_a_file_that_the_initrd_looks_for(tmp_path: Path) -> None:
+def test_factory_reset_writes_the_flag_file_that_the_initrd_checks(tmp_path: Path) -> None:
     ask_for_reset(tmp_path, lambda folder: contextlib.nullcontext())
     script = (Path(__file__).parents[4] / "images/initramfs/init").read_text()
     assert [path.name for path in tmp_path.iterdir()] == ["factory-reset"]

@@ -37,7 +37,7 @@ mqtt = { max_inflight = 64 }
 """
 
 
-def test_complete_card() -> None:
+def test_complete_card_file_is_parsed() -> None:
     card = parse(FULL)
     assert card.errors == []
     assert card.hostname == "line-4"
@@ -73,7 +73,7 @@ def test_shipped_file_is_empty_and_its_examples_are_valid() -> None:
     assert card.settings
 
 
-def test_notepad_files_are_read() -> None:
+def test_files_saved_by_notepad_are_parsed() -> None:
     assert parse(b"\xef\xbb\xbf" + b'hostname = "line-4"\r\n').hostname == "line-4"
 
 
@@ -87,7 +87,7 @@ def test_notepad_files_are_read() -> None:
         (b"a = " + b"9" * 5000, "nothing was applied: forebay.toml: not valid TOML: a number with"),
     ],
 )
-def test_no_toml_is_one_error(text: bytes, said: str) -> None:
+def test_invalid_toml_gives_one_error(text: bytes, said: str) -> None:
     card = parse(text)
     assert len(card.errors) == 1
     assert card.errors[0].startswith(said)
@@ -150,6 +150,6 @@ def test_failed_item_keeps_its_password() -> None:
     assert left.count(b"secret") == 1
 
 
-def test_a_password_in_a_setting_goes_too_and_the_name_of_a_file_stays() -> None:
+def test_wiping_clears_password_settings_but_keeps_password_file_paths() -> None:
     left = wiped(b'[settings.http]\nproxy_password = "abc"\npassword_file = "/x"\n', lambda key, table: False)
     assert left == b'[settings.http]\nproxy_password = ""\npassword_file = "/x"\n'

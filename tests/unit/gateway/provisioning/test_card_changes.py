@@ -74,7 +74,7 @@ def test_an_edit_keeps_secrets_and_later_changes(places: Places, first_release: 
     assert edit(places, 'role = "admin"', 'role = "operator"') == [] and start(places).code
 
 
-def test_a_used_card_on_an_empty_gateway_asks_for_its_passwords(places: Places) -> None:
+def test_wiped_card_on_a_fresh_gateway_reports_the_missing_passwords(places: Places) -> None:
     start(places, FULL)
     for path in (places.data, places.settings.parent, places.own / "wifi"):
         shutil.rmtree(path)
@@ -87,13 +87,13 @@ def test_a_used_card_on_an_empty_gateway_asks_for_its_passwords(places: Places) 
     assert start(places).errors == [] and "user boss" in (places.fat / ERRORS).read_text(), "the report stays"
 
 
-def test_an_open_network_must_be_asked_for(places: Places) -> None:
+def test_open_wifi_network_must_be_enabled_explicitly(places: Places) -> None:
     assert "open = true" in start(places, '[wifi]\nssid = "guest"\n').errors[0]
     assert edit(places, "\n", "\nopen = True\n") == []
     assert "key_mgmt=NONE" in (places.own / WIFI).read_text()
 
 
-def test_a_static_address_has_one_port_and_goes_only_when_its_section_is_removed(places: Places) -> None:
+def test_static_address_binds_one_port_and_stays_until_its_section_is_removed(places: Places) -> None:
     start(places, FULL)
     assert {"Name=enp2s0", "Address=192.0.2.5/24"} <= set((places.own / NETWORK).read_text().splitlines())
     assert edit(places, "[network]", "[Network]") and (places.own / NETWORK).exists()

@@ -36,7 +36,7 @@ def test_screen_shows_how_to_reach_the_gateway() -> None:
         assert word in text
 
 
-def test_without_code_or_address() -> None:
+def test_screen_handles_a_missing_setup_code_and_address() -> None:
     text = screen(View("line-4", "1.0.0", "rpi", [], "", []))
     assert "setup" not in text
     assert "no cable" in text
@@ -59,13 +59,15 @@ def test_without_code_or_address() -> None:
         ("f", ["RESET"], "rebooting to erase all data", ["reset"], []),
     ],
 )
-def test_keys(key: str, answers: list[str], said: str, steps: list[str], users: list[tuple[str, str]]) -> None:
+def test_console_keys_run_their_actions(
+    key: str, answers: list[str], said: str, steps: list[str], users: list[tuple[str, str]]
+) -> None:
     done, left = Done(), list(answers)
     assert answer(key, lambda question, secret: left.pop(0), done.actions()).startswith(said)
     assert (done.steps, done.users, left) == (steps, users, [])
 
 
-def test_a_password_is_asked_for_as_a_secret() -> None:
+def test_password_prompt_hides_the_input() -> None:
     asked: list[tuple[str, bool]] = []
 
     def ask(question: str, secret: bool) -> str:
@@ -76,10 +78,10 @@ def test_a_password_is_asked_for_as_a_secret() -> None:
     assert asked == [("user", False), ("password", True), ("password again", True)]
 
 
-def test_addresses_of_this_machine() -> None:
+def test_machine_addresses_are_listed_with_their_interface() -> None:
     assert all(text.count(".") == 3 and text.endswith(")") for text in addresses())
 
 
-def test_the_web_ui_is_shown_on_a_side_that_allows_it() -> None:
+def test_web_ui_address_is_shown_for_an_interface_that_allows_it() -> None:
     view = View("line-4", "1.0.0", "rpi", ["192.0.2.5 (eth0)", "10.0.0.5 (eth1)"], "", [], closed=["eth0"])
     assert "https://10.0.0.5:8443" in screen(view)

@@ -41,7 +41,7 @@ def test_other_files_do_not_affect_the_rules(own: Path, name: str) -> None:
 
 
 @pytest.mark.parametrize("data", DAMAGE)
-def test_only_intact_entries_offer_services(own: Path, data: bytes, capsys: pytest.CaptureFixture[str]) -> None:
+def test_only_intact_network_files_open_ports(own: Path, data: bytes, capsys: pytest.CaptureFixture[str]) -> None:
     (own / topology.FIRST).write_bytes(data)
     assert open_ports(own) == ['iifname "eth1" tcp dport 1883 accept']
     assert f"{topology.FIRST}: damaged" in capsys.readouterr().err

@@ -32,7 +32,7 @@ AS_SHIPPED = (1574912 + 131072 + 2048) * 512
 NUMBERS = [UUID(int=number << 96) for number in range(0xA1, 0xB0)]
 
 
-def test_first_start_grows_the_last_partition_and_renames_all() -> None:
+def test_first_start_grows_the_last_partition_and_assigns_new_ids() -> None:
     numbers = iter(NUMBERS)
     table = new_table(GPT, 32 << 30, SHIPPED, lambda: next(numbers))
     assert table is not None
@@ -47,7 +47,7 @@ def test_first_start_grows_the_last_partition_and_renames_all() -> None:
     assert [row[row.index("uuid=") :][:13] for row in rows] == ["uuid=000000A2", "uuid=000000A3", "uuid=000000A4"]
 
 
-def test_a_disk_of_the_images_size_is_only_renamed() -> None:
+def test_disk_of_the_image_size_only_gets_new_ids() -> None:
     numbers = iter(NUMBERS)
     table = new_table(GPT, AS_SHIPPED, SHIPPED, lambda: next(numbers))
     assert table is not None
@@ -58,14 +58,14 @@ def test_later_starts_change_nothing() -> None:
     assert new_table(GPT, AS_SHIPPED, "another", lambda: pytest.fail("no new id is needed")) is None
 
 
-def test_a_disk_that_was_renamed_and_not_grown_grows_alone() -> None:
+def test_disk_that_already_has_new_ids_is_only_grown() -> None:
     table = new_table(GPT, 32 << 30, "another", lambda: pytest.fail("no new id is needed"))
     assert table is not None
     assert "uuid=33333333" in table
     assert "label-id: 0F1C8B6E" in table
 
 
-def test_mbr() -> None:
+def test_mbr_partition_table_is_grown() -> None:
     table = new_table(MBR, 32 << 30, "0x5ac3f19e", lambda: NUMBERS[0])
     assert table is not None
     assert "label-id: 0x000000a1" in table
@@ -73,12 +73,12 @@ def test_mbr() -> None:
     assert "/dev/mmcblk0p2 : start=526336, type=83" in table
 
 
-def test_a_disk_without_a_table() -> None:
+def test_disk_without_a_partition_table_is_refused() -> None:
     with pytest.raises(GrowthError, match="no partitions"):
         new_table("", 1 << 30, SHIPPED, lambda: NUMBERS[0])
 
 
-def test_sfdisk_takes_what_is_written(tmp_path: Path) -> None:
+def test_sfdisk_accepts_the_generated_table(tmp_path: Path) -> None:
     disk = tmp_path / "disk.img"
     for text, shipped in ((GPT, SHIPPED), (MBR, "0x5ac3f19e")):
         disk.write_bytes(b"")

@@ -42,14 +42,14 @@ def settings(places: Places) -> Settings:
     return load(Sources(places.settings), {})
 
 
-def test_a_new_gateway_listens_to_its_network_for_those_with_a_password(places: Places) -> None:
+def test_new_gateway_listens_on_all_interfaces_and_requires_a_password(places: Places) -> None:
     found = settings(places)
     assert found.listen == [("0.0.0.0", 1883)]
     assert found.data_dir == places.data
     assert found.allow_anonymous == "auto"
 
 
-def test_systemd_holds_the_listeners_that_the_settings_name(places: Places, tmp_path: Path) -> None:
+def test_systemd_sockets_match_the_configured_listeners(places: Places, tmp_path: Path) -> None:
     make_certificate(places, NOW_MS, STAMP)
     part = tmp_path / "run/forebay.socket.d/listen.conf"
     hold_listeners(places, part)
@@ -97,7 +97,7 @@ def test_own_certificates_enable_tls(places: Places) -> None:
     assert stat.S_IMODE(found.tls_key.stat().st_mode) == 0o600
 
 
-def test_network_files(places: Places) -> None:
+def test_network_and_wifi_files_are_written_and_keep_the_wifi_password(places: Places) -> None:
     apply_network(places, (Network("10.0.0.2/8"),), Wifi("plant", "12345678"))
     assert "Address=10.0.0.2/8" in (places.own / "network/10-forebay.network").read_text()
     secret = places.own / "wifi/wpa_supplicant-wlan0.conf"
@@ -114,7 +114,7 @@ def test_invalid_setting_leaves_the_file_unchanged(places: Places) -> None:
     assert places.settings.read_text() == before
 
 
-def test_an_uplink_takes_the_place_of_the_one_with_its_name(places: Places) -> None:
+def test_uplink_replaces_the_one_with_the_same_name(places: Places) -> None:
     row = {"name": "cloud", "addresses": ["mqtt://a:1883"], "rules": [{"direction": "out", "filter": "a/#"}]}
     add_uplink(places, row, STAMP)
     add_uplink(places, {**row, "addresses": ["mqtt://b:1883"]}, STAMP)
@@ -143,7 +143,7 @@ def test_card_user_becomes_an_operator(places: Places) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
-def test_all_in_a_folder_is_given_to_the_gateway(places: Places) -> None:
+def test_folder_contents_are_chowned_to_the_gateway_user(places: Places) -> None:
     (places.data / "ca").mkdir()
     (places.data / "ca/key").touch()
     give(places.data, 5883, 5883)

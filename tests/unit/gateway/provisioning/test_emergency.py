@@ -22,7 +22,7 @@ def test_all_consoles_show_the_cause_and_next_step(tmp_path: Path) -> None:
     assert "in 10 minutes" in text
 
 
-def test_always_reboots() -> None:
+def test_emergency_mode_always_ends_in_a_reboot() -> None:
     did: list[object] = []
     shown: list[str] = []
     stay(shown.append, lambda why: did.append(why.partition(":")[0]), lambda: did.append("reboot"), did.append)

@@ -18,7 +18,7 @@ def test_the_old_file_is_zeroed_to_the_end_of_its_cluster(tmp_path: Path) -> Non
     assert card.read_bytes() == b"public"
 
 
-def test_free_space_is_zeroed_before_new_files_take_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_free_space_is_zeroed_before_new_files_are_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     seen: list[set[bytes]] = []
     monkeypatch.setattr(fat, "overwrite_free_space", lambda at: seen.append({p.read_bytes() for p in at.iterdir()}))
     (tmp_path / "forebay.toml").write_bytes(b"secret")

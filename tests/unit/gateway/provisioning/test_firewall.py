@@ -62,7 +62,7 @@ def reachable(space: Namespace, host: str) -> set[int]:
     return found
 
 
-def test_each_side_reaches_only_its_services(plant: dict[str, Namespace]) -> None:
+def test_each_network_reaches_only_its_allowed_services(plant: dict[str, Namespace]) -> None:
     gateway, machines, office = plant.values()
     run(gateway, f"{NFT} -f -", ruleset((), LISTENERS))
     assert reachable(machines, "192.0.2.1") == reachable(office, "198.51.100.1") == {1883, 8443, 22}
@@ -90,7 +90,7 @@ def test_uplinks_work_and_nothing_is_forwarded(plant: dict[str, Namespace]) -> N
             connect(machines, 0.3)
 
 
-def test_sides() -> None:
+def test_each_interface_gets_its_allowed_services() -> None:
     networks = [{"interface": "eth0"}, {"interface": "eth1", "vlan": 5, "allow": ["ntp", "ssh"]}]
     assert sides(parse_networks(networks)) == {
         "eth0": ("mqtt", "management", "ssh"),

@@ -27,7 +27,7 @@ def boot(places: Places, card: str | None = None) -> list[str]:
     return apply(places, contextlib.nullcontext, 1_800_000_000_000, "stamp").errors
 
 
-def test_the_admin_outlasts_each_password_file_from_the_card(places: Places) -> None:
+def test_admin_survives_each_password_file_import_from_the_card(places: Places) -> None:
     assert boot(places, ADMIN.format("the admin's own")) == []
     for device in ("old", "new"):
         imported = Passwords(places.fat / "passwd")
@@ -72,7 +72,7 @@ def test_a_start_error_is_on_the_card_until_the_next_boot(places: Places) -> Non
 
 
 @pytest.mark.parametrize("by_role", [False, True])
-def test_the_setup_code_ends_with_the_first_admin(places: Places, by_role: bool) -> None:
+def test_setup_code_expires_when_the_first_admin_is_added(places: Places, by_role: bool) -> None:
     boot(places, "")
     gateway = Gateway(Sources(places.settings), Caller("the local user root", "admin"), print)
     users.add.function(gateway, "ann", "long enough", "operator" if by_role else "admin")
@@ -118,7 +118,9 @@ UNUSABLE = {
 
 @pytest.mark.parametrize("on_card", [True, False])
 @pytest.mark.parametrize("case", UNUSABLE)
-def test_a_trust_file_that_admits_nobody_is_refused(places: Places, tmp_path: Path, case: str, on_card: bool) -> None:
+def test_ca_or_crl_file_that_would_reject_all_clients_is_refused(
+    places: Places, tmp_path: Path, case: str, on_card: bool
+) -> None:
     folder, prefix = (places.fat, "") if on_card else (tmp_path, f"{tmp_path}/")
     good = {"ca.pem": ROOT.pem, "crl.pem": ROOT.crl(-1, 99)}
 

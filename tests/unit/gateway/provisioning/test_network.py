@@ -15,7 +15,7 @@ from gateway.provisioning.network import (
 )
 
 
-def test_a_fixed_address() -> None:
+def test_static_address_is_written_to_the_network_file() -> None:
     table = {"address": "192.168.10.5/24", "gateway": "192.168.10.1", "dns": ["192.168.10.2"], "ntp": "clock.plant"}
     lines = network_file(parse_network(table)).splitlines()
     assert "Address=192.168.10.5/24" in lines
@@ -30,7 +30,7 @@ def test_dhcp_is_the_default() -> None:
     assert "DHCP=yes" in network_file(parse_network({"ntp": ["10.0.0.1"]})).splitlines()
 
 
-def test_one_interface_alone() -> None:
+def test_network_file_can_match_a_single_interface() -> None:
     assert "Name=eth1" in network_file(parse_network({"interface": "eth1"})).splitlines()
 
 
@@ -56,7 +56,7 @@ def test_invalid_value_is_named_with_the_expected_form(table: dict[str, Any], sa
     assert said in str(error.value)
 
 
-def test_wifi() -> None:
+def test_wifi_settings_are_written_to_the_supplicant_file() -> None:
     text = wifi_file(parse_wifi({"ssid": 'Halle "4"', "password": 'quo"ted word', "country": "de"}))
     assert "country=DE" in text
     assert "ssid=" + b'Halle "4"'.hex() in text
@@ -70,7 +70,7 @@ def test_an_open_network_has_no_key() -> None:
 @pytest.mark.parametrize(
     "table", [{"ssid": ""}, {"ssid": "x" * 33}, {"ssid": "a", "password": "short"}, {"ssid": "a", "country": "DEU"}]
 )
-def test_wrong_wifi(table: dict[str, Any]) -> None:
+def test_invalid_wifi_settings_are_refused_without_showing_the_password(table: dict[str, Any]) -> None:
     with pytest.raises(CardError) as error:
         parse_wifi(table)
     assert "short" not in str(error.value)
@@ -79,7 +79,7 @@ def test_wrong_wifi(table: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     ("name", "good"), [("line-4", True), ("a.b", True), ("-a", False), ("a_b", False), ("", False), ("a" * 64, False)]
 )
-def test_host_names(name: str, good: bool) -> None:
+def test_host_names_are_validated(name: str, good: bool) -> None:
     assert is_host(name) is good
 
 

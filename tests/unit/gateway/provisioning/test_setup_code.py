@@ -6,7 +6,7 @@ from gateway.auth.policy import ADMIN, Access
 from gateway.provisioning.setup_code import USER, finish, is_offered, make_code, offer
 
 
-def test_codes_differ_and_can_be_read_off_a_screen() -> None:
+def test_setup_codes_are_unique_and_avoid_ambiguous_characters() -> None:
     codes = {make_code() for _ in range(100)}
     assert len(codes) == 100
     assert all(re.fullmatch("([A-HJKMNP-Z2-9]{4}-){2}[A-HJKMNP-Z2-9]{4}", code) for code in codes)
@@ -18,7 +18,7 @@ def add(passwords: Passwords, access: Access, name: str, role: str) -> None:
         access.set_role(name, role)
 
 
-def test_it_is_an_admins_password_until_there_is_another_admin(tmp_path: Path) -> None:
+def test_setup_code_is_an_admin_password_until_another_admin_exists(tmp_path: Path) -> None:
     passwords, access = Passwords(tmp_path / "passwd"), Access(tmp_path / "access.toml")
     code = offer("", passwords, access)
     assert passwords.verify(USER, code.encode()) and access.admins == {USER}

@@ -27,7 +27,7 @@ vlan = 20
 """
 
 
-def test_the_files_are_a_complete_record() -> None:
+def test_networkd_files_record_the_complete_network_configuration() -> None:
     networks = parse_networks(
         [
             MACHINES | {"gateway": "192.0.2.1", "routes": ["10.2.0.0/16 via 192.0.2.2"], "allow": ["NTP", "mqtt"]},
@@ -99,7 +99,7 @@ def test_a_new_subnet_must_not_contain_another_ports_lease(before: list, new: li
         require_free_subnets(parse_networks(new), parse_networks(before), current)
 
 
-def test_one_vlan_on_two_ports_with_long_names_is_explained() -> None:
+def test_vlan_name_clash_on_two_ports_with_long_names_is_explained() -> None:
     with pytest.raises(CardError, match="vlan = 20: enx001122334455 and enx001122334466 cannot both have it"):
         parse_networks([{"interface": name, "vlan": 20} for name in ("enx001122334455", "enx001122334466")])
 

@@ -85,7 +85,7 @@ async def publish(port: int, *messages: tuple[str, bytes]) -> None:
     await link.close()
 
 
-async def test_sources_are_republished_and_our_node_ends_with_its_death(
+async def test_sources_are_republished_and_the_edge_node_sends_its_death_at_stop(
     servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
 ) -> None:
     here, there = servers

@@ -45,7 +45,7 @@ def test_a_confirmed_change_stays(service: System) -> None:
     assert (machine["wifi"]["ssid"], machine["wifi"]["password"]) == ("hall", 'radio "secret"')
 
 
-def test_an_overlap_with_a_lease_changes_nothing(system: System, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_subnet_that_overlaps_a_dhcp_lease_is_refused(system: System, monkeypatch: pytest.MonkeyPatch) -> None:
     for port in ("enp1s0", "enp2s0"):
         (system.root / "sys/class/net" / port).mkdir(parents=True, exist_ok=True)
     monkeypatch.setattr(network, "addresses", lambda: [Address("192.0.2.77", "enp2s0")])
@@ -66,7 +66,7 @@ def test_an_unconfirmed_change_is_reverted(service: System) -> None:
 
 
 @pytest.mark.parametrize("power_cut", [True, False], ids=["power cut", "service killed"])
-def test_an_interrupted_trial_is_reverted(system: System, power_cut: bool) -> None:
+def test_interrupted_network_trial_is_reverted(system: System, power_cut: bool) -> None:
     before = read_files(system.own)
     with root_service(system, socket_path()):
         privileged.network_set(CHANGES)
@@ -104,7 +104,7 @@ def test_vlans_are_added_and_reverted(service: System) -> None:
     assert commands(service)[-4:] == ["networkctl delete enp1s0.10", "networkctl delete enp1s0.20", *RELOAD]
 
 
-def test_the_command_edits_one_entry_at_a_time(service: System, forebay: Forebay) -> None:
+def test_network_command_edits_one_entry_at_a_time(service: System, forebay: Forebay) -> None:
     for port in ("enp1s0", "enp2s0"):
         (service.root / "sys/class/net" / port).mkdir(parents=True)
 
@@ -128,7 +128,7 @@ def test_the_command_edits_one_entry_at_a_time(service: System, forebay: Forebay
     assert [path.name for path in (service.own / "network").iterdir() if path.is_file()] == ["10-forebay.network"]
 
 
-def test_a_static_address_without_a_port_stays_where_it_is_when_one_is_added() -> None:
+def test_static_address_without_a_port_keeps_its_port_when_another_is_added() -> None:
     now = {
         "network": {"interface": "", "address": "192.0.2.5/24"},
         "chosen_port": "",

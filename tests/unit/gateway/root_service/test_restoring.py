@@ -88,7 +88,7 @@ def rewritten(file: Path, change: Callable[[dict[str, Any]], object]) -> Path:
     return target
 
 
-def test_a_fresh_unit_becomes_the_old_one(service: System, backup: Path, top: Path) -> None:
+def test_restore_turns_a_fresh_unit_into_a_copy_of_the_old_one(service: System, backup: Path, top: Path) -> None:
     assert privileged.restore_status()["state"] == "none"
     assert restored(backup)["state"] == "done"
     wait_for(lambda: commands(service)[-1] == "systemctl restart forebay.service")
@@ -108,7 +108,7 @@ def test_a_fresh_unit_becomes_the_old_one(service: System, backup: Path, top: Pa
         boot(service, "")
 
 
-def test_a_backup_without_host_settings_leaves_them(service: System, backup: Path) -> None:
+def test_backup_without_host_settings_keeps_the_current_ones(service: System, backup: Path) -> None:
     before = read_host(service.own)
     for _ in range(3):
         assert restored(rewritten(backup, lambda manifest: manifest.pop("machine")))["state"] == "done"
@@ -151,7 +151,7 @@ def test_bad_archives_are_refused_before_the_gateway_stops(service: System, back
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as other users")
-def test_root_does_not_write_through_the_gateway_users_settings(service: System, backup: Path, top: Path) -> None:
+def test_restore_cannot_overwrite_root_files_through_user_settings(service: System, backup: Path, top: Path) -> None:
     protected = top / "roots-file"
     protected.write_text("unchanged")
     service.config.write_text(f'password_file = "{protected}"\n{service.config.read_text()}')
@@ -178,7 +178,7 @@ def backup_with(system: System, file: Path, changes: dict[str, object]) -> Path:
     return file
 
 
-def test_settings_that_cannot_work_here_are_refused(service: System, top: Path) -> None:
+def test_backup_settings_that_cannot_work_on_this_unit_are_refused(service: System, top: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as busy:
         for changes, error in (
             ({"from_a_later_version": 1}, "unknown key"),

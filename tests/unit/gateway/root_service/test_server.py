@@ -15,14 +15,14 @@ from gateway.system.impersonate import as_owner_of
 from tests.support.appliance.root_service import commands, wait_for
 
 
-def test_without_a_service(top: Path) -> None:
+def test_privileged_calls_are_unavailable_without_the_root_service(top: Path) -> None:
     assert not privileged.available()
     assert privileged.machine_backup() is None
     with pytest.raises(UnavailableError, match="needs the root service"):
         privileged.reboot()
 
 
-def test_it_exits_when_idle(system: System) -> None:
+def test_root_service_exits_when_idle(system: System) -> None:
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(socket_path()))
         listener.listen()
@@ -61,7 +61,7 @@ def test_only_root_and_the_gateways_user_are_served(service: System, top: Path) 
     assert commands(service) == []
 
 
-def test_reboot_restart_and_time(service: System) -> None:
+def test_root_service_reboots_restarts_and_sets_the_time(service: System) -> None:
     privileged.restart()
     wait_for(lambda: "systemctl restart forebay.service" in commands(service))
     held = service.root / "run/systemd/system/forebay.socket.d/listen.conf"

@@ -27,7 +27,7 @@ def keys(system: System, top: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return top / "keys"
 
 
-def test_an_uploaded_bundle(system: System, top: Path, keys: Path) -> None:
+def test_uploaded_bundle_is_installed_only_with_a_valid_signature(system: System, top: Path, keys: Path) -> None:
     good = bundle(top / "good.raucb", keys, NEW, root=b"new root")
     foreign = bundle(top / "foreign.raucb", authority(top / "theirs"), NEW)
     (top / "short.raucb").write_bytes(good.read_bytes()[:-100])
@@ -48,7 +48,7 @@ def test_an_uploaded_bundle(system: System, top: Path, keys: Path) -> None:
     assert not [name for name in os.listdir(system.own / "update") if "download" in name]
 
 
-def test_a_stick_installs_each_signed_bundle_once(system: System, top: Path, keys: Path) -> None:
+def test_usb_stick_installs_each_signed_bundle_once(system: System, top: Path, keys: Path) -> None:
     installed, line = usb.install_once(system.root, bundle(top / "foreign.raucb", authority(top / "theirs"), NEW))
     assert not installed and line.startswith("not installed: foreign.raucb: signature verification failed")
     old = bundle(top / "old.raucb", keys, Version("1.1.9", NEW.schema, NEW.min_reader))

@@ -47,7 +47,7 @@ def test_an_expired_certificate_is_replaced_without_a_restart(tmp_path: Path) ->
         wait_for(lambda: "certificate was renewed" in broker.log())
 
 
-def test_a_new_address_is_added_and_a_failure_is_reported(tmp_path: Path) -> None:
+def test_new_address_is_added_to_the_certificate_and_a_failure_is_reported(tmp_path: Path) -> None:
     cert, key = issued(tmp_path, days_ago=0)
     names = ["line-4", "192.0.2.5"]
     settings = Settings(data_dir=tmp_path, tls_cert=cert, tls_key=key)

@@ -28,7 +28,7 @@ def test_unknown_command_is_named(broker: Broker, cmd: Any) -> None:
 
 
 @pytest.mark.parametrize("cmd", ["session", "remove", "discard"])
-def test_a_session_is_named_by_its_client_id(broker: Broker, cmd: str) -> None:
+def test_session_commands_need_a_known_client_id(broker: Broker, cmd: str) -> None:
     for wrong in (5, None, ["a"]):
         with pytest.raises(RefusedError, match=f"{cmd} needs a client_id"):
             asked(broker, cmd, client_id=wrong)
@@ -36,7 +36,7 @@ def test_a_session_is_named_by_its_client_id(broker: Broker, cmd: str) -> None:
         asked(broker, cmd, client_id="nobody")
 
 
-def test_a_session_is_shown_emptied_and_removed(broker: Broker) -> None:
+def test_session_can_be_shown_purged_and_removed(broker: Broker) -> None:
     with Wire.connect(broker.port, "one", clean=False) as wire, Wire.connect(broker.port, "other") as other:
         wire.subscribe("t", qos=1)
         with pytest.raises(RefusedError, match="one is connected"):
@@ -51,7 +51,7 @@ def test_a_session_is_shown_emptied_and_removed(broker: Broker) -> None:
     assert [row["client_id"] for row in asked(broker, "sessions")] == []
 
 
-def test_returns_the_active_settings(broker: Broker) -> None:
+def test_settings_command_returns_the_active_settings(broker: Broker) -> None:
     assert asked(broker, "settings")["bridge.enabled"] == "false"
 
 
@@ -64,7 +64,7 @@ def test_users_are_reloaded(broker: Broker) -> None:
     assert asked(broker, "reload_users") is True
 
 
-def test_a_bridge_that_is_switched_off_is_not_asked(broker: Broker) -> None:
+def test_sparkplug_commands_are_refused_if_the_bridge_is_disabled(broker: Broker) -> None:
     for cmd in ("sparkplug_nodes", "sparkplug_values", "sparkplug_rebirth", "sparkplug_write"):
         with pytest.raises(RefusedError, match="is disabled"):
             asked(broker, cmd, node="g/n")
@@ -79,6 +79,6 @@ def test_doctor_command_returns_diagnostics(broker: Broker) -> None:
     assert (told["nodes"], told["gateway"]["bridge"]) == ([], False)
 
 
-def test_no_uplink_is_paused_where_there_is_none(broker: Broker) -> None:
+def test_uplink_pause_is_refused_without_uplinks(broker: Broker) -> None:
     with pytest.raises(RefusedError, match="no uplink is configured"):
         asked(broker, "uplink_pause", name="a")

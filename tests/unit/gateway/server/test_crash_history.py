@@ -47,7 +47,7 @@ def test_reported_start_error_is_not_a_crash(tmp_path: Path) -> None:
     assert CrashHistory(tmp_path, "boot", 2, WITHIN).count == 1
 
 
-def test_file_is_written_at_start_and_once_stable(tmp_path: Path) -> None:
+def test_crash_history_is_written_at_start_and_when_the_run_is_stable(tmp_path: Path) -> None:
     crashes = CrashHistory(tmp_path, "boot", 0, WITHIN)
     crashes.settled()
     assert not (tmp_path / FILE).exists()
@@ -56,11 +56,11 @@ def test_file_is_written_at_start_and_once_stable(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "torn {", "[]", '{"boot_id": "boot"}', '{"boot_id": "boot", "starts": 5}'])
-def test_a_file_that_cannot_be_read_holds_none(tmp_path: Path, text: str) -> None:
+def test_unreadable_history_file_counts_no_crashes(tmp_path: Path, text: str) -> None:
     (tmp_path / FILE).write_text(text)
     assert start(tmp_path, 0).count == 0
     assert CrashHistory(tmp_path, "boot", 1, WITHIN).count == 1
 
 
-def test_a_folder_that_cannot_be_written_counts_none(tmp_path: Path) -> None:
+def test_unwritable_folder_counts_no_crashes(tmp_path: Path) -> None:
     assert start(tmp_path / "missing", 0).count == 0

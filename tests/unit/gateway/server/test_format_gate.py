@@ -12,7 +12,7 @@ USED = {KEY_RUNNING: 0}
 SWITCH = {"store.min_reader": 5}
 
 
-def test_without_an_appliance_an_existing_store_waits(tmp_path: Path) -> None:
+def test_existing_store_changes_format_after_a_stable_period_on_a_plain_host(tmp_path: Path) -> None:
     assert FormatGate({}, 5, tmp_path).rows("auto", 5) == SWITCH
     gate = FormatGate(USED, 5, tmp_path)
     assert [gate.rows("auto", now) for now in (5, PROVEN_MS, PROVEN_MS + 5)] == [{}, {}, SWITCH]
@@ -21,7 +21,9 @@ def test_without_an_appliance_an_existing_store_waits(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("marker", [TRIAL, SWITCHING])
 @pytest.mark.parametrize("meta", [USED, {}])
-def test_an_appliance_waits_for_the_confirmation(tmp_path: Path, marker: str, meta: dict[str, int]) -> None:
+def test_appliance_changes_format_only_after_the_update_is_confirmed(
+    tmp_path: Path, marker: str, meta: dict[str, int]
+) -> None:
     (tmp_path / "run").mkdir()
     for name in ("run/forebay-boot.env", marker):
         (tmp_path / name).touch()

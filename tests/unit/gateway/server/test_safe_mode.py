@@ -44,7 +44,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     return Machine(tmp_path, monkeypatch)
 
 
-def test_begins_after_the_configured_number_of_crashes(machine: Machine) -> None:
+def test_safe_mode_begins_after_the_configured_number_of_crashes(machine: Machine) -> None:
     machine.crash(2)
     assert machine.start().report() is None
     safe = machine.start()
@@ -57,13 +57,13 @@ def test_begins_after_the_configured_number_of_crashes(machine: Machine) -> None
     assert told["ends_in_s"] == 540
 
 
-def test_never_disables_safe_mode(machine: Machine) -> None:
+def test_crash_limit_set_to_never_disables_safe_mode(machine: Machine) -> None:
     machine.sets = ("safe_mode.crashes=never",)
     machine.crash(20)
     assert not machine.start().safe
 
 
-def test_ends_after_a_stable_run(machine: Machine) -> None:
+def test_safe_mode_ends_after_a_stable_run(machine: Machine) -> None:
     machine.crash(3)
     safe = machine.start()
     assert not safe.lasted()
@@ -75,7 +75,7 @@ def test_ends_after_a_stable_run(machine: Machine) -> None:
     assert not machine.start().safe, "what was before is over"
 
 
-def test_failed_exit_retries_after_another_period(machine: Machine) -> None:
+def test_failure_to_leave_safe_mode_is_retried_after_another_period(machine: Machine) -> None:
     machine.crash(3)
     safe = machine.start()
     machine.now += 600_000
@@ -87,7 +87,7 @@ def test_failed_exit_retries_after_another_period(machine: Machine) -> None:
     assert safe.lasted()
 
 
-def test_settings_are_good_once_a_run_with_them_has_lasted(machine: Machine) -> None:
+def test_settings_are_saved_as_last_good_after_a_stable_run(machine: Machine) -> None:
     run = machine.start()
     assert not (machine.data / GOOD).exists()
     machine.now += 600_000
@@ -113,7 +113,7 @@ def test_reload_restarts_the_trial_period(machine: Machine) -> None:
     assert (machine.data / GOOD).read_text() == "mqtt.max_inflight = 9\n"
 
 
-def test_safe_mode_proves_nothing_of_settings(machine: Machine) -> None:
+def test_run_in_safe_mode_does_not_save_last_good_settings(machine: Machine) -> None:
     machine.crash(3)
     safe = machine.start()
     machine.now += 600_000
@@ -121,7 +121,7 @@ def test_safe_mode_proves_nothing_of_settings(machine: Machine) -> None:
     assert not (machine.data / GOOD).exists()
 
 
-def test_good_settings_that_cannot_be_read_are_told(machine: Machine) -> None:
+def test_unreadable_last_good_settings_are_logged(machine: Machine) -> None:
     (machine.data / GOOD).write_text("nonsense = 1\n")
     machine.crash(3)
     safe = machine.start()
@@ -138,7 +138,7 @@ def test_clean_shutdown_is_not_a_crash(machine: Machine) -> None:
     assert machine.start().crashed == 1
 
 
-def test_the_last_good_settings_reopen_no_access(machine: Machine) -> None:
+def test_last_good_settings_do_not_restore_revoked_access(machine: Machine) -> None:
     (machine.data / GOOD).write_text('listen = ["0.0.0.0:1883"]\nallow_anonymous = true\nmqtt.max_inflight = 5\n')
     machine.config.write_text('allow_anonymous = false\nacl = [{allow = "read", topic = "a"}]\n')
     machine.crash(3)

@@ -60,7 +60,7 @@ def test_an_interrupted_import_is_repeated(tmp_path: Path, monkeypatch: pytest.M
     assert state(tmp_path) == (False, {"historian": 3})
 
 
-def test_a_file_that_does_not_fit_changes_nothing(tmp_path: Path) -> None:
+def test_import_that_exceeds_the_disk_quota_changes_nothing(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=r"raise store\.max_bytes"):
         run(tmp_path, store_max_bytes=2_000_000)
     assert state(tmp_path) == (True, {})

@@ -59,6 +59,6 @@ def test_reload_lists_settings_that_need_a_restart(tmp_path: Path) -> None:
             ask(path, {"cmd": "reload"})
 
 
-def test_status_names_the_build(tmp_path: Path) -> None:
+def test_status_reports_whether_the_build_is_compiled(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         assert status_of(broker)["compiled"] is compiled()

@@ -25,7 +25,7 @@ def alive(pid: int) -> bool:
     return True
 
 
-async def test_runs_until_stopped() -> None:
+async def test_child_process_runs_until_stopped() -> None:
     one = ChildProcess("helper", [sys.executable, "-c", WAITS], Log(io.StringIO()))
     one.start()
     await until(lambda: one.pid, "no process")
@@ -75,7 +75,7 @@ async def test_child_that_does_not_exit_is_killed(monkeypatch: pytest.MonkeyPatc
     assert not alive(pid)
 
 
-async def test_without_a_listener_there_is_no_page() -> None:
+async def test_status_page_does_not_start_without_an_http_listener() -> None:
     page = StatusPage(Log(io.StringIO()), lambda: None)
     page.configure(load(Sources(), {}))
     assert page._companion is None

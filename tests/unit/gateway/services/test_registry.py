@@ -62,7 +62,7 @@ def test_the_broker_imports_no_optional_service():
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "[]\n"
 
 
-async def test_default_settings_load_nothing(tmp_path):
+async def test_default_settings_load_no_optional_service(tmp_path):
     services = services_of(MemoryBroker())
     services.configure(Settings(data_dir=tmp_path))
     services.run()
@@ -81,7 +81,7 @@ async def test_command_of_an_unconfigured_service_is_refused(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_service_is_loaded_by_a_reload_and_by_its_leftover_session(copier):
+def test_service_is_loaded_on_reload_or_if_its_stored_session_exists(copier):
     broker = MemoryBroker()
     services = services_of(broker, [copier])
     services.configure(Settings())

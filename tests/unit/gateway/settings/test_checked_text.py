@@ -12,7 +12,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("key", CASES)
-def test_valid_text_is_kept_and_other_text_is_refused_by_name(key: str) -> None:
+def test_valid_text_is_accepted_and_invalid_text_gives_an_error_with_the_key(key: str) -> None:
     valid, invalid = CASES[key]
     for text in valid:
         assert getattr(load(Sources(sets=(f"{key}={text}",)), {}), key.replace(".", "_")) == text

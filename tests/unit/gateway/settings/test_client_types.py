@@ -13,7 +13,7 @@ from gateway.settings.entry import RowError
 from gateway.settings.table import SettingsError, Sources, load
 
 
-def test_valid_values() -> None:
+def test_valid_client_type_rows_are_parsed() -> None:
     assert ClientTypes().parse([{"client_id": "c", "username": "u", "type": "Application"}]) == [
         ClientRule("c", "u", True)
     ]
@@ -41,13 +41,13 @@ def test_value_must_be_a_list(value: object) -> None:
         ({"client_id": "a", "type": "application", "max_bytes": "x"}, "max_bytes"),
     ],
 )
-def test_invalid_values(row: dict[str, object], key: str) -> None:
+def test_invalid_client_type_rows_are_refused(row: dict[str, object], key: str) -> None:
     with pytest.raises(RowError) as error:
         ClientTypes().parse([{"client_id": "fine", "type": "device"}, row])
     assert str(error.value).startswith(f"[2].{key} = ")
 
 
-def test_a_row_is_a_table() -> None:
+def test_row_must_be_a_table() -> None:
     with pytest.raises(ValueError, match=r"^$"):
         ClientTypes().parse(["a"])
 
@@ -73,7 +73,7 @@ def test_a_row_is_a_table() -> None:
         ),
     ],
 )
-def test_a_wrong_client_type_is_named_by_its_row_and_key(tmp_path: Path, row: str, said: str) -> None:
+def test_error_for_an_invalid_client_type_names_its_row_and_key(tmp_path: Path, row: str, said: str) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text(f'[[client_type]]\nclient_id = "fine"\ntype = "device"\n[[client_type]]\n{row}\n')
     with pytest.raises(SettingsError) as error:
@@ -113,6 +113,6 @@ _RULES = st.builds(
 
 
 @given(st.lists(_RULES.filter(lambda rule: bool(rule.client_id or rule.username))))
-def test_shown_client_types_read_back(rows: list[ClientRule]) -> None:
+def test_formatted_client_types_parse_back(rows: list[ClientRule]) -> None:
     shown = ClientTypes().show(rows)
     assert ClientTypes().parse(tomllib.loads("x = " + shown)["x"]) == rows

@@ -24,7 +24,9 @@ def save(path: Path, text: str, encoding: str, newline: str) -> Path:
 
 
 @SAVED
-def test_settings(tmp_path: Path, encoding: str, newline: str) -> None:
+def test_settings_file_is_read_and_updated_however_an_editor_saved_it(
+    tmp_path: Path, encoding: str, newline: str
+) -> None:
     text = 'data_dir\u00a0= “var”\nmqtt.upgrade_qos = True\nstore.max_bytes = "1,5 GB"\nmqtt.max_inflight = "64"\n'
     path = save(tmp_path / "forebay.toml", text, encoding, newline)
     file.write(path, file.planned(path, {"bridge.enabled": "No"}), "1")
@@ -35,7 +37,7 @@ def test_settings(tmp_path: Path, encoding: str, newline: str) -> None:
 
 
 @SAVED
-def test_users_and_rules(tmp_path: Path, encoding: str, newline: str) -> None:
+def test_user_and_acl_files_are_read_however_an_editor_saved_them(tmp_path: Path, encoding: str, newline: str) -> None:
     passwords = Passwords(save(tmp_path / "passwd", f"ann:{hashed('a')} \n", encoding, newline))
     passwords.add("bob", b"b")
     assert passwords.verify("ann", b"a") and passwords.names() == ["ann", "bob"] and not passwords.damage
@@ -49,7 +51,7 @@ def test_users_and_rules(tmp_path: Path, encoding: str, newline: str) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_password_file(encoding: str) -> None:
+def test_password_file_is_read_in_each_encoding(encoding: str) -> None:
     assert first_line("süß \r\nmore".encode(encoding)) == "süß ".encode()
 
 
@@ -63,7 +65,7 @@ def test_a_password_file(encoding: str) -> None:
         (b"Listen = []", "did you mean listen"),
     ],
 )
-def test_an_ambiguous_setting_names_the_cause(tmp_path: Path, data: bytes, message: str) -> None:
+def test_error_for_an_ambiguous_settings_file_names_the_cause(tmp_path: Path, data: bytes, message: str) -> None:
     (tmp_path / "forebay.toml").write_bytes(data)
     with pytest.raises(SettingsError, match=message):
         load(Sources(tmp_path / "forebay.toml"), {})
@@ -75,6 +77,6 @@ def test_a_rule_is_never_imported_with_a_guessed_encoding(tmp_path: Path) -> Non
         mosquitto.convert("acl_file acl\n", tmp_path)
 
 
-def test_yaml_that_was_pasted_from_a_web_page() -> None:
+def test_yaml_indented_with_non_breaking_spaces_is_parsed() -> None:
     (given,) = environment.read("mqtt:\n\u00a0\u00a0buffered-msg-count:\u00a020\n")
     assert (given.name, given.text) == ("mqtt.buffered-msg-count", "20")

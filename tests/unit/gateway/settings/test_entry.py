@@ -4,7 +4,7 @@ from gateway.settings.entry import Entry, RowError, discreet, shown
 from gateway.settings.kinds import Integer
 
 
-def test_names_of_a_row() -> None:
+def test_environment_variable_and_field_name_are_derived_from_the_key() -> None:
     entry = Entry("a.b-c.d_e", Integer(), "Help.", "", 1, "OTHER")
     assert (entry.env, entry.field) == ("FOREBAY_A_B_C_D_E", "a_b_c_d_e")
 
@@ -22,6 +22,6 @@ def test_row_error_path_is_prefixed() -> None:
     assert str(inner.inside("uplink.a.rules[1]")) == "uplink.a.rules[1].filter = 5: expected a filter"
 
 
-def test_a_line_of_a_file_shows_no_password() -> None:
+def test_password_is_masked_in_a_quoted_file_line() -> None:
     assert discreet('password = "geheim') == "password ***"
     assert discreet('{ user = "u", password="geheim" }') == '{ user = "u", password ***'

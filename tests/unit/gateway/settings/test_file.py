@@ -48,7 +48,7 @@ def test_one_key_changes_and_the_rest_stays(text: str, name: str, value: object,
     assert edited(changed, {name: value}) == changed
 
 
-def test_a_key_is_taken_out() -> None:
+def test_removing_a_key_keeps_the_comments() -> None:
     changed = edited(TEXT, {"mqtt.max_inflight": None, "log.level": None})
     assert "max_inflight" not in changed
     assert "# the historian is slow" in changed
@@ -108,7 +108,7 @@ def test_history_is_bounded(file: Path) -> None:
     assert kept[-1].read_text() == f"# {HISTORY_MAX + 3}\n"
 
 
-def test_unreadable_file_gives_one_line(tmp_path: Path) -> None:
+def test_unreadable_file_gives_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "bad").write_bytes(b"\xff\xfea")
     with pytest.raises(SettingsError, match="damaged UTF-16-LE at byte 2"):
         planned(tmp_path / "bad", {"durability": "os"})

@@ -62,7 +62,7 @@ FOREVER = {"never": NEVER}
         (Expiries(), [{"client_id": "c-*", "seconds": "7d"}], [("c-*", 604_800)]),
     ],
 )
-def test_valid_values(kind: Kind, value: object, parsed: object) -> None:
+def test_valid_values_are_parsed_to_the_expected_type(kind: Kind, value: object, parsed: object) -> None:
     assert kind.parse(value) == parsed
     assert type(kind.parse(value)) is type(parsed)
 
@@ -124,7 +124,7 @@ def test_valid_values(kind: Kind, value: object, parsed: object) -> None:
         (Expiries(), ["a"]),
     ],
 )
-def test_invalid_values(kind: Kind, value: object) -> None:
+def test_invalid_values_raise_value_error(kind: Kind, value: object) -> None:
     assert kind.allowed
     with pytest.raises(ValueError, match=r"^$"):
         kind.parse(value)
@@ -164,27 +164,27 @@ def _round_trip(kind: Kind, value: object) -> None:
 
 
 @given(st.integers(0, SIZE_MAX))
-def test_a_shown_size_reads_back(count: int) -> None:
+def test_formatted_size_parses_back(count: int) -> None:
     _round_trip(Size(words={"unlimited": 0}), count)
 
 
 @given(st.integers(0, NEVER), st.booleans())
-def test_a_shown_duration_reads_back(count: int, ms: bool) -> None:
+def test_formatted_duration_parses_back(count: int, ms: bool) -> None:
     _round_trip(Duration(ms=ms, words=FOREVER) if not ms else Duration(ms=True), count)
 
 
 @given(st.integers(100, 1000))
-def test_a_shown_ratio_reads_back(percent: int) -> None:
+def test_formatted_ratio_parses_back(percent: int) -> None:
     _round_trip(Ratio(1, 10), percent)
 
 
 @given(st.lists(st.tuples(st.text(min_size=1), st.integers(1, NEVER))))
-def test_shown_expiries_read_back(rows: list[tuple[str, int]]) -> None:
+def test_formatted_expiries_parse_back(rows: list[tuple[str, int]]) -> None:
     _round_trip(Expiries(), rows)
 
 
 @given(st.dictionaries(st.text(min_size=1).filter(lambda name: check_filter(name, 0)), st.integers(1, 255)))
-def test_shown_priorities_read_back(rows: dict[str, int]) -> None:
+def test_formatted_priorities_parse_back(rows: dict[str, int]) -> None:
     _round_trip(Priorities(), list(rows.items()))
 
 
@@ -205,7 +205,7 @@ def test_formatted_values_parse_back(kind: Kind, value: object) -> None:
     _round_trip(kind, value)
 
 
-def test_a_key_that_systemd_has_copied_for_this_process_is_read_there(
+def test_key_file_is_read_from_the_systemd_credentials_directory_if_present(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "keys_tls.key").touch()
@@ -220,7 +220,7 @@ def test_a_key_that_systemd_has_copied_for_this_process_is_read_there(
         assert kinds.lasting(file.parse(str(path)) or Path()) == path
 
 
-def test_values_as_people_write_them() -> None:
+def test_common_spellings_of_sizes_durations_and_choices_are_accepted() -> None:
     assert [Size().parse(text) for text in ("10 GB", "500mb", "1.5 GiB")] == [10**10, 5 * 10**8, 3 << 29]
     assert [Duration().parse(text) for text in ("5min", "7 Days", "1 hour")] == [300, 604_800, 3600]
     assert Choice("info", "debug").parse("INFO") == "info"

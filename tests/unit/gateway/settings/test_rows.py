@@ -45,17 +45,17 @@ def test_add_to_an_empty_file_and_remove_all() -> None:
     assert tomllib.loads(without_rows(PATH, text, {name: lambda _: True for name in ROWS})) == {}
 
 
-def test_a_list_in_one_line_is_left_alone() -> None:
+def test_adding_rows_to_an_inline_list_is_refused() -> None:
     with pytest.raises(SettingsError, match="manually"):
         with_rows(PATH, "client_type = []\n", {"client_type": ROWS["client_type"]})
 
 
-def test_non_table_is_refused() -> None:
+def test_adding_rows_is_refused_if_the_key_is_not_an_array_of_tables() -> None:
     with pytest.raises(SettingsError, match="manually"):
         with_rows(PATH, "[client_type]\nx = 1\n", {"client_type": ROWS["client_type"]})
 
 
-def test_invalid_toml_gives_one_line() -> None:
+def test_invalid_toml_gives_a_one_line_error() -> None:
     for text in ("[", "a = " + "[" * 2000):
         with pytest.raises(SettingsError, match=r"^f\.toml: .*not valid TOML"):
             with_rows(PATH, text, ROWS)

@@ -19,7 +19,7 @@ ACL = AclRules()
         ),
     ],
 )
-def test_a_rule_is_a_table(row: dict[str, str], rule: Rule) -> None:
+def test_acl_rule_converts_to_and_from_a_table(row: dict[str, str], rule: Rule) -> None:
     assert ACL.parse([row]) == [rule]
     assert ACL.row(rule) == row
 
@@ -43,12 +43,12 @@ def test_a_rule_is_a_table(row: dict[str, str], rule: Rule) -> None:
         [{"allow": ["read"], "topic": "a"}],
     ],
 )
-def test_invalid_rules(value: object) -> None:
+def test_invalid_acl_rules_are_refused(value: object) -> None:
     with pytest.raises(ValueError):  # noqa: PT011  # it has no text
         ACL.parse(value)
 
 
-def test_rules_as_text_and_back() -> None:
+def test_acl_rules_survive_a_round_trip_through_text() -> None:
     text = "allow read plant x/+/#;role=viewer, deny write a/%c;username=u;client_id=c*"
     rules = ACL.parse(ACL.from_text(text))
     assert rules == [Rule(True, READ, "plant x/+/#", role="viewer"), Rule(False, WRITE, "a/%c", "u", "c*")]
@@ -57,7 +57,7 @@ def test_rules_as_text_and_back() -> None:
     assert ACL.from_text("allow read") == "allow read"
 
 
-def test_origins() -> None:
+def test_valid_origins_are_parsed_and_invalid_ones_refused() -> None:
     kind = Origins()
     origins = ["https://gateway.example", "http://10.0.0.1:8080", "*"]
     assert kind.parse(origins) == origins
@@ -68,7 +68,7 @@ def test_origins() -> None:
             kind.parse(wrong)
 
 
-def test_rates() -> None:
+def test_valid_rate_limits_are_parsed_and_invalid_ones_refused() -> None:
     kind = Rates()
     assert kind.parse(" 10:1, 300:60 ") == [(10, 1), (300, 60)]
     assert kind.parse("") == []

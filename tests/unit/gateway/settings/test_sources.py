@@ -7,7 +7,7 @@ import pytest
 from gateway.settings.sources import SettingsError, Sources, read
 
 
-def test_a_file_is_its_tables(tmp_path: Path) -> None:
+def test_toml_file_is_read_into_nested_tables(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_bytes(b"\xef\xbb\xbf[store]\nmax_bytes = 5\n")
     assert read(path) == {"store": {"max_bytes": 5}}
@@ -23,7 +23,7 @@ def test_a_file_is_its_tables(tmp_path: Path) -> None:
         (b"a = " + b"9" * 5000, "a number with thousands of digits"),
     ],
 )  # fmt: skip
-def test_invalid_file_gives_one_line(tmp_path: Path, data: bytes, said: str) -> None:
+def test_invalid_file_gives_a_one_line_error(tmp_path: Path, data: bytes, said: str) -> None:
     path = tmp_path / "forebay.toml"
     path.write_bytes(data)
     with pytest.raises(SettingsError) as caught:
@@ -34,6 +34,6 @@ def test_invalid_file_gives_one_line(tmp_path: Path, data: bytes, said: str) -> 
     assert "\n" not in text and "s3cret" not in text
 
 
-def test_no_file(tmp_path: Path) -> None:
+def test_missing_file_gives_an_error(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="cannot be read: No such file"):
         read(tmp_path / "none.toml")

@@ -22,7 +22,7 @@ def error_of(tmp_path: Path, text: str, *sets: str, **environ: str) -> str:
     return message
 
 
-def test_the_defaults_are_those_of_the_core() -> None:
+def test_default_settings_match_the_default_limits_of_the_core() -> None:
     loaded, core = load(Sources(sets=("board=none",)), {}).limits(), Limits()
     core.pending_bytes_max = core.waiting_bytes_max // 32  # derived, not a setting
     core.users = loaded.users  # not a setting, and compared by identity
@@ -33,7 +33,7 @@ def vars_of(limits: Limits) -> dict[str, object]:
     return {name: getattr(limits, name) for name in dir(limits) if not name.startswith("_")}
 
 
-def test_every_field_is_its_dotted_name_and_fills_a_limit_that_exists() -> None:
+def test_each_setting_has_a_matching_field_and_a_valid_limit_name() -> None:
     settings = load(Sources(), {})
     for entry in TABLE.values():
         assert hasattr(settings, entry.field)
@@ -41,7 +41,7 @@ def test_every_field_is_its_dotted_name_and_fills_a_limit_that_exists() -> None:
         assert not entry.limit or hasattr(Limits(), entry.limit)
 
 
-def test_later_sources_win(tmp_path: Path) -> None:
+def test_later_settings_sources_override_earlier_ones(tmp_path: Path) -> None:
     text = "mqtt.max_inflight = 1\nmqtt.receive_maximum = 1\nlisten = ['0.0.0.0:1']\n[store]\nmax_bytes = '2MiB'\n"
     env = {"FOREBAY_MQTT_MAX_INFLIGHT": "2", "FOREBAY_MQTT_RECEIVE_MAXIMUM": "2", "FOREBAY_LISTEN": "h:2"}
     path = tmp_path / "forebay.toml"
@@ -53,7 +53,7 @@ def test_later_sources_win(tmp_path: Path) -> None:
     assert settings.listen == [("::1", 3)]
 
 
-def test_limits_carry_the_values_in_their_units(tmp_path: Path) -> None:
+def test_settings_are_converted_to_limits_in_the_right_units(tmp_path: Path) -> None:
     limits = file_settings(
         tmp_path,
         """
@@ -107,21 +107,21 @@ def test_invalid_file_error_names_source_key_and_value(tmp_path: Path, text: str
     assert len(error_of(tmp_path, text)) < 300
 
 
-def test_wrong_set_and_environment_say_where(tmp_path: Path) -> None:
+def test_errors_name_the_set_option_or_environment_variable(tmp_path: Path) -> None:
     assert error_of(tmp_path, "", "sys_interval=x").startswith('--set: sys_interval = "x": expected seconds')
     assert error_of(tmp_path, "", "sys_interval") == '--set: "sys_interval": expected key=value'
     assert "did you mean sys_interval?" in error_of(tmp_path, "", "sys_intervall=1")
     assert error_of(tmp_path, "", FOREBAY_SYS_INTERVAL="x").startswith('FOREBAY_SYS_INTERVAL: sys_interval = "x"')
 
 
-def test_a_misspelt_variable_is_noted_and_a_foreign_one_is_not(tmp_path: Path) -> None:
+def test_misspelt_variable_gets_a_warning_and_unrelated_ones_do_not(tmp_path: Path) -> None:
     notes = file_settings(
         tmp_path, "", FOREBAY_DATA_DIRR="x", FOREBAY_SERVICE_HOST="10.0.0.1", FOREBAY_PASSWORD="x"
     ).notes
     assert notes == ["FOREBAY_DATA_DIRR is not a setting and has no effect; did you mean FOREBAY_DATA_DIR?"]
 
 
-def test_files_that_cannot_be_read(tmp_path: Path) -> None:
+def test_unreadable_settings_files_raise_a_settings_error(tmp_path: Path) -> None:
     for path, expected in ((tmp_path / "none", "No such file"), (tmp_path, "Is a directory")):
         with pytest.raises(SettingsError, match=f"{path}: cannot be read: {expected}"):
             load(Sources(path), {})
@@ -131,14 +131,14 @@ def test_files_that_cannot_be_read(tmp_path: Path) -> None:
         load(Sources(binary), {})
 
 
-def test_files_from_various_editors(tmp_path: Path) -> None:
+def test_bom_and_crlf_are_accepted_and_invalid_toml_is_reported(tmp_path: Path) -> None:
     assert file_settings(tmp_path, "\ufeff[mqtt]\r\nmax_inflight = 5\r\n").mqtt_max_inflight == 5
     assert error_of(tmp_path, "x = " + "[" * 100_000) == "forebay.toml: not valid TOML: nested too deeply"
     long = "forebay.toml: not valid TOML: a number with thousands of digits"
     assert error_of(tmp_path, "x = " + "9" * 5000) == long
 
 
-def test_a_file_of_tls_that_is_not_there_stops_nothing(tmp_path: Path) -> None:
+def test_missing_tls_file_is_only_a_warning(tmp_path: Path) -> None:
     (tmp_path / "cert").touch()
     tls = f"listeners.tls = ['h:1']\ntls.cert = '{tmp_path}/cert'\ntls.key = '{tmp_path}/key'\n"
     said = f'tls.key = "{tmp_path}/key": expected a PEM file, but there is none: TLS listeners wait for it'

@@ -19,7 +19,7 @@ from gateway.settings.uplink_kinds import Names, Remote, Remotes, Rules, Text, V
         ("mqtt://[fe80::1]:1884", Remote("mqtt", "fe80::1", 1884, "")),
     ],
 )
-def test_an_address(text: str, remote: Remote) -> None:
+def test_remote_address_is_parsed_and_round_trips(text: str, remote: Remote) -> None:
     assert Remotes().parse([text]) == (remote,)
     assert Remotes().parse([str(remote)]) == (remote,)
     assert (remote.tls, remote.websocket) == (remote.scheme in ("mqtts", "wss"), remote.scheme in ("ws", "wss"))
@@ -45,12 +45,12 @@ def test_an_address(text: str, remote: Remote) -> None:
         ["mqtt://[::1"],
     ],
 )
-def test_invalid_addresses(value: object) -> None:
+def test_invalid_remote_addresses_are_rejected(value: object) -> None:
     with pytest.raises(ValueError, match=r"^$"):
         Remotes().parse(value)
 
 
-def test_versions() -> None:
+def test_only_mqtt_versions_5_and_311_are_accepted() -> None:
     assert [Version().parse(value) for value in ("5", "5.0", 5, "3.1.1")] == [5, 5, 5, 4]
     assert Version().show(4) == '"3.1.1"'
     for value in (True, 3, "3.1", "4", None):
@@ -58,7 +58,7 @@ def test_versions() -> None:
             Version().parse(value)
 
 
-def test_names() -> None:
+def test_name_lists_reject_long_and_non_ascii_names() -> None:
     assert Names().parse(["mqtt"]) == ("mqtt",)
     assert Names().from_text("a, b") == ["a", "b"]
     assert Names().show(("a", "b")) == '["a", "b"]'
@@ -67,7 +67,7 @@ def test_names() -> None:
             Names().parse(value)
 
 
-def test_text() -> None:
+def test_text_settings_reject_newlines_and_oversized_values() -> None:
     assert Text("x").parse("a b") == "a b"
     for value in (1, "a\n", "x" * 65_536):
         with pytest.raises(ValueError, match=r"^$"):
@@ -111,7 +111,7 @@ def test_rules_round_trip() -> None:
         ({"direction": "in", "filter": "a", "prefix": "x"}, '[1].prefix = "x": expected one of the keys direction'),
     ],
 )
-def test_a_wrong_rule_is_named(row: object, message: str) -> None:
+def test_error_identifies_the_invalid_rule(row: object, message: str) -> None:
     with pytest.raises(RowError) as caught:
         Rules().parse([row])
     assert str(caught.value).startswith(message)

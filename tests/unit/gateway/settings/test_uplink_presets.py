@@ -15,7 +15,7 @@ ROW = {"name": "u", "addresses": ["mqtts://h"], "rules": [{"direction": "out", "
 
 
 @pytest.mark.parametrize("name", PRESETS)
-def test_own_keys_win_and_survive_being_shown(name: str) -> None:
+def test_explicit_keys_override_the_preset_and_round_trip(name: str) -> None:
     assert all(
         fact.source.startswith("https://") and (not fact.key or fact.key in FIELDS) for fact in PRESETS[name].facts
     )
@@ -27,7 +27,7 @@ def test_own_keys_win_and_survive_being_shown(name: str) -> None:
 @pytest.mark.parametrize(
     "keys", [{"preset": "aws"}, {"preset": []}, {"proxy": "socks5://h"}, {"proxy": "http://u:secret@h"}]
 )
-def test_a_wrong_value_is_named_without_its_password(keys: dict[str, object]) -> None:
+def test_error_names_the_invalid_key_but_not_the_password(keys: dict[str, object]) -> None:
     with pytest.raises(RowError, match=next(iter(keys))) as caught:
         parsed(ROW | keys, "")
     assert "secret" not in str(caught.value)
@@ -43,7 +43,7 @@ def test_a_wrong_value_is_named_without_its_password(keys: dict[str, object]) ->
         ("ä" * 129, False),
     ],
 )
-def test_aws_topics(topic: str, allowed: bool) -> None:
+def test_aws_preset_enforces_its_topic_limits(topic: str, allowed: bool) -> None:
     limits = uplink_of(parsed(ROW | {"preset": "aws-iot"}, "")).topic_limits
     assert limits is not None
     assert (limits.violation(topic) == "") is allowed

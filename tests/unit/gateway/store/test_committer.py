@@ -55,7 +55,7 @@ def store(opened: Open) -> Opened:
     return compressing(opened(durability="os"))
 
 
-def test_nothing_new_is_written_before_the_switch(opened: Open, path: Path) -> None:
+def test_new_format_is_not_written_before_the_format_switch(opened: Open, path: Path) -> None:
     store = opened(durability="os")
     spans = Batch(0)
     spans.spans = [(1, 5000)]
@@ -76,7 +76,7 @@ def test_a_read_only_store_opens_schema_3(opened: Open, path: Path) -> None:
         assert len(frozen.open().retained) == 5 and frozen.read_now([1]) == rows(range(1, 2))
 
 
-def test_small_commits_share_a_dictionary_that_goes_with_them(store: Opened, path: Path) -> None:
+def test_small_commits_share_a_dictionary_that_is_deleted_with_them(store: Opened, path: Path) -> None:
     batches = [readings(id) for id in IDS]
     commit(store, *batches)
     assert batches[-1].stored < batches[0].stored < len(batches[0].records) / 3
@@ -90,7 +90,7 @@ def test_small_commits_share_a_dictionary_that_goes_with_them(store: Opened, pat
     assert store.read(81, 90) == [(81, batches[80].records), (90, batches[0].records)]
 
 
-def test_a_restart_may_use_segment_ids_again(store: Opened, opened: Open) -> None:
+def test_segment_ids_can_be_reused_after_a_restart(store: Opened, opened: Open) -> None:
     drained = Batch(0)
     drained.dead_segments = list(range(11, 101))
     commit(store, *map(readings, IDS), drained)
@@ -100,7 +100,7 @@ def test_a_restart_may_use_segment_ids_again(store: Opened, opened: Open) -> Non
     assert again.read(*range(1, 121)) == rows(range(1, 11)) + rows(range(11, 121), 2)
 
 
-def test_every_reader_gets_the_messages(store: Opened, path: Path, tmp_path: Path) -> None:
+def test_every_way_of_reading_the_store_returns_compressed_messages(store: Opened, path: Path, tmp_path: Path) -> None:
     commit(store, *map(readings, IDS), retained(0, range(5)))
     online_copy._copy_rows(path, tmp_path / "copy", lambda done, total: None)
     for database in (path, tmp_path / "copy"):
@@ -109,7 +109,7 @@ def test_every_reader_gets_the_messages(store: Opened, path: Path, tmp_path: Pat
             assert len(frozen.open().retained) == 5 and frozen.read_now(list(IDS)) == rows()
 
 
-def test_a_corrupt_byte_is_repaired_and_wider_damage_costs_its_row(store: Opened, opened: Open, path: Path) -> None:
+def test_corrupt_byte_is_repaired_and_wider_damage_loses_only_its_row(store: Opened, opened: Open, path: Path) -> None:
     commit(store, *(readings(id, 3) for id in IDS))
     store.close()
     flip(path, "segment", "records", 1, at=0)

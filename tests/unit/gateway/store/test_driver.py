@@ -77,7 +77,7 @@ def persistent_client(rig: Rig, client_id: str) -> Channel:
     return client
 
 
-async def test_commits_keep_their_interval_and_lose_nothing(tmp_path: Path) -> None:
+async def test_commits_respect_the_minimum_interval_and_lose_nothing(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     rig.pump.pacer.configure(600_000, 0, 0)
     client = persistent_client(rig, "one")
@@ -98,7 +98,7 @@ async def test_commits_keep_their_interval_and_lose_nothing(tmp_path: Path) -> N
     await again.close()
 
 
-async def test_a_commit_that_is_due_comes_by_itself(tmp_path: Path) -> None:
+async def test_timer_starts_a_commit_when_it_is_due(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     rig.pump.pacer.configure(50, 0, 0)
     first = persistent_client(rig, "one")
@@ -123,7 +123,7 @@ async def test_committed_data_survives_a_restart(tmp_path: Path) -> None:
     await again.close()
 
 
-async def test_the_clock_is_stamped_even_when_nothing_happens(tmp_path: Path) -> None:
+async def test_clock_is_persisted_even_when_the_broker_is_idle(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     await rig.until(lambda: rig.store.stats().commits > 0 and rig.pump.idle)
     commits = rig.store.stats().commits
@@ -138,7 +138,7 @@ async def test_the_clock_is_stamped_even_when_nothing_happens(tmp_path: Path) ->
     await again.close()
 
 
-async def test_after_a_crash_the_counters_stay_marked(tmp_path: Path) -> None:
+async def test_counters_stay_marked_as_inexact_after_a_crash(tmp_path: Path) -> None:
     for crash, exact in ((False, True), (True, True), (False, False), (False, False)):
         rig = Rig(tmp_path)
         assert rig.pump.exact is exact
@@ -173,7 +173,7 @@ async def test_damaged_database_stops_the_broker(tmp_path: Path) -> None:
     await rig.close()
 
 
-async def test_pacing_by_wear_does_not_widen_the_crash_window_of_qos_0(tmp_path: Path) -> None:
+async def test_flash_wear_pacing_does_not_widen_the_qos_0_loss_window(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     client = persistent_client(rig, "kept")
     await rig.until(lambda: client.connected)

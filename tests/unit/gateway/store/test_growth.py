@@ -32,14 +32,14 @@ def churn(one: Opened, id: int) -> str | None:
     return one.commit(batch)
 
 
-def test_a_paused_export_does_not_hold_the_wal(one: Opened, path: Path) -> None:
+def test_paused_export_does_not_block_wal_checkpoints(one: Opened, path: Path) -> None:
     export = waiting(path, "collector")
     next(export)
     assert not any(churn(one, id) for id in range(200, 215))
     assert len(list(export)) == 99
 
 
-def test_a_slow_backup_does_not_hold_the_wal_and_is_consistent(one: Opened, path: Path) -> None:
+def test_slow_backup_is_consistent_and_does_not_block_wal_checkpoints(one: Opened, path: Path) -> None:
     ids = iter(range(200, 999))
 
     def meanwhile(*_: int) -> None:
@@ -54,7 +54,7 @@ def test_a_slow_backup_does_not_hold_the_wal_and_is_consistent(one: Opened, path
             assert set(copy.execute(f"SELECT * FROM {table}")) == set(source.execute(f"SELECT * FROM {table}"))
 
 
-def test_a_foreign_reader_causes_backpressure_until_it_ends(one: Opened, path: Path) -> None:
+def test_external_reader_causes_backpressure_until_it_ends(one: Opened, path: Path) -> None:
     with closing(sqlite3.connect(path)) as other:
         other.execute("BEGIN")
         other.execute("SELECT * FROM meta").fetchall()
@@ -64,7 +64,7 @@ def test_a_foreign_reader_causes_backpressure_until_it_ends(one: Opened, path: P
     assert churn(one, 300) is None
 
 
-def test_the_file_shrinks_without_an_idle_moment(one: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_shrinks_even_if_the_store_is_never_idle(one: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "_IDLE_S", 3600)
     batch = Batch(1)
     batch.dead_segments = list(range(1, 101))

@@ -51,7 +51,7 @@ def test_readable_data_is_loaded(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("data", [None, b"", b"\0" * 8192, b"garbage" * 2000])
-def test_unreadable_sessions_are_replaced_by_a_catch_all(tmp_path: Path, data: bytes | None) -> None:
+def test_unreadable_sessions_are_replaced_by_a_catch_all_session(tmp_path: Path, data: bytes | None) -> None:
     path = tmp_path / "forebay.db"
     if data is not None:
         path.write_bytes(data)
@@ -80,7 +80,7 @@ def test_every_commit_fails(tmp_path: Path) -> None:
     store.close()
 
 
-def test_records_are_read_where_they_can_be(tmp_path: Path) -> None:
+def test_read_only_store_returns_empty_records_for_a_missing_segment(tmp_path: Path) -> None:
     filled(tmp_path / "forebay.db")
     store = Told().frozen(tmp_path / "forebay.db")
     store.open()
@@ -94,7 +94,7 @@ def test_writable_folder_is_not_read_only(tmp_path: Path) -> None:
     assert (tmp_path / "data").is_dir()
 
 
-def test_permission_error_is_not_read_only_mode(tmp_path: Path) -> None:
+def test_unusable_folder_raises_instead_of_selecting_read_only_mode(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"")
     with pytest.raises(OSError) as caught:  # noqa: PT011
         read_only_reason(tmp_path / "file")

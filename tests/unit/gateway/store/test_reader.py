@@ -35,7 +35,7 @@ def test_records_are_read_in_the_order_asked_for(opened: Open, path: Path) -> No
     again.close()
 
 
-def test_a_damaged_segment_is_empty_counted_and_costs_no_other(opened: Open, path: Path) -> None:
+def test_damaged_segment_reads_as_empty_is_counted_and_affects_no_other(opened: Open, path: Path) -> None:
     one = opened()
     for number in (1, 2):
         batch = Batch(number)
@@ -51,7 +51,7 @@ def test_a_damaged_segment_is_empty_counted_and_costs_no_other(opened: Open, pat
     assert one.store.stats().damaged == 1
 
 
-def test_a_broken_chain_of_pages_costs_one_segment_and_deleting_it_calls_for_a_salvage(
+def test_broken_page_chain_loses_one_segment_and_its_deletion_needs_a_salvage(
     opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     one = opened()
@@ -112,9 +112,7 @@ def test_rows_behind_a_destroyed_index_page_are_kept_for_a_salvage(
     assert opened().read(*IDS) == ROWS
 
 
-def test_a_destroyed_index_of_the_dictionaries_costs_no_message(
-    opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_destroyed_dictionary_index_loses_no_message(opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     filled(opened).close()
     query(path, "INSERT INTO dictionary VALUES (5000, 0, zeroblob(3000), x''), (5001, 0, zeroblob(3000), x'')")
     overwrite(path, *pages_of(path, "dictionary", "interior"), bytes(4096))

@@ -6,7 +6,7 @@ from pathlib import Path
 from gateway.store.reserve_file import SPARE_BYTES, ReserveFile, is_full
 
 
-def test_created_with_real_blocks_if_there_is_room(tmp_path: Path) -> None:
+def test_reserve_file_allocates_real_blocks_if_there_is_free_space(tmp_path: Path) -> None:
     path = tmp_path / "spare"
     spare = ReserveFile(path)
     spare.restore(3 * SPARE_BYTES - 1, SPARE_BYTES)
@@ -15,7 +15,7 @@ def test_created_with_real_blocks_if_there_is_room(tmp_path: Path) -> None:
     assert path.stat().st_blocks * 512 >= SPARE_BYTES
 
 
-def test_released_once(tmp_path: Path) -> None:
+def test_reserve_file_is_released_only_once(tmp_path: Path) -> None:
     path = tmp_path / "spare"
     ReserveFile(path).restore(1 << 40, 0)
     spare = ReserveFile(path)  # of the run before
@@ -26,7 +26,7 @@ def test_released_once(tmp_path: Path) -> None:
     assert spare.spend()
 
 
-def test_missing_if_it_cannot_be_created(tmp_path: Path) -> None:
+def test_reserve_file_is_skipped_if_it_cannot_be_created(tmp_path: Path) -> None:
     spare = ReserveFile(tmp_path / "missing" / "spare")
     spare.restore(1 << 40, 0)
     assert not spare.spend()

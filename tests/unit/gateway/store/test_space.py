@@ -62,7 +62,7 @@ def test_an_operation_leaves_room_for_messages_and_a_salvage(
             room.require(tmp_path, peak * MIB, kept * MIB)
 
 
-def test_old_copies_are_reported_and_give_way_to_messages(
+def test_old_copies_are_reported_and_deleted_to_make_room_for_messages(
     opened: Callable[..., Opened], path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     older = sparse(path.with_name(f"{DATABASE}.damaged-2"), 40, age=1)
@@ -76,7 +76,7 @@ def test_old_copies_are_reported_and_give_way_to_messages(
     assert newer.name in finding.what
 
 
-def test_a_salvage_takes_the_room_of_the_one_before(
+def test_salvage_deletes_the_previous_damaged_copy_to_make_room(
     opened: Callable[..., Opened], path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = sparse(path.with_name(f"{DATABASE}.damaged-1"), 10)
@@ -101,14 +101,16 @@ def test_a_running_backup_keeps_its_files(data: Path) -> None:
     assert [one.name for one in data.glob("b*")] == ["b"]
 
 
-def test_an_owners_backup_beside_the_database_is_no_old_copy(tmp_path: Path) -> None:
+def test_user_backup_next_to_the_database_is_not_treated_as_an_old_copy(tmp_path: Path) -> None:
     ours = {f"forebay.db.20260101T120000Z{end}" for end in ("", "-wal", ".journal")}
     for name in (*ours, "forebay.db.20260101T120000Z.tar"):
         (tmp_path / name).touch()
     assert {path.name for path in space.old_copies(tmp_path)} == ours
 
 
-def test_a_kept_database_gives_way_together_with_its_journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_old_database_copy_is_deleted_together_with_its_journal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     sparse(tmp_path / f"{DATABASE}.before-restore.journal", 4, age=2)
     sparse(tmp_path / f"{DATABASE}.before-restore", 10, age=1)
     newer = [sparse(tmp_path / f"{DATABASE}.damaged-1{end}", 1) for end in ("", "-wal")]
@@ -117,7 +119,7 @@ def test_a_kept_database_gives_way_together_with_its_journal(tmp_path: Path, mon
     assert sorted(tmp_path.iterdir()) == newer
 
 
-def test_a_salvage_without_room_is_made_at_the_next_start(
+def test_salvage_that_lacks_space_runs_at_the_next_start(
     opened: Callable[..., Opened], path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     one = opened(durability="os")

@@ -34,7 +34,7 @@ def full_batch(number: int = 1) -> Batch:
     return batch
 
 
-def test_every_table_comes_back(opened: Open) -> None:
+def test_every_table_is_loaded_after_a_restart(opened: Open) -> None:
     first, batch = opened(), full_batch()
     assert first.snapshot.sessions == []
     assert first.commit(batch) is None
@@ -122,7 +122,7 @@ threading.Event().wait()
 
 
 @pytest.mark.parametrize("after_s", [0.05, 0.13, 0.31])
-def test_kill_9_loses_nothing_reported_and_halves_nothing(opened: Open, path: Path, after_s: float) -> None:
+def test_sigkill_loses_no_confirmed_commit_and_leaves_no_partial_one(opened: Open, path: Path, after_s: float) -> None:
     root = Path(__file__).parents[4]
     with subprocess.Popen([sys.executable, "-c", WRITER, str(path)], stdout=subprocess.PIPE, cwd=root) as process:
         assert process.stdout is not None
@@ -142,7 +142,7 @@ def test_kill_9_loses_nothing_reported_and_halves_nothing(opened: Open, path: Pa
     assert all(records == segment.to_bytes(8, "big") * 2000 for segment, records in one.read(*range(1, number + 1)))
 
 
-def test_a_second_broker_is_refused_by_pid(opened: Open, path: Path) -> None:
+def test_second_broker_is_refused_with_the_pid_of_the_first(opened: Open, path: Path) -> None:
     one = opened()
     with pytest.raises(StoreError, match=f"in use by another broker \\(pid {os.getpid()}\\)") as error:
         opened()
@@ -151,7 +151,7 @@ def test_a_second_broker_is_refused_by_pid(opened: Open, path: Path) -> None:
     opened()
 
 
-def test_unusable_directory_gives_one_line(tmp_path: Path) -> None:
+def test_unusable_directory_gives_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for path in (tmp_path / "file" / "forebay.db", Path("/proc/forebay.db")):
         store = Store(path, on_done=lambda *_: None, on_read=lambda *_: None)

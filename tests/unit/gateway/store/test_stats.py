@@ -22,13 +22,13 @@ def test_percentiles_are_the_bounds_of_their_buckets() -> None:
     assert sum(times.counts) == 100
 
 
-def test_a_percentile_is_never_above_the_longest() -> None:
+def test_percentile_never_exceeds_the_longest_commit_time() -> None:
     times = CommitTimes()
     times.add(2.5)
     assert times.percentile(99) == 2.5
 
 
-def test_the_meter_counts_the_bytes_of_its_thread_alone(tmp_path: Path) -> None:
+def test_write_meter_counts_only_the_bytes_of_its_own_thread(tmp_path: Path) -> None:
     meter = WriteMeter()
     assert meter.read() == 0
     meter.attach()

@@ -134,7 +134,7 @@ def test_below_the_free_space_floor_only_messages_are_refused(opened: Open) -> N
     assert (snapshot.segments, snapshot.cursors) == ([], {1: b"s"})
 
 
-def test_a_batch_that_cannot_be_packed_is_answered(opened: Open) -> None:
+def test_batch_that_cannot_be_serialized_returns_an_error(opened: Open) -> None:
     one, batch = opened(), Batch(1)
     batch.sessions = [(1, "a", 0, object(), 0)]  # type: ignore[list-item]
     assert one.commit(batch) is not None
@@ -163,7 +163,7 @@ def test_a_drained_file_shrinks_and_the_log_stays_small(opened: Open, path: Path
     assert one.store.stats().file_bytes < 16_000_000
 
 
-def test_the_figures_of_a_commit(opened: Open) -> None:
+def test_commit_updates_the_store_statistics(opened: Open) -> None:
     one = opened()
     assert one.commit(full_batch()) is None
     stats = one.store.stats()

@@ -27,7 +27,7 @@ def test_built_in_profiles_are_valid(path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", sorted(OURS))
-def test_figures_make_sense(name: str) -> None:
+def test_board_profile_values_are_plausible(name: str) -> None:
     one = board(name)
     assert 1 << 28 < one.ram_bytes < 1 << 36
     assert one.endurance_bytes > 100 * one.disk_bytes
@@ -48,7 +48,7 @@ def test_image_has_the_required_boot_drivers(name: str) -> None:
         assert one.arch == {"x86-64": "amd64", "rpi": "arm64", "rpi5": "arm64", "arm64": "arm64"}[one.image.name]
 
 
-def test_boards_are_told_apart() -> None:
+def test_board_detection_strings_are_unique() -> None:
     said = [text for name in OURS for text in board(name).compatible]
     assert len(said) == len(set(said))
     assert all(board(name).compatible or board(name).storage_classes for name in OURS)
@@ -69,5 +69,7 @@ def test_boards_are_told_apart() -> None:
         ([], "aarch64", "ssd", ""),
     ],
 )
-def test_detection(compatible: list[str], machine: str, storage: str, found: str) -> None:
+def test_board_is_detected_from_device_tree_machine_and_storage(
+    compatible: list[str], machine: str, storage: str, found: str
+) -> None:
     assert detect(compatible, machine, storage) == found

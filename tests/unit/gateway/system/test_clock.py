@@ -23,7 +23,7 @@ def gateway_ms(meta: dict[str, int | str], now: Reading) -> int:
     return now.boottime_ms + offset_at_start(meta, now)
 
 
-def test_stamp_has_the_fields_for_the_next_start() -> None:
+def test_saved_clock_state_has_the_fields_for_the_next_start() -> None:
     assert SAVED == {
         "clock.boot_id": "boot-a",
         "clock.offset_ms": 5 * HOUR,
@@ -33,12 +33,12 @@ def test_stamp_has_the_fields_for_the_next_start() -> None:
     }
 
 
-def test_a_new_database_starts_with_the_uptime() -> None:
+def test_clock_of_a_new_database_starts_at_the_uptime() -> None:
     assert offset_at_start({}, Reading("boot-a", 7, WALL, True)) == 0
 
 
 @pytest.mark.parametrize("wall_jump", [0, 14 * DAY, -365 * DAY])
-def test_within_a_boot_only_the_uptime_counts(wall_jump: int) -> None:
+def test_wall_clock_jumps_are_ignored_within_a_boot(wall_jump: int) -> None:
     now = Reading("boot-a", 6 * HOUR, WALL + wall_jump, True)
     assert gateway_ms(SAVED, now) == 11 * HOUR
     assert gateway_ms(SAVED_UNSYNCED, now) == 11 * HOUR
@@ -60,18 +60,18 @@ def test_within_a_boot_only_the_uptime_counts(wall_jump: int) -> None:
         (SAVED, Reading("boot-b", 9000, WALL + 3651 * DAY, True), 0),
     ],
 )
-def test_wall_clock_counts_across_boots_only_if_synchronised(
+def test_wall_clock_is_used_across_boots_only_if_synchronised(
     meta: dict[str, int | str], now: Reading, gap: int
 ) -> None:
     assert gateway_ms(meta, now) == 10 * HOUR + gap
 
 
-def test_a_machine_without_a_boot_id_never_takes_two_boots_for_one() -> None:
+def test_missing_boot_id_is_always_treated_as_a_new_boot() -> None:
     saved = stamp(Reading("", 5 * HOUR, WALL, False), 5 * HOUR)
     assert gateway_ms(saved, Reading("", 9000, WALL, False)) == 10 * HOUR
 
 
-def test_gateway_time_never_goes_back_over_many_restarts() -> None:
+def test_monotonic_time_never_decreases_over_many_restarts() -> None:
     meta, seen = dict(SAVED), 10 * HOUR
     for number in range(20):
         now = Reading(f"boot-{number // 2}", 1000 * number + 1, WALL - number * DAY, number % 3 != 0)
@@ -81,12 +81,12 @@ def test_gateway_time_never_goes_back_over_many_restarts() -> None:
         meta = stamp(now, offset)
 
 
-def test_a_stamp_of_the_wrong_kind_is_no_stamp() -> None:
+def test_saved_clock_state_with_wrong_types_is_ignored() -> None:
     now = Reading("boot-a", 7, WALL, True)
     assert offset_at_start({"clock.boot_id": "boot-a", "clock.offset_ms": "x", "clock.gateway_ms": "y"}, now) == 0
 
 
-def test_the_clocks_of_this_machine() -> None:
+def test_clock_reading_matches_the_system_clocks() -> None:
     before = time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
     now = clock.read_clocks()
     assert before <= now.boottime_ms <= clock.boottime_ms() <= before + 10_000
@@ -101,7 +101,7 @@ def test_timex_structure_matches_the_kernel_layout() -> None:
     assert clock._Timex.status.offset == (40 if ctypes.sizeof(ctypes.c_long) == 8 else 20)
 
 
-def test_where_proc_is_hidden_the_environment_names_the_boot(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_boot_id_comes_from_the_environment_if_proc_is_hidden(monkeypatch: pytest.MonkeyPatch) -> None:
     shown = clock.boot_id()
     hidden = Path("/nowhere")
     monkeypatch.setattr(clock, "PROC_BOOT_ID", hidden)

@@ -50,11 +50,11 @@ def test_firmware_names_the_model_without_a_device_tree(tmp_path: Path) -> None:
         ("loop0", {}, ""),
     ],
 )
-def test_classes_of_storage(tmp_path: Path, name: str, files: dict[str, str], storage: str) -> None:
+def test_storage_class_is_detected_from_sysfs(tmp_path: Path, name: str, files: dict[str, str], storage: str) -> None:
     assert block(tmp_path, name, **files).storage() == storage
 
 
-def test_counters_and_life(tmp_path: Path) -> None:
+def test_write_counters_and_wear_are_read_from_sysfs(tmp_path: Path) -> None:
     disk = block(
         tmp_path, "mmcblk0", device__life_time="0x02 0x03\n", device__pre_eol_info="0x01\n", device__cid="1b53\n"
     )
@@ -67,12 +67,12 @@ def test_counters_and_life(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "used"), [("0x00 0x00", -1), ("0x01 0x01", 10), ("0x0b 0x01", 100), ("nonsense", -1), ("", -1)]
 )
-def test_unreported_life(tmp_path: Path, text: str, used: int) -> None:
+def test_life_time_values_are_parsed_including_unreported_ones(tmp_path: Path, text: str, used: int) -> None:
     assert block(tmp_path, "mmcblk0", device__life_time=text).life_used_percent() == used
 
 
 @pytest.mark.parametrize(("text", "low"), [("0x01", False), ("0x02", True), ("0x03", True), ("0x00", False)])
-def test_spares(tmp_path: Path, text: str, low: bool) -> None:
+def test_low_spare_blocks_are_detected_from_pre_eol_info(tmp_path: Path, text: str, low: bool) -> None:
     assert block(tmp_path, "mmcblk0", device__pre_eol_info=text).spares_low() == low
 
 
@@ -83,7 +83,7 @@ def linked(root: Path, number: int) -> Path:
     return link
 
 
-def test_a_partition_is_of_its_disk_and_a_mapped_one_of_what_lies_below(tmp_path: Path) -> None:
+def test_partitions_and_mapped_devices_resolve_to_the_underlying_disk(tmp_path: Path) -> None:
     number = tmp_path.stat().st_dev
     if os.major(number) == 0:
         pytest.skip("the file system of the tests is on no disk")
@@ -103,6 +103,6 @@ def test_a_partition_is_of_its_disk_and_a_mapped_one_of_what_lies_below(tmp_path
         assert disk.name == "mmcblk0"
 
 
-def test_path_without_a_block_device(tmp_path: Path) -> None:
+def test_path_without_a_block_device_has_no_disk(tmp_path: Path) -> None:
     assert disk_of(tmp_path, tmp_path / "empty") is None
     assert disk_of(Path("/proc/self")) is None

@@ -50,7 +50,7 @@ def test_bytes_are_counted_from_the_first_start(card: Card) -> None:
     assert (told["disk"], told["storage"]) == ("mmcblk0", "sd")
 
 
-def test_sums_go_on_over_restarts_and_reboots(card: Card) -> None:
+def test_totals_persist_across_restarts_and_reboots(card: Card) -> None:
     wear = card.wear()
     wear.restore({}, "boot-1", 0)
     card.write(GB)
@@ -100,7 +100,7 @@ def test_invalid_rows_reset_the_totals(card: Card, wrong: dict[str, str]) -> Non
     assert again.report(2000)["total_bytes"] == 0
 
 
-def test_the_rate_is_that_of_the_last_days(card: Card) -> None:
+def test_write_rate_is_averaged_over_recent_days(card: Card) -> None:
     wear = card.wear()
     wear.restore({}, "boot", 0)
     assert wear.report(KNOWN_MS - 1)["day_bytes"] is None, "a start is no day"
@@ -113,7 +113,7 @@ def test_the_rate_is_that_of_the_last_days(card: Card) -> None:
     assert told["counted_s"] < DAYS * 86_400
 
 
-def test_a_card_lasts_what_it_is_rated_for(card: Card) -> None:
+def test_card_life_is_estimated_from_its_rated_endurance(card: Card) -> None:
     wear = card.wear()
     wear.restore({}, "boot", 0)
     card.write(10 * GB)
@@ -137,7 +137,7 @@ def test_emmc_reports_its_remaining_life(tmp_path: Path) -> None:
     assert told["years_left"] > 1
 
 
-def test_the_rating_is_of_the_storage_that_is_in_use(tmp_path: Path) -> None:
+def test_endurance_rating_applies_only_to_its_storage_type(tmp_path: Path) -> None:
     wear = Card(tmp_path).wear("pi-5")  # rated for NVMe, and here is a card
     wear.restore({}, "boot", 0)
     told = wear.report(DAY_MS)
@@ -155,13 +155,15 @@ def test_the_rating_is_of_the_storage_that_is_in_use(tmp_path: Path) -> None:
         ({"nvme_smart_health_information_log": 5}, -1),
     ],
 )
-def test_smartctl(tmp_path: Path, told: object, used: int) -> None:
+def test_wear_percentage_is_parsed_from_smartctl_output(tmp_path: Path, told: object, used: int) -> None:
     file = tmp_path / "smart.json"
     file.write_text(json.dumps(told))
     assert smart_used_percent(file) == used
 
 
-def test_smartctl_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_smartctl_output_is_saved_and_kept_if_a_later_run_fails(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """smartctl exits non-zero for a worn disk. Without new output, the last result stays."""
     tool, to = tmp_path / "smartctl", tmp_path / "smart.json"
     tool.write_text(
@@ -177,7 +179,7 @@ def test_smartctl_is_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert smart_used_percent(to) == 97
 
 
-def test_smart_counts_for_an_ssd_only(tmp_path: Path) -> None:
+def test_smart_data_is_used_only_for_ssds(tmp_path: Path) -> None:
     smart = tmp_path / "smart.json"
     smart.write_text('{"nvme_smart_health_information_log": {"percentage_used": 40}}')
     ssd, card = Card(tmp_path, "nvme0n1"), Card(tmp_path)

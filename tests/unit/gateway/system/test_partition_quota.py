@@ -11,7 +11,7 @@ from gateway.system.boards import board
 from gateway.system.partition_quota import MIB, quota_for
 
 
-def test_quota_leaves_room_for_a_copy_and_a_bundle() -> None:
+def test_quota_leaves_room_for_a_database_copy_and_an_update_bundle() -> None:
     for size in (2000 * MIB, 24_000 * MIB, 10**13):
         assert 0 < 2 * quota_for(size) * 17 // 16 + 512 * MIB < size
     assert quota_for(500 * MIB) == 0
@@ -27,7 +27,7 @@ def test_quota_leaves_room_for_a_copy_and_a_bundle() -> None:
         (False, 24_000, (), 512 * MIB),
     ],
 )
-def test_the_setting(
+def test_store_quota_defaults_to_the_partition_quota_on_an_appliance(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, appliance: bool, blocks: int, sets: tuple[str, ...], wanted: int
 ) -> None:
     monkeypatch.setattr(partition_quota, "BOOT_FACTS", tmp_path if appliance else tmp_path / "missing")

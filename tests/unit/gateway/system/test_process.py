@@ -8,7 +8,7 @@ import pytest
 from gateway.system import process
 
 
-def test_the_descriptor_limit_goes_to_the_hard_one() -> None:
+def test_descriptor_limit_is_raised_to_the_hard_limit() -> None:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (256, before[1]))
@@ -23,13 +23,13 @@ def printed(code: str) -> str:
     return subprocess.check_output([sys.executable, "-c", "from gateway.system import process\n" + code], text=True)
 
 
-def test_the_table_of_descriptors_need_not_grow_while_clients_come() -> None:
+def test_descriptor_table_is_preallocated() -> None:
     words = printed("process.raise_descriptor_limit(); print(open('/proc/self/status').read())").split()
     most = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], process.DESCRIPTORS)
     assert int(words[words.index("FDSize:") + 1]) >= most
 
 
-def test_buffers_that_come_and_go_with_each_turn_are_not_faulted_in_again() -> None:
+def test_buffers_reallocated_in_each_loop_iteration_cause_no_page_faults() -> None:
     code = """
 import resource
 process.settle()
@@ -52,7 +52,7 @@ print(os.sched_getscheduler(0) == os.SCHED_BATCH, os.nice(0) == nice)
     assert printed(code) == "True True\n"
 
 
-def test_settle_tunes_thread_switching_and_garbage_collection() -> None:
+def test_process_setup_tunes_thread_switching_and_garbage_collection() -> None:
     before = sys.getswitchinterval(), gc.get_threshold()
     try:
         process.settle()
@@ -71,13 +71,13 @@ def test_random_seeds_differ_and_fit_64_bits() -> None:
     assert max(seeds) < 2**63
 
 
-def test_without_uvloop_the_standard_loop_serves() -> None:
+def test_standard_event_loop_is_used_without_uvloop() -> None:
     code = "import sys; sys.modules['uvloop'] = None\n"
     code += "from gateway.system.process import loop_factory; print(loop_factory()().close())"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, check=True).stdout == b"None\n"
 
 
-def test_leave_waits_for_no_thread() -> None:
+def test_process_exit_does_not_wait_for_threads() -> None:
     code = "import threading, time; from gateway.system.process import leave\n"
     code += "threading.Thread(target=time.sleep, args=(60,)).start(); leave(3)"
     assert subprocess.run([sys.executable, "-c", code], timeout=60).returncode == 3

@@ -49,7 +49,7 @@ def test_each_state_is_one_datagram(manager: socket.socket, heard: Heard) -> Non
     assert manager.recv(4096) == b"STOPPING=1\nSTATUS=why"
 
 
-def test_an_abstract_address_begins_with_an_at() -> None:
+def test_notify_address_with_an_at_sign_is_an_abstract_socket() -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
         sock.bind(f"\0forebay-test-{os.getpid()}")
         sock.settimeout(60)
@@ -58,7 +58,7 @@ def test_an_abstract_address_begins_with_an_at() -> None:
         assert sock.recv(4096) == b"READY=1\nSTATUS="
 
 
-def test_no_op_without_a_service_manager() -> None:
+def test_notifications_do_nothing_without_a_service_manager() -> None:
     systemd = Systemd({})
     systemd.ready("listening")
     systemd.beat(lambda answer: pytest.fail("a beat that nobody waits for"))
@@ -114,7 +114,7 @@ def listening(family: int = socket.AF_INET, address: tuple[str, int] | str = ("1
     return sock
 
 
-def test_a_socket_is_taken_once_by_its_address_or_by_its_name(tmp_path: Path) -> None:
+def test_inherited_socket_is_claimed_once_by_address_or_name(tmp_path: Path) -> None:
     path = str(tmp_path / "sock")
     with listening() as one, listening() as two, listening(socket.AF_UNIX, path) as three, listening() as four:
         handed = InheritedSockets([("a", one), ("wss", two), ("", three), ("wss", four)])
@@ -128,7 +128,7 @@ def test_a_socket_is_taken_once_by_its_address_or_by_its_name(tmp_path: Path) ->
         assert handed.left() == []
 
 
-def test_an_ipv6_socket_goes_by_host_and_port() -> None:
+def test_inherited_ipv6_socket_is_matched_by_host_and_port() -> None:
     with listening(socket.AF_INET6, ("::1", 0)) as sock:
         assert InheritedSockets([("", sock)]).take(socket.AF_INET6, ("::1", sock.getsockname()[1])) is sock
 
@@ -171,7 +171,7 @@ def test_descriptors_of_another_process_are_left_alone() -> None:
         assert found.splitlines()[0] == "[] [0, 0, 0]"
 
 
-def test_a_socket_that_does_not_listen_is_none_of_them() -> None:
+def test_inherited_socket_that_is_not_listening_is_ignored() -> None:
     with listening() as first, socket.socket() as second, socket.socket(type=socket.SOCK_DGRAM) as third:
         found = taken(first.fileno(), second.fileno(), third.fileno())
         assert found.splitlines()[0] == f"[{first.getsockname()[1]}] [1, 0, 0]"

@@ -27,7 +27,7 @@ def test_leftover_temporary_file_does_not_affect_the_mode(tmp_path: Path) -> Non
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_writers_go_one_after_another(tmp_path: Path) -> None:
+def test_lock_serializes_concurrent_writers(tmp_path: Path) -> None:
     path = tmp_path / "count"
     path.write_bytes(b"0")
 

@@ -59,11 +59,11 @@ def test_valid_value_has_no_error() -> None:
         ({"name": "a", "two\nlines": 1}, f"two lines: unknown: expected one of {', '.join(SCHEMA['properties'])}"),
     ],
 )
-def test_a_fault_names_key_and_what_is_expected(value: object, fault: str) -> None:
+def test_error_names_the_key_and_the_expected_value(value: object, fault: str) -> None:
     assert faults(value) == [fault]
 
 
-def test_a_long_value_is_cut() -> None:
+def test_long_value_is_truncated_in_the_error() -> None:
     (fault,) = faults({"name": "A" * 1000})
     assert len(fault) < 120
 

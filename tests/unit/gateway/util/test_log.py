@@ -49,7 +49,7 @@ def test_flood_ends_with_a_suppressed_count() -> None:
     assert stream.getvalue().splitlines()[-1] == "INFO bad packet again"
 
 
-def test_new_kinds_do_not_bypass_the_rate_limit() -> None:
+def test_new_message_kinds_do_not_bypass_the_rate_limit() -> None:
     stream = io.StringIO()
     log = Log(stream)
     for number in range(1000):
@@ -79,7 +79,7 @@ def test_logging_records_are_forwarded() -> None:
     assert "ERROR a batch: ValueError: broken" in lines
 
 
-def test_a_defect_comes_with_its_traceback() -> None:
+def test_unexpected_exception_is_logged_with_its_traceback() -> None:
     stream = io.StringIO()
     try:
         raise KeyError("x")
@@ -91,14 +91,14 @@ def test_a_defect_comes_with_its_traceback() -> None:
     assert all(line.startswith("ERROR ") for line in lines)
 
 
-def test_a_closed_stream_stops_nothing() -> None:
+def test_logging_to_a_closed_stream_does_not_raise() -> None:
     stream = io.StringIO()
     log = Log(stream)
     stream.close()
     log.error("nobody reads this")
 
 
-def test_json_is_one_object_a_line() -> None:
+def test_json_format_writes_one_object_per_line() -> None:
     stream = io.StringIO()
     log = Log(stream, form="json", wall=lambda: 1_700_000_000_123)
     log.warning("client ä\nERROR disk gone")
@@ -108,7 +108,7 @@ def test_json_is_one_object_a_line() -> None:
     assert (second["kind"], second["message"]) == ("bad packet", "from x")
 
 
-def test_json_tells_a_defect_in_one_object() -> None:
+def test_json_format_logs_an_exception_as_one_object() -> None:
     stream = io.StringIO()
     try:
         raise ValueError("odd")
@@ -120,7 +120,7 @@ def test_json_tells_a_defect_in_one_object() -> None:
     assert "test_log.py" in told["traceback"]
 
 
-def test_json_tells_how_many_lines_were_held_back() -> None:
+def test_json_format_reports_the_number_of_suppressed_lines() -> None:
     stream = io.StringIO()
     log = Log(stream, form="json")
     for _ in range(NOISE_LINES + 7):

@@ -39,7 +39,7 @@ def test_encodings_and_line_ends_are_read_and_preserved(encoding: str, newline: 
         ("a = 1\x1a", 1),
     ],
 )
-def test_typed_values(typed: str, value: object) -> None:
+def test_hand_typed_values_are_parsed_without_warnings(typed: str, value: object) -> None:
     document = parse(typed.encode())
     assert document.table == {"a": value} and document.doubts == {}
 

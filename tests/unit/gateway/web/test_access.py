@@ -152,7 +152,7 @@ def test_tampered_or_foreign_cookie_is_refused(rig: Rig, tmp_path: Path) -> None
         assert (visitor.user, visitor.fresh) == ("", True)
 
 
-def test_a_new_password_ends_the_logins_made_with_the_old_one(rig: Rig) -> None:
+def test_password_change_invalidates_existing_logins(rig: Rig) -> None:
     headers = rig.cookie(Visitor("ann", "s", True))
     assert rig.access.visitor(request(headers=headers)).user == "ann"
     Passwords(rig.passwords.path).add("ann", b"other")
@@ -192,7 +192,7 @@ async def test_address_is_locked_out_after_failures(rig: Rig) -> None:
     assert await rig.access.login("10.0.0.5", "ann", "right") is not None
 
 
-async def test_success_clears_the_failures(rig: Rig) -> None:
+async def test_successful_login_resets_the_failure_count(rig: Rig) -> None:
     for _ in range(3):
         for _ in range(FAILURES_MAX - 1):
             assert await rig.access.login("10.0.0.5", "ann", "wrong") is None
@@ -212,7 +212,7 @@ async def test_success_clears_the_failures(rig: Rig) -> None:
         ("", False),
     ],
 )
-async def test_basic(rig: Rig, header: str, right: bool) -> None:
+async def test_basic_authentication_accepts_only_valid_credentials(rig: Rig, header: str, right: bool) -> None:
     assert await rig.access.basic(request(headers={"authorization": f"Basic {header}"}, **FAR)) is right
 
 
@@ -232,20 +232,20 @@ async def test_a_scrape_does_not_reset_the_count_of_wrong_passwords(rig: Rig, sc
         await rig.access.basic(request(headers=basic("ann", "wrong"), **FAR))
 
 
-async def test_a_user_removed_during_the_hash_is_refused(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_user_removed_during_password_hashing_is_refused(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     rig.passwords.add("ann", b"right")
     monkeypatch.setattr(Passwords, "verify", lambda *_: rig.passwords.remove("ann") is None)
     assert await rig.access.login("10.0.0.5", "ann", "right") is None
 
 
-async def test_another_scheme_is_no_login(rig: Rig) -> None:
+async def test_authorization_schemes_other_than_basic_are_refused(rig: Rig) -> None:
     assert not await rig.access.basic(request(headers={"authorization": "Bearer x"}))
 
 
 # Forms
 
 
-def test_a_form_has_the_token_of_its_visitor(rig: Rig) -> None:
+def test_csrf_token_is_valid_only_for_its_own_session(rig: Rig) -> None:
     visitor, other = Visitor("", "s", False), Visitor("", "t", False)
     token = rig.access.form_token(visitor)
     assert rig.access.is_own_form(visitor, token)
@@ -258,7 +258,7 @@ def test_a_form_has_the_token_of_its_visitor(rig: Rig) -> None:
 # The key
 
 
-def test_the_key_is_made_once_for_the_owner_alone(tmp_path: Path) -> None:
+def test_cookie_key_is_created_once_and_readable_only_by_its_owner(tmp_path: Path) -> None:
     path = tmp_path / "web.key"
     key = read_key(path)
     assert read_key(path) == key
@@ -266,14 +266,14 @@ def test_the_key_is_made_once_for_the_owner_alone(tmp_path: Path) -> None:
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_a_key_that_is_too_short_or_cannot_be_made_is_named(tmp_path: Path) -> None:
+def test_error_names_a_key_file_that_is_too_short_or_cannot_be_created(tmp_path: Path) -> None:
     (tmp_path / "short").write_bytes(b"x")
     for path in (tmp_path / "short", tmp_path / "no folder" / "key"):
         with pytest.raises(KeyFileError, match=path.name):
             read_key(path)
 
 
-def test_has_users(rig: Rig, tmp_path: Path) -> None:
+def test_has_users_is_true_only_if_a_user_exists(rig: Rig, tmp_path: Path) -> None:
     assert rig.access.has_users()
     nobody = Access(Passwords(tmp_path / "none"), rig.roles, KEY, False, time.monotonic)
     assert not nobody.has_users()

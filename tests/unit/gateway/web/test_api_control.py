@@ -33,7 +33,7 @@ def token(folder: Path, role: str) -> str:
     return Tokens(folder / "tokens").make(role, role)
 
 
-async def test_any_token_reads_and_only_operators_change(tmp_path: Path) -> None:
+async def test_any_token_can_read_and_only_operator_tokens_can_make_changes(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         reader, operator = token(tmp_path, READ_ONLY), token(tmp_path, OPERATOR)
         for name in sorted(QUESTIONS | CHANGES - {"config"}):
@@ -54,14 +54,14 @@ async def test_any_token_reads_and_only_operators_change(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("name", ["probe", "reload_users", "report", "sparkplug_write", "nothing", None, ["status"]])
-async def test_nothing_else_is_offered(tmp_path: Path, name: object) -> None:
+async def test_commands_outside_the_control_api_return_404(tmp_path: Path, name: object) -> None:
     async with Rig(tmp_path) as rig:
         said = await ask(rig, token(tmp_path, OPERATOR), {"cmd": name})
         assert said.status == 404
         assert rig.asked == []
 
 
-async def test_broker_refusal_and_broker_down(tmp_path: Path) -> None:
+async def test_broker_refusal_and_stopped_broker_return_http_errors(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers["session"] = CommandError("no session of x")
         said = await ask(rig, token(tmp_path, READ_ONLY), {"cmd": "session", "client_id": "x"})
@@ -72,7 +72,7 @@ async def test_broker_refusal_and_broker_down(tmp_path: Path) -> None:
         assert "no broker is running" in said.text
 
 
-async def test_refused_without_tls(tmp_path: Path) -> None:
+async def test_control_api_is_refused_without_tls(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         for where in (FAR, {"client": "127.0.0.1", "server": "127.0.0.1"}):
             said = await ask(rig, token(tmp_path / str(where), OPERATOR), {"cmd": "status"}, scheme="http", **where)
@@ -80,7 +80,7 @@ async def test_refused_without_tls(tmp_path: Path) -> None:
         assert rig.asked == []
 
 
-async def test_invalid_token_learns_nothing_and_is_locked_out(tmp_path: Path) -> None:
+async def test_invalid_token_reveals_nothing_and_leads_to_a_lockout(tmp_path: Path) -> None:
     """Neither a cookie nor a password of the page is a token."""
     async with Rig(tmp_path) as rig:
         rig.answers["status"] = 1
@@ -111,14 +111,14 @@ async def test_revoked_token_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("body", [b"", b"{", b"[]", b'"status"', b"[" * 5000, b" " * (BYTES_MAX + 1)])
-async def test_bad_requests(tmp_path: Path, body: bytes) -> None:
+async def test_malformed_requests_return_400(tmp_path: Path, body: bytes) -> None:
     async with Rig(tmp_path) as rig:
         said = await ask(rig, token(tmp_path, OPERATOR), body)
         assert said.status == 400
         assert rig.asked == []
 
 
-async def test_page_session_cannot_use_the_control_api(tmp_path: Path) -> None:
+async def test_web_ui_session_cannot_use_the_control_api(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         assert (await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"}, method="GET")).status == 405
 
@@ -148,7 +148,7 @@ async def test_settings_are_changed_in_the_file_and_in_the_broker(tmp_path: Path
         assert told["fault"] == "something is wrong"
 
 
-async def test_bad_changes_change_nothing(tmp_path: Path) -> None:
+async def test_invalid_settings_changes_are_not_applied(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         operator = token(tmp_path, OPERATOR)
         for changes, status in (

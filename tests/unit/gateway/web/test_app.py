@@ -16,7 +16,7 @@ async def test_anonymous_visitors_get_the_login_page_and_its_assets(tmp_path: Pa
 @pytest.mark.parametrize(
     "path", ["/", "/sessions", "/session?id=x", "/flows", "/uplinks", "/sparkplug", "/node?id=a/b", "/settings", "/log"]
 )
-async def test_strangers_are_sent_to_the_login_and_back(tmp_path: Path, path: str) -> None:
+async def test_unauthenticated_visitors_are_redirected_to_the_login_page(tmp_path: Path, path: str) -> None:
     async with Rig(tmp_path) as rig:
         said = await rig.get(path, **FAR)
         assert said.status == 303
@@ -25,7 +25,7 @@ async def test_strangers_are_sent_to_the_login_and_back(tmp_path: Path, path: st
 
 
 @pytest.mark.parametrize("path", ["/live?view=overview", "/metrics"])
-async def test_programs_are_not_sent_to_a_form(tmp_path: Path, path: str) -> None:
+async def test_api_clients_get_401_or_403_instead_of_a_login_redirect(tmp_path: Path, path: str) -> None:
     async with Rig(tmp_path) as rig:
         assert (await rig.get(path, **FAR)).status in (401, 403)
 
@@ -39,7 +39,7 @@ async def test_unknown_path_is_not_found(tmp_path: Path, path: str) -> None:
 @pytest.mark.parametrize(
     "path", ["/session/end", "/node/rebirth", "/settings/review", "/settings/save", "/logout", "/login"]
 )
-async def test_no_form_is_taken_without_its_token(tmp_path: Path, path: str) -> None:
+async def test_form_without_a_valid_csrf_token_is_refused(tmp_path: Path, path: str) -> None:
     async with Rig(tmp_path) as rig:
         for token in ("", "x" * 27):
             said = await rig.post(path, token, {"id": "a/b"})

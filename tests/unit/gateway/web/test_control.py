@@ -32,14 +32,14 @@ async def test_responses_reach_their_callers(tmp_path: Path) -> None:
     await part(control, server)
 
 
-async def test_a_long_answer(tmp_path: Path) -> None:
+async def test_large_response_is_received_in_full(tmp_path: Path) -> None:
     server = await ControlServer.start(tmp_path / "s", lambda command, peer: "x" * 3_000_000)
     control = Control(tmp_path / "s")
     assert len(await control.ask({"cmd": "x"})) == 3_000_000
     await part(control, server)
 
 
-async def test_a_refusal_is_told_and_the_next_question_is_answered(tmp_path: Path) -> None:
+async def test_refused_command_raises_and_the_next_request_succeeds(tmp_path: Path) -> None:
     server = await ControlServer.start(tmp_path / "s", Answering())
     control = Control(tmp_path / "s")
     with pytest.raises(RefusedError, match=r"^no$"):
@@ -77,7 +77,7 @@ async def test_reconnects_after_a_broker_restart(tmp_path: Path) -> None:
     await server.wait_closed()
 
 
-async def test_half_an_answer_is_none(tmp_path: Path) -> None:
+async def test_truncated_response_raises_a_connection_error(tmp_path: Path) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readline()
         writer.write(b'{"ok": tr')
@@ -110,7 +110,7 @@ async def test_slow_response_does_not_time_out_while_it_progresses(
     await server.wait_closed()
 
 
-async def test_cancelled_requests_response_is_not_reused(tmp_path: Path) -> None:
+async def test_response_to_a_cancelled_request_is_not_reused(tmp_path: Path) -> None:
     first = asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -80,7 +80,7 @@ async def test_no_change_is_reported(tmp_path: Path) -> None:
         assert "Nothing was changed." in (await rig.post("/settings/review", form={NAME: "40"})).text
 
 
-async def test_a_file_that_another_has_changed_is_not_overwritten(tmp_path: Path) -> None:
+async def test_config_file_changed_by_another_process_is_not_overwritten(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         review = await rig.post("/settings/review", form={NAME: "50"})
         form = {name: hidden(review.text, name) for name in ("changes", "base")}
@@ -105,7 +105,7 @@ async def test_a_form_that_was_tampered_with_changes_nothing(tmp_path: Path) -> 
         assert rig.config.read_text() == FILE
 
 
-async def test_without_a_file_settings_can_only_be_read(tmp_path: Path) -> None:
+async def test_settings_are_read_only_without_a_config_file(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         page = await rig.get("/settings")
         assert "forebay run --config FILE" in page.text
@@ -120,13 +120,13 @@ async def test_command_line_overrides_are_shown(tmp_path: Path) -> None:
         assert "<code>mqtt.max_inflight</code> will stay as it is" in review.text
 
 
-async def test_a_file_that_is_broken_meanwhile_is_told(tmp_path: Path) -> None:
+async def test_config_file_that_became_invalid_is_reported(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         rig.config.write_text("nothing = 1\n")
         assert "unknown key" in (await rig.get("/settings")).text
 
 
-def test_lines_of_a_difference() -> None:
+def test_diff_marks_unchanged_deleted_and_added_lines() -> None:
     assert diff("a\nb\n", "a\nc\n")[1:] == [
         {"kind": "same", "text": " a"},
         {"kind": "del", "text": "-b"},
@@ -143,7 +143,7 @@ rules = [{ direction = "out", filter = "line/#" }]
 """
 
 
-async def test_a_password_is_shown_nowhere_and_cannot_be_overwritten_by_stars(tmp_path: Path) -> None:
+async def test_password_is_never_shown_or_overwritten_by_its_mask(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE + UPLINK) as rig:
         page = await rig.get("/settings")
         assert "s3cret" not in page.text

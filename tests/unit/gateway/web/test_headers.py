@@ -8,7 +8,7 @@ from gateway.web.headers import HEADERS, Headers
 from tests.support.process.asgi import call
 
 
-def test_every_answer_carries_them_and_is_kept_by_no_cache() -> None:
+def test_responses_have_security_headers_and_are_not_cached() -> None:
     app = Headers(Starlette(routes=[Route("/", PlainTextResponse("x"))]))
     for path in ("/", "/nothing"):
         answer = call(app, path)
@@ -16,13 +16,13 @@ def test_every_answer_carries_them_and_is_kept_by_no_cache() -> None:
         assert answer.headers["cache-control"] == "no-store"
 
 
-def test_no_inline_script_or_style_and_no_frame() -> None:
+def test_content_security_policy_forbids_inline_code_and_framing() -> None:
     policy = HEADERS["content-security-policy"]
     assert "unsafe" not in policy
     assert policy.startswith("default-src 'none';")
     assert "frame-ancestors 'none'" in policy
 
 
-def test_static_files_may_be_kept_if_they_are_asked_for_again() -> None:
+def test_static_files_may_be_cached_with_revalidation() -> None:
     app = Headers(Starlette(routes=[Route("/static/app.css", PlainTextResponse("x"))]))
     assert call(app, "/static/app.css").headers["cache-control"] == "no-cache"

@@ -28,7 +28,7 @@ async def test_remote_metrics_need_a_user(tmp_path: Path) -> None:
         assert (await rig.get("/metrics", headers=basic("monitor", "right"), **FAR)).status == 200
 
 
-async def test_guessing_is_slowed_down(tmp_path: Path) -> None:
+async def test_repeated_wrong_passwords_are_rate_limited(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.passwords.add("monitor", b"right")
         answers = [await rig.get("/metrics", headers=basic("monitor", "wrong"), **FAR) for _ in range(6)]
@@ -36,7 +36,7 @@ async def test_guessing_is_slowed_down(tmp_path: Path) -> None:
     assert int(answers[-1].headers["retry-after"]) > 1
 
 
-async def test_metrics_may_be_open(tmp_path: Path) -> None:
+async def test_metrics_open_setting_allows_access_without_login(tmp_path: Path) -> None:
     async with Rig(tmp_path, "http.metrics_open=true") as rig:
         assert (await rig.get("/metrics", **FAR)).status == 200
 
@@ -46,7 +46,7 @@ async def test_session_gauges_follow_the_setting(tmp_path: Path) -> None:
         assert 'client_id="' not in (await rig.get("/metrics")).text
 
 
-async def test_health_says_that_the_broker_answers(tmp_path: Path) -> None:
+async def test_healthz_reports_whether_the_broker_responds(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         assert (await rig.get("/healthz", **FAR)).status == 200
     async with Rig(tmp_path, broker=False) as rig:
@@ -61,7 +61,9 @@ async def test_health_says_that_the_broker_answers(tmp_path: Path) -> None:
     ("store", "why"),
     [({}, ""), ({"error": "No space left on device"}, "No space left"), ({"full": True}, "quota is reached")],
 )
-async def test_readiness_says_that_messages_are_kept(tmp_path: Path, store: dict[str, Any], why: str) -> None:
+async def test_readyz_reports_whether_messages_can_be_persisted(
+    tmp_path: Path, store: dict[str, Any], why: str
+) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers["report"]["status"]["store"] |= store
         said = await rig.get("/readyz", **FAR)

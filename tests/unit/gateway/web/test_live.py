@@ -26,7 +26,7 @@ async def after(stream: Any) -> str:
     return text
 
 
-def test_lines_of_an_event() -> None:
+def test_event_is_encoded_as_data_lines_and_cannot_inject_fields() -> None:
     assert event("view", "a\nb") == "event: view\ndata: a\ndata: b\n\n"
     # a client may be called so, and its name must not become an event that loads the page anew
     assert event("view", Markup("<b>a\r\revent: bye\r\n</b>")) == (

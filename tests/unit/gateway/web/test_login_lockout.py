@@ -44,7 +44,7 @@ def test_success_resets_the_count(guesses: LoginLockout) -> None:
     guesses.check("10.0.0.5")
 
 
-def test_a_v6_host_is_its_network(guesses: LoginLockout) -> None:
+def test_ipv6_addresses_are_locked_out_by_network_prefix(guesses: LoginLockout) -> None:
     for number in range(FAILURES_MAX):
         guesses.wrong(f"2001:db8::{number + 1}")
     with pytest.raises(BusyError):

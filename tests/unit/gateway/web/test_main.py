@@ -40,7 +40,7 @@ def test_bad_settings_exit_2_and_bad_files_1(tmp_path: Path) -> None:
         assert err.count("\n") == 1
 
 
-def test_the_page_comes_and_goes_with_the_broker_and_harms_nobody_when_it_is_killed(tmp_path: Path) -> None:
+def test_web_process_stops_with_the_broker_and_can_be_killed_safely(tmp_path: Path) -> None:
     broker, page = broker_with_page(tmp_path / "data")
     with broker:
         page.wait()

@@ -67,14 +67,14 @@ def test_unknown_values_are_omitted() -> None:
     assert not [name for name in found if name.startswith("forebay_session_drain_eta")]
 
 
-def test_only_so_many_sessions_have_gauges() -> None:
+def test_number_of_sessions_with_gauges_is_limited() -> None:
     rows = [session(f"s{number}") for number in range(9)]
     found = samples(encode(report(pid=os.getpid(), sessions=rows), "", 2)[0])
     listed = [name for name in found if name.startswith("forebay_session_queue_messages{")]
     assert listed == ["forebay_session_queue_messages{client_id=s0}", "forebay_session_queue_messages{client_id=s1}"]
 
 
-def test_names_that_need_quoting_come_through_the_parser() -> None:
+def test_label_values_with_special_characters_round_trip() -> None:
     name = 'a "b"\\c\nd{}=,ä'
     assert made(sessions=[session(name)])[f"forebay_session_connected{{client_id={name}}}"] == 1
 
@@ -115,7 +115,7 @@ def test_engine_gauges_exist_only_with_an_engine() -> None:
     assert not [name for name in samples(encode(given, "", 100)[0]) if name.startswith("forebay_engine")]
 
 
-def test_both_processes_are_measured() -> None:
+def test_memory_is_reported_for_broker_and_web_process() -> None:
     found = made()
     assert found["forebay_process_resident_memory_bytes"] > 1_000_000
     assert found["forebay_web_process_resident_memory_bytes"] > 1_000_000

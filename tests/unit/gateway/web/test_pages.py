@@ -32,7 +32,7 @@ async def test_a_login_opens_every_page_until_the_logout(tmp_path: Path) -> None
         assert (await rig.get("/", **FAR)).status == 303
 
 
-async def test_a_wrong_password_is_told_and_logged_without_it(tmp_path: Path) -> None:
+async def test_failed_login_is_shown_and_logged_without_the_password(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.passwords.add("ann", b"right")
         for _ in range(5):
@@ -44,7 +44,7 @@ async def test_a_wrong_password_is_told_and_logged_without_it(tmp_path: Path) ->
         assert "guess" not in rig.text.getvalue()
 
 
-async def test_the_login_page_says_when_nobody_could_log_in(tmp_path: Path) -> None:
+async def test_login_page_explains_how_to_add_the_first_user(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         assert "forebay user add" in (await rig.get("/login", **FAR)).text
         rig.passwords.add("ann", b"right")
@@ -67,7 +67,7 @@ async def test_the_login_page_says_when_nobody_could_log_in(tmp_path: Path) -> N
         ("", "/"),
     ],
 )
-def test_a_login_leads_to_no_other_site(to: str, path: str) -> None:
+def test_login_does_not_redirect_to_another_site(to: str, path: str) -> None:
     assert own_path(to) == path
 
 
@@ -109,7 +109,7 @@ async def test_broker_refusal_is_shown(tmp_path: Path) -> None:
         assert "g/e is not connected" in (await rig.post("/node/rebirth", form={"id": "g/e"})).text
 
 
-async def test_a_rebirth_is_asked_for_and_logged_with_who_did(tmp_path: Path) -> None:
+async def test_rebirth_request_is_sent_and_logged_with_the_user(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers["sparkplug_rebirth"] = True
         await logged_in(rig)
@@ -133,13 +133,13 @@ async def test_a_malformed_host_header_causes_no_server_error(tmp_path: Path, ho
             assert (await rig.get(path, headers={"host": host})).status < 500
 
 
-async def test_a_form_that_never_ends_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unfinished_form_upload_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pages, "FORM_S", 0.05)
     async with Rig(tmp_path) as rig:
         assert (await rig.post("/settings/review", unfinished=True)).status == 408
 
 
-async def test_without_a_broker_every_page_says_so(tmp_path: Path) -> None:
+async def test_every_page_reports_an_unreachable_broker(tmp_path: Path) -> None:
     async with Rig(tmp_path, broker=False) as rig:
         for path in ("/", "/sessions", "/session?id=x", "/flows", "/sparkplug", "/node?id=a/b", "/log", "/uplinks"):
             said = await rig.get(path)

@@ -62,7 +62,7 @@ async def test_polls_rarely_without_viewers(tmp_path: Path, quick: None, monkeyp
     await part(control, server)
 
 
-async def test_a_fresh_report_is_not_asked_for_twice_in_a_second(tmp_path: Path) -> None:
+async def test_fresh_report_is_cached_for_a_second(tmp_path: Path) -> None:
     broker = Broker()
     server = await ControlServer.start(tmp_path / "s", broker)
     control = Control(tmp_path / "s")
@@ -84,7 +84,7 @@ async def test_broker_error_is_shown_and_cleared(tmp_path: Path) -> None:
     await part(control, server)
 
 
-async def test_log_lines_are_fetched_once_and_a_new_process_begins_anew(tmp_path: Path) -> None:
+async def test_log_lines_are_fetched_once_and_reset_when_the_broker_restarts(tmp_path: Path) -> None:
     broker = Broker()
     server = await ControlServer.start(tmp_path / "s", broker)
     control = Control(tmp_path / "s")

@@ -15,7 +15,7 @@ def test_values_are_escaped() -> None:
     assert "<b>" not in said
 
 
-def test_a_value_that_is_missing_is_a_defect() -> None:
+def test_missing_template_variable_raises() -> None:
     with pytest.raises(UndefinedError):
         Pages().fragment("live/none", {})
 
@@ -36,7 +36,7 @@ def test_no_external_resources() -> None:
         assert "//" not in re.sub(r"^\s*//.*$", "", text, flags=re.MULTILINE), path
 
 
-def test_rows_are_shown_in_their_order_until_the_room_is_full() -> None:
+def test_rows_are_shown_in_order_until_the_size_limit_is_reached() -> None:
     room, size = Room(0.5), LISTS_BYTES // 20
     shown = [room.row(lambda number=number: chr(65 + number) * size) for number in range(15)]  # type: ignore[misc]
     assert [row[:1] for row in shown] == [*"ABCDEFGHI", *[""] * 6]
@@ -44,7 +44,7 @@ def test_rows_are_shown_in_their_order_until_the_room_is_full() -> None:
     assert room.left_out == 7
 
 
-def test_a_row_without_end_takes_no_room_from_the_others() -> None:
+def test_oversized_row_is_omitted_without_displacing_others() -> None:
     room = Room()
     assert room.row(lambda: "\u00e4" * (ROW_BYTES_MAX // 2 + 1)) == ""
     assert room.row(lambda: "small") == "small"

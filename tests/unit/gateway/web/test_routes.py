@@ -83,7 +83,7 @@ async def test_each_operation_refuses_a_weaker_role(tmp_path: Path) -> None:
         assert rig.asked == [] and snapshot(tmp_path) == before
 
 
-async def test_the_forms_of_an_operator_cannot_do_an_admins_work(tmp_path: Path) -> None:
+async def test_operator_cannot_perform_admin_actions_through_forms(tmp_path: Path) -> None:
     async with Rig(tmp_path, config="") as rig:
         rig.passwords.add("ann", b"right")
         await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)

@@ -67,7 +67,7 @@ async def answer(page: Page) -> str:
                 await asyncio.sleep(0.02)
 
 
-async def test_plain_and_tls_at_once(tmp_path: Path) -> None:
+async def test_http_and_https_are_served_together(tmp_path: Path) -> None:
     ca = certify(tmp_path, "127.0.0.1")
     plain, secure = free_port(), free_port()
     given = settings(tmp_path, f"http.listen=127.0.0.1:{plain}", f"http.listen_tls=127.0.0.1:{secure}")
@@ -90,14 +90,14 @@ async def test_a_renewed_certificate_serves_the_next_handshake(tmp_path: Path, m
         assert await answer(Page(port, trusting(other))) == "up"
 
 
-def test_a_certificate_that_cannot_be_used_is_named(tmp_path: Path) -> None:
+def test_unusable_certificate_error_names_the_file(tmp_path: Path) -> None:
     certify(tmp_path, "127.0.0.1")
     (tmp_path / "cert.pem").write_bytes(b"nonsense")
     with pytest.raises(TlsError, match=r"cert\.pem"):
         Serving(settings(tmp_path, "http.listen_tls=127.0.0.1:0"), APP, Log(io.StringIO()))
 
 
-async def test_an_address_in_use_is_told_once_and_tried_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_address_in_use_is_logged_once_and_retried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(serving, "AGAIN_S", 0.02)
     certify(tmp_path, "127.0.0.1")
     with socket.socket() as taken:
@@ -113,7 +113,7 @@ async def test_an_address_in_use_is_told_once_and_tried_again(tmp_path: Path, mo
     await running.__aexit__()
 
 
-async def test_it_can_stop_while_it_waits_for_an_address(tmp_path: Path) -> None:
+async def test_server_can_stop_while_retrying_an_address_in_use(tmp_path: Path) -> None:
     certify(tmp_path, "127.0.0.1")
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -135,7 +135,7 @@ async def test_a_connection_without_a_request_is_closed(tmp_path: Path, monkeypa
             writer.close()
 
 
-async def test_a_listener_that_others_reach_without_tls_is_warned_of(tmp_path: Path) -> None:
+async def test_non_loopback_listener_without_tls_logs_a_warning(tmp_path: Path) -> None:
     certify(tmp_path, "127.0.0.1")
     port = free_port()
     async with Running(settings(tmp_path, f"http.listen=0.0.0.0:{port}")) as running:
@@ -167,7 +167,7 @@ async def test_a_stalled_handshake_or_second_request_is_closed(tmp_path: Path, m
             writer.close()
 
 
-async def test_the_oldest_idle_connection_of_an_address_gives_way(
+async def test_oldest_idle_connection_is_closed_at_the_per_address_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(connections, "PER_ADDRESS_MAX", 3)

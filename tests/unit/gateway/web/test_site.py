@@ -44,7 +44,7 @@ async def test_broker_errors_are_shown(tmp_path: Path, name: str) -> None:
         assert "not that one" in await rig.site.view(name, "x")
 
 
-async def test_a_view_is_made_once_for_each_report(tmp_path: Path) -> None:
+async def test_view_is_rendered_once_per_status_report(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         await rig.site.poll.ask()
@@ -64,7 +64,7 @@ async def test_unknown_node_is_reported(tmp_path: Path) -> None:
         assert "g/nobody is not a known node" in await rig.site.view("node", "g/nobody")
 
 
-async def test_large_answers_are_not_asked_for_by_each_page(tmp_path: Path) -> None:
+async def test_large_broker_responses_are_shared_between_pages(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         for _ in range(5):
@@ -72,7 +72,7 @@ async def test_large_answers_are_not_asked_for_by_each_page(tmp_path: Path) -> N
         assert len([one for one in rig.asked if one["cmd"] == "sparkplug_nodes"]) == 1
 
 
-async def test_only_so_many_nodes_are_followed(tmp_path: Path) -> None:
+async def test_number_of_nodes_with_tracked_values_is_limited(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         for number in range(LOOKED_AT_MAX + 5):
@@ -91,7 +91,7 @@ async def test_doctor_runs_in_the_web_process(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("error", ["", "disk I/O error"])
-async def test_the_header_follows_doctor(tmp_path: Path, error: str) -> None:
+async def test_page_header_shows_doctor_errors(tmp_path: Path, error: str) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers["doctor"] = TOLD | {"gateway": TOLD["gateway"] | {"durability": "full", "store_error": error}}
         await rig.site.poll.fresh()

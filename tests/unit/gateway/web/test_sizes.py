@@ -112,7 +112,7 @@ async def test_full_page_stays_small_and_reports_omissions(tmp_path: Path, view:
     assert re.search(r"[1-9]\d* (more|earlier lines)[^<]*<code>(forebay|journalctl) ", said.text)
 
 
-async def test_a_group_of_many_names_some_of_its_members(tmp_path: Path) -> None:
+async def test_large_shared_subscription_lists_only_some_members(tmp_path: Path) -> None:
     members = [name(number) for number in range(MANY)]
     async with Rig(tmp_path) as rig:
         group = session("$share/g/t", kind="group", subscriptions=[{"filter": "t", "qos": 2, "members": members}])
@@ -122,7 +122,7 @@ async def test_a_group_of_many_names_some_of_its_members(tmp_path: Path) -> None
     assert f"and {MANY - 100} more" in said.text
 
 
-async def test_tables_of_settings_that_grow_with_the_plant_do_not_grow_the_page(tmp_path: Path) -> None:
+async def test_page_size_stays_bounded_with_large_settings_tables(tmp_path: Path) -> None:
     filters = ", ".join(f'"{topic(number)}"' for number in range(MANY))
     async with Rig(tmp_path, config=f"application_log.capture = [{filters}]\n") as rig:
         said = await rig.get("/settings")

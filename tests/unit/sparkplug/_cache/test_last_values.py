@@ -53,7 +53,7 @@ def test_the_last_value_wins_whatever_the_device_clock_says() -> None:
     assert feed.current() == Pb.Metric(name="level", alias=1, timestamp=5, datatype=3, int_value=3)
 
 
-def test_a_missing_timestamp_is_that_of_the_payload_or_of_the_arrival() -> None:
+def test_missing_timestamp_defaults_to_payload_time_or_arrival_time() -> None:
     feed = Feed()
     feed.take("NDATA", "timestamp: 42 metrics {alias: 1 int_value: 2}")
     assert feed.current().timestamp == 42
@@ -114,7 +114,7 @@ def test_metrics_are_found_by_alias_zero_or_by_name() -> None:
     assert [one.int_value for one in feed.cache.sources[None].values.message().metrics] == [2, 3]
 
 
-def test_only_the_metrics_without_a_birth_are_left_out() -> None:
+def test_only_metrics_not_defined_by_a_birth_are_omitted() -> None:
     feed = Feed()
     taken = feed.take(
         "NDATA", 'metrics {alias: 9} metrics {alias: 1 int_value: 2} metrics {name: "bdSeq" long_value: 1}'

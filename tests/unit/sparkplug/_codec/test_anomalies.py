@@ -31,16 +31,16 @@ def test_reference_payload_has_no_anomalies(case: Case) -> None:
         ("ncmd_by_alias", []),
     ],
 )
-def test_edge_case(name: str, said: list[str]) -> None:
+def test_edge_cases_report_the_expected_anomalies(name: str, said: list[str]) -> None:
     assert remarks(decode(EDGE[name])) == said
 
 
-def test_the_field_of_another_encoder() -> None:
+def test_uint32_in_long_value_is_reported_as_an_anomaly() -> None:
     (case,) = (case for case in CASES if case.name == "uint32_min")
     assert remarks(decode(case.others["npm"])) == ["metric 'v': UInt32 in long_value"]
 
 
-def test_a_metric_that_nobody_can_name() -> None:
+def test_anomalies_of_a_metric_without_name_or_alias_are_reported() -> None:
     raw = bytes.fromhex("08011204" + "2003" + "5001" + "120a2003c23e036162635001")
     assert remarks(decode(raw)) == [
         "metric without a name: neither a name nor an alias",

@@ -33,7 +33,7 @@ def test_example_arrays_pack_and_unpack(datatype: DataType, value: list[Any], pa
 
 
 @pytest.mark.parametrize("datatype", sorted({datatype for datatype, _, _ in EXAMPLES}))
-def test_empty_arrays(datatype: DataType) -> None:
+def test_empty_arrays_round_trip(datatype: DataType) -> None:
     assert unpack(pack([], datatype), datatype) == []
 
 

@@ -15,13 +15,13 @@ def wrapped(body: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("body", [zlib.compress(INNER), gzip.compress(INNER, mtime=0)], ids=["deflate", "gzip"])
-def test_the_inner_payload_inherits_what_it_lacks(body: bytes) -> None:
+def test_decompressed_payload_inherits_missing_fields_from_its_wrapper(body: bytes) -> None:
     found = read(wrapped(body))
     assert (found.timestamp, found.seq, found.metrics[0].long_value, found.uuid) == (5, 9, 7, "")
     assert uncompressed(wrapped(body)) == found.SerializeToString()
 
 
-def test_other_payloads_stay_as_they_are() -> None:
+def test_uncompressed_payloads_are_unchanged() -> None:
     mentions = Pb(metrics=[Pb.Metric(name=COMPRESSED)]).SerializeToString()
     assert uncompressed(mentions) is mentions
 
@@ -42,7 +42,7 @@ def test_a_bad_body_is_refused(body: bytes, why: str) -> None:
         read(wrapped(body))
 
 
-def test_too_many_metrics_are_refused_and_a_bomb_is_not_parsed() -> None:
+def test_too_many_metrics_are_refused_before_parsing() -> None:
     empty_metric = b"\x12\x00"
     assert len(read(empty_metric * METRICS_MAX).metrics) == METRICS_MAX
     damaged_bomb = wrapped(zlib.compress(empty_metric * 2_000_000 + b"\xff"))

@@ -64,7 +64,7 @@ def test_property_sets_nest_to_the_limit_and_no_further(lists: bool) -> None:
         decode(Pb(metrics=[nested_properties(NESTING_MAX + 1, lists)]).SerializeToString())
 
 
-def test_nesting_beyond_what_protobuf_reads_is_the_same_error() -> None:
+def test_nesting_beyond_the_protobuf_limit_raises_payload_error() -> None:
     raw = b""
     for _ in range(5000):
         raw = b"\x12" + Pb.Metric(extension_value=None).SerializeToString() + bytes([0]) if not raw else raw
@@ -96,13 +96,13 @@ def test_zeros_are_values_and_nulls_are_not() -> None:
     assert decoded(datatype=3, int_value=5, is_null=False).value == 5
 
 
-def test_the_limits_of_identity() -> None:
+def test_empty_name_and_extreme_aliases_differ_from_absent_ones() -> None:
     raw = Pb(metrics=[Pb.Metric(alias=0), Pb.Metric(name=""), Pb.Metric(alias=2**64 - 1), Pb.Metric()])
     found = [(metric.name, metric.alias) for metric in decode(raw.SerializeToString()).metrics]
     assert found == [(None, 0), ("", None), (None, 2**64 - 1), (None, None)]
 
 
-def test_datatypes_that_are_for_properties_only_are_unknown_for_metrics() -> None:
+def test_property_only_datatypes_are_treated_as_unknown_in_metrics() -> None:
     assert decoded(datatype=DataType.PropertySet, int_value=5).value == 5
 
 
@@ -171,7 +171,7 @@ def test_inconsistent_payloads_are_refused(fields: dict[str, Any], reason: str) 
     assert str(error.value) == reason
 
 
-def test_nulls_in_data_sets_templates_and_properties() -> None:
+def test_nulls_in_data_sets_templates_and_properties_are_decoded() -> None:
     row = Pb.DataSet.Row(elements=[Pb.DataSet.DataSetValue()])
     dataset = decoded(datatype=16, dataset_value=Pb.DataSet(columns=["a"], types=[3], rows=[row])).value
     assert dataset == DataSet(["a"], [3], [[None]])
@@ -236,7 +236,7 @@ for line in sys.stdin:
 """
 
 
-def test_protobuf_without_its_c_part_reads_the_same() -> None:
+def test_pure_python_protobuf_decodes_identically() -> None:
     """Where there is no wheel for the machine, as on 32 bit ARM."""
     inputs = [*EVERY, *NO_TEXT.values(), bytes.fromhex("ff"), b"\x12\x02\x0a"]
     environment = {**os.environ, "PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": "python"}

@@ -100,7 +100,7 @@ def test_invalid_values_are_refused(metric: Metric, reason: str) -> None:
     assert reason in str(error.value)
 
 
-def test_no_value_is_a_null() -> None:
+def test_metric_without_a_value_is_encoded_as_null() -> None:
     (metric,) = decode(encode(Payload(metrics=[Metric("m", datatype=3)]))).metrics
     assert (metric.value, metric.is_null) == (None, True)
 
@@ -110,7 +110,7 @@ def test_a_cell_without_a_value_is_a_null() -> None:
     assert decode(encode(Payload(metrics=[metric]))).metrics == [metric]
 
 
-def test_nesting_is_bounded_on_the_way_out_too() -> None:
+def test_encoder_limits_nesting_depth() -> None:
     inner = Metric("m", datatype=3, value=1)
     for _ in range(NESTING_MAX):
         inner = template(template_ref="T", metrics=[inner])
@@ -123,7 +123,7 @@ def test_nesting_is_bounded_on_the_way_out_too() -> None:
         encode(Payload(metrics=[Metric("m", properties=endless)]))
 
 
-def test_empty_objects_are_there() -> None:
+def test_empty_metadata_and_property_sets_round_trip() -> None:
     metric = Metric("m", datatype=3, value=1, metadata=MetaData(), properties=PropertySet())
     assert decode(encode(Payload(metrics=[metric]))).metrics == [metric]
     for value in (PropertySet(), [], [PropertySet(), PropertySet()]):

@@ -8,7 +8,7 @@ from sparkplug.datatypes import DataType
 from sparkplug.model import DataSet, Metric, Payload, PropertySet, PropertyValue
 
 
-def test_values_that_json_would_round() -> None:
+def test_values_that_json_would_round_are_preserved_exactly() -> None:
     payload = Payload(
         5,
         [
@@ -38,7 +38,7 @@ def test_values_that_json_would_round() -> None:
     json.dumps(plain(payload), allow_nan=False)
 
 
-def test_sets_of_properties() -> None:
+def test_property_sets_and_lists_are_converted_to_json() -> None:
     inner = PropertySet({"x": PropertyValue(3, 1)})
     entries = {"one": PropertyValue(20, inner), "two": PropertyValue(21, [inner, PropertySet()])}
     (metric,) = plain(Payload(metrics=[Metric("m", properties=PropertySet(entries))]))["metrics"]

@@ -72,14 +72,14 @@ def test_data_is_named_by_the_aliases_of_the_birth() -> None:
     assert (seen.value(), seen.value(DEVICE, "temp")) == (-5, 21)
 
 
-def test_a_historical_value_is_told_but_does_not_become_the_live_one() -> None:
+def test_historical_value_is_reported_but_does_not_replace_the_live_value() -> None:
     seen = alive()
     seen.get(data(T0 + 2, 2, 5, historical=True))
     assert seen.value() == 10
     assert seen.values(late=False) == [5]
 
 
-def test_a_backlog_stamped_with_the_time_of_its_values_is_in_order_all_the_same() -> None:
+def test_backlog_with_old_payload_timestamps_is_still_in_order() -> None:
     seen = alive()
     seen.get(data(T0 - 5000, 2, 5, historical=True))
     seen.get(data(T0 + 3, 3, 6))
@@ -87,20 +87,20 @@ def test_a_backlog_stamped_with_the_time_of_its_values_is_in_order_all_the_same(
     assert not seen.view.wants_rebirth
 
 
-def test_an_alias_that_no_birth_gave_takes_a_rebirth() -> None:
+def test_unknown_alias_triggers_a_rebirth_request() -> None:
     seen = alive()
     told = seen.get(data(T0 + 2, 2, 5, alias=9))
     assert refused(told[1:]) == "the birth had no metric alias 9"
     assert seen.view.wants_rebirth
 
 
-def test_data_of_a_device_that_was_not_born_takes_a_rebirth() -> None:
+def test_device_data_without_a_dbirth_triggers_a_rebirth_request() -> None:
     seen = alive()
     assert refused(seen.get(data(T0 + 2, 2, 5, device="other"))) == "the device has not published a birth"
     assert seen.view.wants_rebirth
 
 
-def test_the_death_of_a_device_is_at_the_time_that_it_says() -> None:
+def test_ddeath_takes_the_device_offline_at_the_payload_timestamp() -> None:
     seen = alive()
     seen.now = T0 + 500
     assert seen.get(ddeath(T0 + 2, 2)) == [Offline(ID, DEVICE, T0 + 2)]
@@ -121,7 +121,7 @@ def test_node_death_takes_its_devices_offline_at_the_hosts_time() -> None:
     assert seen.get(ndeath(0)) == []  # an explicit one and the will
 
 
-def test_a_death_of_another_session_is_ignored_and_the_node_shows_that_it_lives() -> None:
+def test_ndeath_with_another_bdseq_is_ignored_if_data_follows() -> None:
     seen = Seen(nbirth(bd_seq=1))
     assert "bdSeq 0" in refused(seen.get(ndeath(0)))
     assert seen.view.online
@@ -132,19 +132,19 @@ def test_a_death_of_another_session_is_ignored_and_the_node_shows_that_it_lives(
     assert seen.view.online
 
 
-def test_a_node_whose_will_never_matches_its_births_is_offline_when_it_does_not_show_itself() -> None:
+def test_node_goes_offline_if_silent_after_an_ndeath_with_another_bdseq() -> None:
     seen = Seen(nbirth(bd_seq=1), ndeath(0))
     assert seen.wait(29_999) == []
     assert seen.wait(1) == [Offline(ID, NODE, T0 + 30_000)]
 
 
 @pytest.mark.parametrize(("born", "dead"), [(None, 3), (3, None), (None, None)])
-def test_without_a_bd_seq_on_both_sides_a_death_counts(born: int | None, dead: int | None) -> None:
+def test_ndeath_applies_if_birth_or_death_has_no_bdseq(born: int | None, dead: int | None) -> None:
     seen = Seen(nbirth(bd_seq=born), ndeath(dead))
     assert not seen.view.online
 
 
-def test_messages_out_of_order_are_told_in_order() -> None:
+def test_out_of_order_messages_are_reported_in_sequence_order() -> None:
     seen = alive()
     for seq in (4, 3, 5, 2):
         seen.get(data(T0 + seq, seq, seq))
@@ -166,7 +166,7 @@ def test_open_gap_is_reported_and_needs_a_rebirth() -> None:
     assert not seen.view.armed
 
 
-def test_a_message_that_was_given_up_is_late_when_it_comes() -> None:
+def test_message_arriving_after_its_gap_timed_out_is_marked_late() -> None:
     seen = alive()
     seen.get(data(T0 + 5, 5, 5))
     seen.wait(2000)
@@ -174,12 +174,12 @@ def test_a_message_that_was_given_up_is_late_when_it_comes() -> None:
     assert (seen.values(late=True), seen.value()) == ([3], 5)
 
 
-def test_a_device_birth_may_come_in_the_wrong_order() -> None:
+def test_dbirth_may_arrive_after_the_device_data() -> None:
     seen = Seen(nbirth(), data(T0 + 2, 2, 7, device="d", alias=2), dbirth(T0 + 1, 1))
     assert seen.value(DEVICE, "temp") == 7
 
 
-def test_duplicate_is_dropped_and_other_bytes_are_not() -> None:
+def test_duplicate_is_dropped_but_another_payload_with_the_same_seq_is_not() -> None:
     seen = alive()
     assert seen.get(nbirth()) == []
     seen.get(data(T0 + 2, 2, 5))
@@ -221,7 +221,7 @@ def test_data_before_the_birth_waits_for_it() -> None:
     assert len(told) == 3
 
 
-def test_a_birth_that_does_not_come_is_asked_for() -> None:
+def test_missing_birth_triggers_a_rebirth_request() -> None:
     seen = Seen(data(T0 + 2, 1, 5))
     seen.wait(2000)
     assert seen.view.wants_rebirth
@@ -264,7 +264,7 @@ def test_an_older_birth_never_replaces_a_newer_one() -> None:
     assert (seen.view.bd_seq, seen.value()) == (5, 10)
 
 
-def test_a_birth_after_its_own_death_is_believed_when_it_answers_a_request() -> None:
+def test_birth_with_a_dead_bdseq_is_accepted_after_a_rebirth_request() -> None:
     seen = Seen(nbirth(T0, bd_seq=0), ndeath(0))
     assert "death" in refused(seen.get(nbirth(T0 + 10, bd_seq=0)))
     assert seen.view.wants_rebirth
@@ -276,27 +276,27 @@ def test_a_birth_after_its_own_death_is_believed_when_it_answers_a_request() -> 
     assert not seen.view.asked
 
 
-def test_a_birth_that_its_death_overtook_is_not_believed() -> None:
+def test_birth_arriving_after_its_own_death_is_refused() -> None:
     seen = Seen(nbirth(T0, bd_seq=0), ndeath(0), ndeath(1), ndeath(0))
     assert "bdSeq 1" in refused(seen.get(nbirth(T0 + 10, bd_seq=1)))
     seen.get(nbirth(T0 + 20, bd_seq=2))
     assert seen.view.online
 
 
-def test_a_birth_that_its_death_overtook_does_not_replace_the_next() -> None:
+def test_birth_arriving_after_its_death_does_not_replace_a_newer_birth() -> None:
     seen = Seen(nbirth(T0, bd_seq=0), ndeath(0), ndeath(1), nbirth(T0 + 10, bd_seq=2))
     assert "bdSeq 1" in refused(seen.get(nbirth(T0 + 10, bd_seq=1)))
     assert seen.view.bd_seq == 2
 
 
-def test_the_birth_of_a_dead_session_does_not_come_back() -> None:
+def test_duplicate_birth_does_not_revive_a_dead_session() -> None:
     seen = Seen(nbirth(T0, bd_seq=3), ndeath(3))
     seen.view.asked = True
     assert "duplicate" in refused(seen.get(nbirth(T0, bd_seq=3)))
     assert not seen.view.online
 
 
-def test_a_clock_set_back_is_believed_when_the_node_answers_a_request() -> None:
+def test_birth_with_an_older_timestamp_is_accepted_after_a_rebirth_request() -> None:
     seen = Seen(nbirth(T0, bd_seq=3), ndeath(3))
     assert "older" in refused(seen.get(nbirth(T0 - 3_600_000, bd_seq=4)))
     seen.view.asked = True
@@ -320,12 +320,12 @@ def test_a_rebirth_makes_devices_stale_until_they_are_born_again() -> None:
         dbirth(T0 + 2, 2, "other", [metric("a", 2)]),
     ],
 )
-def test_a_birth_that_gives_an_alias_twice_is_refused(message: Message) -> None:
+def test_birth_with_a_duplicate_alias_is_refused(message: Message) -> None:
     seen = alive() if "DBIRTH" in message[0] else Seen()
     assert "given to two metrics" in refused(seen.get(message))
 
 
-def test_a_device_may_give_its_aliases_anew() -> None:
+def test_new_dbirth_may_reassign_aliases() -> None:
     seen = alive()
     seen.get(dbirth(T0 + 2, 2, metrics=[metric("flow", 2), metric("temp", 4)]))
     seen.get(dbirth(T0 + 3, 3, "other", [metric("x", 3)]))
@@ -340,13 +340,13 @@ def test_birth_with_invalid_names_is_partly_accepted() -> None:
 
 
 @pytest.mark.parametrize("type", ["NBIRTH", "NDATA"])
-def test_a_seq_out_of_range_is_not_taken_modulo(type: str) -> None:
+def test_out_of_range_seq_is_refused_instead_of_wrapped(type: str) -> None:
     seen = alive()
     message = topic(type), encode(Payload(T0 + 5)) + b"\x18\x80\x02"  # seq 256
     assert refused(seen.get(message)) == "seq 256 is out of range"
 
 
-def test_data_without_a_seq_is_taken_as_it_comes() -> None:
+def test_data_without_a_seq_is_processed_in_arrival_order() -> None:
     seen = alive()
     seen.get(data(T0 + 2, None, 5))
     seen.get(data(T0 + 3, 2, 6))
@@ -395,7 +395,7 @@ def test_a_template_keeps_the_members_that_data_leaves_out() -> None:
     assert [one.value for one in value.metrics] == [1, 8]
 
 
-def test_a_birth_after_the_clock_was_set_back_names_the_data_that_follows() -> None:
+def test_aliases_of_a_birth_apply_after_the_clock_was_set_back() -> None:
     seen, at = Seen(nbirth(T0)), T0 - 3_600_000
     seen.get(nbirth(at, metrics=[metric("load", 1)]))
     (told,) = seen.get(data(at + 1, 1, 7))

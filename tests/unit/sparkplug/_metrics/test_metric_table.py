@@ -25,20 +25,20 @@ def test_bd_seq_is_read_whatever_its_datatype() -> None:
     assert bd_seq_of([]) is None
 
 
-def test_a_rebirth_is_asked_for_by_true_alone() -> None:
+def test_only_boolean_true_requests_a_rebirth() -> None:
     assert asks_rebirth([Metric("x"), Metric("Node Control/Rebirth", value=True)])
     assert not asks_rebirth([Metric("Node Control/Rebirth", value=False)])
     assert not asks_rebirth([Metric("Node Control/Rebirth", value=1)])
     assert not asks_rebirth([Metric("Node Control/rebirth", value=True)])
 
 
-def test_names_that_cannot_be_told_apart() -> None:
+def test_duplicate_and_missing_metric_names_are_reported() -> None:
     assert name_fault([Metric("a"), Metric("A")]) is None
     assert name_fault([Metric("a"), Metric("a")]) == "two metrics are named 'a'"
     assert name_fault([Metric(None, 4)]) == name_fault([Metric("")]) == "a metric has no name"
 
 
-def test_an_update_takes_value_time_and_properties() -> None:
+def test_update_sets_value_timestamp_and_properties() -> None:
     current = Metric("a", 1, 10, DataType.Int32, 5, properties=PropertySet())
     update(current, Metric(None, 1, None, 0, None, is_null=True), 20)
     assert current == Metric("a", 1, 20, DataType.Int32, None, is_null=True, properties=PropertySet())
@@ -47,7 +47,7 @@ def test_an_update_takes_value_time_and_properties() -> None:
     assert (current.value, current.is_null, current.timestamp, current.properties) == (6, False, 15, other)
 
 
-def test_a_template_in_data_changes_the_members_that_it_holds() -> None:
+def test_template_update_changes_only_the_members_it_contains() -> None:
     whole = Template("1", [Metric("x", value=1), Metric("y", value=2)], [Parameter("p", 3, 1)], "T")
     current = Metric("t", datatype=DataType.Template, value=whole)
     update(current, Metric("t", datatype=DataType.Template, value=Template(None, [Metric("y", value=3)], [], None)), 1)

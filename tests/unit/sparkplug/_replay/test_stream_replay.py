@@ -63,7 +63,7 @@ class Rig:
         return self
 
 
-def test_in_order_sends_births_history_births() -> None:
+def test_in_order_mode_sends_births_then_history_then_current_births() -> None:
     rig = Rig(live_first=False).after_delivery()
     rig.source.data(times=2)
     rig.node.start(1, T0)
@@ -110,7 +110,7 @@ def test_a_node_that_died_in_the_outage_shows_no_live_value() -> None:
     assert rig.node.finished
 
 
-def test_a_dead_device_is_born_for_its_history_without_stopping_the_node() -> None:
+def test_dead_device_gets_a_dbirth_for_its_history_and_the_node_stays_online() -> None:
     rig = Rig().after_delivery()
     rig.source.data()
     rig.source.death("plc")
@@ -141,7 +141,7 @@ def test_the_first_messages_of_a_new_node_wait_for_its_session_and_stay_live() -
     assert [(one.seq, one.metrics[0].is_historical) for one in sent] == [(0, False), (1, False), (2, False)]
 
 
-def test_a_rebirth_request_rewinds_but_not_for_ever() -> None:
+def test_rewinds_caused_by_rebirth_requests_are_limited() -> None:
     rig = Rig().after_delivery()
     rig.node.start(1, T0)
     rig.source.data()
@@ -158,7 +158,7 @@ def test_a_rebirth_request_rewinds_but_not_for_ever() -> None:
     assert rig.node.unrepeated == 3
 
 
-def test_rebirth_requests_with_nothing_to_repeat_do_not_use_up_the_rewinds() -> None:
+def test_rebirth_requests_with_nothing_to_resend_do_not_count_as_rewinds() -> None:
     rig = Rig().after_delivery()
     rig.node.start(1, T0)
     for _ in range(REWINDS_MAX):
@@ -181,7 +181,7 @@ def test_history_that_raises_does_not_block_the_rest(monkeypatch: pytest.MonkeyP
     assert [record.offset for record, _ in rig.replay.failed] == [3]
 
 
-def test_sessions_shorter_than_the_window_make_progress() -> None:
+def test_sessions_shorter_than_the_replay_window_make_progress() -> None:
     rig = Rig()
     rig.source.data(times=5)
     for session in range(3):
@@ -214,7 +214,7 @@ def test_a_birth_beyond_the_limits_is_refused_with_its_data(monkeypatch: pytest.
     assert [record.offset for record, _ in rig.replay.refused + rig.node.refused] == [3, 4]
 
 
-def test_a_dead_node_makes_room_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dead_node_is_evicted_at_the_node_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "NODES_MAX", 1)
     rig = Rig().after_delivery()
     other = Source("m", rig.source.publish, lambda: T0)
@@ -300,7 +300,7 @@ def test_a_birth_that_was_evicted_before_it_was_reread_is_not_replaced_by_an_old
         assert [record.offset for record, _ in rig.node.refused] == ([] if stored else [birth.offset + 1])
 
 
-def test_a_silence_without_a_death_is_replayed_as_an_offline_period() -> None:
+def test_source_lost_without_a_death_is_replayed_as_an_offline_period() -> None:
     rig = Rig().after_delivery()
     rig.node.source_lost(T0 + 7, left=True)
     rig.source.births()
@@ -310,7 +310,7 @@ def test_a_silence_without_a_death_is_replayed_as_an_offline_period() -> None:
     assert rig.host.last == rig.source.latest
 
 
-def test_probes_let_the_host_notice_that_it_missed_the_end_of_a_dead_nodes_backlog() -> None:
+def test_ndata_probes_reveal_a_missed_backlog_end_of_a_dead_node() -> None:
     rig = Rig().after_delivery()
     rig.source.data(times=3)
     rig.source.death(None)
@@ -333,7 +333,7 @@ def test_payload_timestamps_are_kept_on_request() -> None:
     assert [message.timestamp - T0 for _, message in rig.host.messages[:4]] == [0, 1, 2, 3]
 
 
-def test_next_server_is_not_for_the_source() -> None:
+def test_next_server_command_is_not_forwarded_to_the_source_node() -> None:
     rig = Rig()
     rig.source.layout[None][NEXT_SERVER] = 9
     rig.source.births()
@@ -345,7 +345,7 @@ def test_next_server_is_not_for_the_source() -> None:
 @pytest.mark.parametrize(
     ("origin", "alias", "doubts"), [(Origin.UNSURE, 3, 1), (Origin.UNSURE, 2, 0), (Origin.EARLIER, 3, 0)]
 )
-def test_new_aliases_call_an_unverified_backlog_before_them_into_question(origin, alias, doubts):
+def test_changed_aliases_flag_the_earlier_unverified_backlog_as_doubtful(origin, alias, doubts):
     rig = Rig()
     store = rig.source.publish
     rig.source.publish = lambda *message: rig.log.append(Record(len(rig.log) + 1, *message, T0, True, origin, 2))

@@ -1,21 +1,21 @@
 from sparkplug._replay.window import ReplayWindow
 
 
-def test_a_position_is_safe_once_the_host_has_outlived_its_confirmation() -> None:
+def test_offset_is_safe_once_the_host_is_seen_a_window_after_the_ack() -> None:
     window = ReplayWindow(10_000)
     window.confirmed(5, 1000)
     window.confirmed(9, 3000)
     assert [window.host_seen(at) for at in (10_999, 11_000, 12_999, 13_000)] == [0, 5, 5, 9]
 
 
-def test_time_without_news_of_the_host_does_not_count() -> None:
+def test_replay_window_pauses_while_the_host_state_is_unknown() -> None:
     window = ReplayWindow(10_000)
     window.confirmed(5, 1000)
     window.postpone(60_000)
     assert [window.host_seen(at) for at in (70_000, 71_000)] == [0, 5]
 
 
-def test_a_lost_host_voids_the_confirmations() -> None:
+def test_losing_the_host_discards_pending_confirmations() -> None:
     window = ReplayWindow(10_000)
     window.confirmed(5, 1000)
     window.clear()

@@ -21,13 +21,13 @@ def test_alias_is_resolved_by_the_birth_of_its_time() -> None:
     assert found.then("d", None) is None
 
 
-def test_a_birth_of_another_time_is_not_in_force() -> None:
+def test_historical_birth_does_not_replace_the_current_birth() -> None:
     found = epochs((20, "b", True), (10, "a", False), (30, "c", False))
     assert [name_at(found, at) for at in (15, 35, None)] == ["a", "c", "b"]
     assert name_at(epochs((10, "a", False)), None) == "a"
 
 
-def test_the_same_birth_again_is_kept_once_and_few_are_kept() -> None:
+def test_birth_history_is_deduplicated_and_bounded() -> None:
     found = epochs((10, "a", True), (10, "a", True), *((20 + n, "b", False) for n in range(EPOCHS_MAX + 2)))
     assert len(list(found)) == EPOCHS_MAX
     assert [birth.at for birth in found][-1] == 10
@@ -36,6 +36,6 @@ def test_the_same_birth_again_is_kept_once_and_few_are_kept() -> None:
     assert current.at == 10
 
 
-def test_a_time_that_two_births_share_names_nothing() -> None:
+def test_alias_is_unresolved_at_a_time_covered_by_two_births() -> None:
     found = epochs((20, "a", True), (10, "b", True))
     assert [name_at(found, at) for at in (15, 25, None)] == ["b", None, "b"]

@@ -41,7 +41,7 @@ class Rig:
         return [f"{levels[2]} {levels[4]}" for levels in said]
 
 
-def test_births_are_done_before_there_is_a_session_and_values_wait_for_one() -> None:
+def test_births_complete_without_a_session_but_values_wait_for_one() -> None:
     rig = Rig()
     rig.put(Kind.DATA, "a", 1)
     assert rig.advance() == []
@@ -51,7 +51,7 @@ def test_births_are_done_before_there_is_a_session_and_values_wait_for_one() -> 
     assert rig.advance() == ["DDATA a"]
 
 
-def test_a_device_that_waits_to_die_goes_first() -> None:
+def test_device_with_a_pending_death_is_sent_first() -> None:
     rig = Rig(rate=1)
     rig.born()
     for name, key in (("a", 1), ("b", 2)):
@@ -62,7 +62,7 @@ def test_a_device_that_waits_to_die_goes_first() -> None:
     assert rig.advance(T0 + 1000) == ["DDATA a"]
 
 
-def test_a_message_is_settled_when_all_its_parts_are_confirmed() -> None:
+def test_message_completes_when_all_its_parts_are_acknowledged() -> None:
     rig = Rig()
     rig.born()
     assert rig.out.begin(1)

@@ -29,7 +29,7 @@ def test_template_references_round_trip() -> None:
     assert not is_definition(inner)
 
 
-def test_other_metrics_are_as_they_were() -> None:
+def test_non_template_metrics_are_unchanged() -> None:
     one = metric("Axis", 1)
     assert to_own(one, ID) is one
     assert replace(one) == to_source(one, ID)

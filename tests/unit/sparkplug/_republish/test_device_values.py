@@ -75,14 +75,14 @@ def test_data_cannot_add_properties_without_limit(current) -> None:
 
 
 @pytest.mark.parametrize("current", [reborn, replayed])
-def test_a_null_instance_keeps_its_members_and_data_adds_none(current) -> None:
+def test_null_template_instance_keeps_its_members_and_data_adds_none(current) -> None:
     a, b, c = (M(name=name, datatype=3, int_value=1) for name in "abc")
     data = [M(name="pump", is_null=True), pump(M(name="b", int_value=2), c)]
     (metric,) = current([message("NBIRTH", pump(a, b)), *(message("NDATA", one) for one in data)])
     assert [(one.name, one.int_value) for one in metric.template_value.metrics] == [("a", 1), ("b", 2)]
 
 
-def test_a_vendor_quality_ends_with_its_value() -> None:
+def test_vendor_quality_is_reset_by_the_next_value() -> None:
     messages = [message("NBIRTH", level(unit=1)), message("NDATA", level(Quality=24))]
     assert reborn(messages)[0].properties == level(unit=1, Quality=0, VendorQuality=24).properties
     messages.append(message("NDATA", M(name="level", int_value=2)))
@@ -95,7 +95,7 @@ def test_a_member_of_another_datatype_does_not_prevent_the_birth() -> None:
     assert (metric.name, metric.is_null) == ("pump", True)
 
 
-def test_the_republisher_s_node_shows_current_values() -> None:
+def test_republisher_node_shows_current_values() -> None:
     messages = [message("NBIRTH", level()), message("NDATA", M(name="level", int_value=7))]
     assert republished(messages).node.devices["g:e"].metrics["level"].value == 7
     assert republished(messages).node.source("g:e").metrics["level"].value == 7

@@ -27,7 +27,7 @@ def will_of(message: Publish, delivery: Publish, reason: int | None = None) -> l
     return [Connected("w", T0, 5, True, message), Disconnected("w", T0, reason), got(delivery)]
 
 
-def test_a_broker_that_conforms_and_is_aware() -> None:
+def test_conforming_sparkplug_aware_broker_passes() -> None:
     seen: list[Observation] = [sent(one) for one in (QOS0, QOS1, KEPT)]
     seen += [got(QOS0), got(QOS1), got(KEPT)]
     last = Publish("w", b"gone", 1, True)
@@ -45,7 +45,7 @@ def test_a_broker_that_conforms_and_is_aware() -> None:
     }
 
 
-def test_broker_violations() -> None:
+def test_broker_violations_fail_their_requirements() -> None:
     assert failed([sent(QOS0), got(replace(QOS0, qos=1))]) == {f"{PLAIN}-qos1"}
     assert failed([sent(KEPT), got(replace(KEPT, payload=b"other"))]) == {f"{PLAIN}-retained"}
     birth = nbirth()
@@ -65,14 +65,14 @@ def test_replaced_retained_message_may_still_be_in_transit() -> None:
         )
 
 
-def test_published_messages_are_not_remembered_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_remembered_published_messages_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sparkplug.check.broker._RECENT_MAX", 2)
     others = [sent(Publish(topic, b"", 0, False)) for topic in "ab"]
     assert f"{PLAIN}-qos0" in judged([sent(QOS0), others[0], got(QOS0)])[Outcome.PASS]
     assert f"{PLAIN}-qos0" in judged([sent(QOS0), *others, got(QOS0)])[Outcome.NOT_EXERCISED]
 
 
-def test_wills() -> None:
+def test_will_message_delivery_is_checked() -> None:
     last = Publish("w", b"gone", 1, False)
     assert f"{PLAIN}-will-messages" in judged(will_of(last, last))[Outcome.PASS]
     assert f"{PLAIN}-will-messages" in judged(will_of(last, last, 4))[Outcome.PASS]
@@ -80,7 +80,7 @@ def test_wills() -> None:
     assert f"{PLAIN}-will-messages" in judged(will_of(last, replace(last, payload=b"x")))[Outcome.NOT_EXERCISED]
 
 
-def test_a_death_with_the_time_of_its_delivery() -> None:
+def test_ndeath_timestamp_is_checked_against_delivery_time() -> None:
     last = will()
     for shift, outcome in ((5, Outcome.PASS), (-3_600_000, Outcome.FAIL)):
         stamped = replace(last, payload=stamp_death(last.topic, last.payload, T0 + shift))

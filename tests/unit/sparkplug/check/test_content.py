@@ -44,11 +44,11 @@ def test_conforming_session_passes() -> None:
         ('name: "x" timestamp: 1700007200000 datatype: 3 int_value: 1', {"payloads-metric-timestamp-in-UTC"}),
     ],
 )
-def test_metrics_of_births(text: str, ids: set[str]) -> None:
+def test_invalid_birth_metrics_fail_their_requirements(text: str, ids: set[str]) -> None:
     assert ids <= with_birth(text)
 
 
-def test_an_alias_of_the_node_is_not_for_its_device() -> None:
+def test_device_reusing_a_node_alias_fails_alias_uniqueness() -> None:
     seen = session()
     seen[3] = published(dbirth(T0, 1, metrics=[metric("temp", 1)]))
     assert failed(seen) == {"payloads-alias-uniqueness"}
@@ -82,16 +82,16 @@ def test_an_alias_of_the_node_is_not_for_its_device() -> None:
         (data(T0 - 1, 2, 21, device="d", alias=2), {"operational-behavior-data-publish-dbirth-order"}),
     ],
 )
-def test_metrics_of_data(message: Message, ids: set[str]) -> None:
+def test_invalid_data_metrics_fail_their_requirements(message: Message, ids: set[str]) -> None:
     assert ids <= after_births(message)
 
 
-def test_historical_values_are_exempt_from_the_order() -> None:
+def test_historical_values_are_exempt_from_timestamp_ordering() -> None:
     assert after_births(data(T0 - 1, 2, 11, historical=True)) <= {"payloads-timestamp-in-UTC"}
 
 
 @pytest.mark.parametrize("type", ["NBIRTH", "NDATA", "DDATA", "DBIRTH", "DDEATH", "NCMD", "DCMD"])
-def test_the_time_of_sending(type: str) -> None:
+def test_payload_timestamp_must_be_present_and_in_utc(type: str) -> None:
     device = "d" if type.startswith("D") else None
     assert f"payloads-{type.lower()}-timestamp" in after_births((topic(type, device), b""))
     late = written(type, "timestamp: 1699990000000", device)
@@ -106,23 +106,23 @@ def test_the_time_of_sending(type: str) -> None:
         ('alias: 1 string_value: "x"', {"ncmd-metric-value"}),
     ],
 )
-def test_commands(text: str, ids: set[str]) -> None:
+def test_invalid_command_metrics_fail_their_requirements(text: str, ids: set[str]) -> None:
     found = after_births(written("NCMD", f"timestamp: 1700000000000 metrics {{ {text} }}"))
     assert {f"operational-behavior-data-commands-{id}" for id in ids} <= found
 
 
-def test_a_rebirth_asked_of_a_device_is_none() -> None:
+def test_rebirth_request_in_a_dcmd_fails() -> None:
     text = 'timestamp: 1700000000000 metrics { name: "Node Control/Rebirth" boolean_value: true }'
     ids = after_births(written("DCMD", text, "d"))
     assert "operational-behavior-data-commands-ncmd-rebirth-verb" in ids
 
 
-def test_commands_with_a_seq_or_without_metrics() -> None:
+def test_commands_with_a_seq_or_without_metrics_fail() -> None:
     found = after_births(written("NCMD", "timestamp: 1700000000000 seq: 1"), written("DCMD", "seq: 1", "d"))
     assert {"payloads-ncmd-seq", "payloads-dcmd-seq", "topics-ncmd-payload", "topics-dcmd-payload"} <= found
 
 
-def test_bytes_that_are_no_payload() -> None:
+def test_undecodable_payload_fails_only_in_a_published_command() -> None:
     assert read(b"\xff") is None
     assert "topics-ncmd-payload" in after_births((topic("NCMD"), b"\xff"))
     assert after_births((topic("NDATA"), b"\xff")) == set()
@@ -130,7 +130,7 @@ def test_bytes_that_are_no_payload() -> None:
     assert failed(seen) == set()
 
 
-def test_names_that_are_no_text_do_not_stop_the_checker() -> None:
+def test_invalid_utf8_names_do_not_stop_the_checker() -> None:
     broken = nbirth(metrics=[Metric("x", None, T0, 3, 1)])
     message = broken[0], broken[1].replace(b"\x0a\x01x", b"\x0a\x01\xff")
     assert message != broken

@@ -66,7 +66,7 @@ def said(online: bool, at: int, where: str = STATE) -> Message:
         ({"will": Publish(*changed(ndeath(), 'metrics { name: "x" }'), 1, False)}, {"topics-ndeath-payload"}),
     ],
 )
-def test_connect(change: dict[str, object], ids: set[str]) -> None:
+def test_invalid_edge_node_connect_fails_its_requirements(change: dict[str, object], ids: set[str]) -> None:
     assert ids <= failed([connected(**change)])  # type: ignore[arg-type]
 
 
@@ -106,7 +106,7 @@ def test_bd_seq_grows_with_each_connect() -> None:
         ),
     ],
 )
-def test_nbirth(birth: Message, ids: set[str]) -> None:
+def test_invalid_nbirth_fails_its_requirements(birth: Message, ids: set[str]) -> None:
     seen = session()
     seen[2] = published(birth)
     assert ids <= failed(seen)
@@ -126,7 +126,7 @@ def test_nbirth(birth: Message, ids: set[str]) -> None:
         (ndeath(1), {"payloads-ndeath-bdseq"}),
     ],
 )
-def test_messages_after_the_births(message: Message, ids: set[str]) -> None:
+def test_invalid_messages_after_the_births_fail_their_requirements(message: Message, ids: set[str]) -> None:
     assert ids <= failed(session(published(message)))
 
 
@@ -135,7 +135,7 @@ def test_seq_wraps_from_255_to_0() -> None:
     assert failed(session(*values)) == set()
 
 
-def test_the_order_of_births_and_data() -> None:
+def test_wrong_order_of_births_and_data_fails() -> None:
     first = session()[:2]
     assert "principles-birth-certificates-order" in failed([*first, published(data(T0, 0, 1))])
     assert "payloads-ndata-order" in failed([*first, published(data(T0, 0, 1))])
@@ -155,19 +155,19 @@ def test_the_order_of_births_and_data() -> None:
         ((NCMD, ("spBv1.0/g/DCMD/e/other", 1)), "message-flow-device-dcmd-subscribe"),
     ],
 )
-def test_subscriptions(filters: tuple[tuple[str, int], ...], id: str) -> None:
+def test_wrong_edge_node_subscriptions_fail_their_requirements(filters: tuple[tuple[str, int], ...], id: str) -> None:
     seen = session()
     seen[1] = Subscribed("n", T0, filters)
     assert failed(seen) == {id}
 
 
-def test_two_clients_with_one_descriptor() -> None:
+def test_two_clients_with_the_same_edge_node_descriptor_fail() -> None:
     assert failed(session(published(nbirth(), client="other"))) == {
         "topic-structure-namespace-unique-edge-node-descriptor"
     }
 
 
-def test_a_rebirth_has_all_births_and_no_data_before() -> None:
+def test_rebirth_must_repeat_all_births_before_any_data() -> None:
     births = [published(nbirth(T0 + 1), T0 + 5000), published(dbirth(T0 + 1, 1), T0 + 5000)]
     asked = delivered(ASK)
     assert failed(session(asked, *births)) == set()
@@ -182,7 +182,7 @@ def test_a_rebirth_has_all_births_and_no_data_before() -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_leaving(version: int) -> None:
+def test_intentional_edge_node_disconnect_is_checked(version: int) -> None:
     death = published(ndeath(), qos=1)
     reason = 4 if version == 5 else 0
     assert failed(session(death, left(reason), version=version)) == set()
@@ -213,13 +213,13 @@ def waiting(*more: Observation, filters: tuple[tuple[str, int], ...] = ((STATE, 
         ([said(False, T0), said(True, T0 - 1)], "wait-timestamp"),
     ],
 )
-def test_a_birth_without_the_primary_host(read: list[Message], why: str) -> None:
+def test_birth_before_the_primary_host_is_online_fails(read: list[Message], why: str) -> None:
     found = failed(waiting(*(delivered(one) for one in read)))
     assert {f"{FLOW}-phid-wait", f"{FLOW}-phid-{why}", "operational-behavior-edge-node-birth-sequence-wait"} == found
     assert failed(waiting(*(delivered(one) for one in read), delivered(said(True, T0)))) == set()
 
 
-def test_each_session_reads_its_host_anew() -> None:
+def test_each_session_must_wait_for_the_primary_host_state_again() -> None:
     first = waiting(delivered(said(True, T0)), delivered(said(True, T0, "spBv1.0/STATE/other")))
     second: list[Observation] = [
         connected(1),
@@ -232,7 +232,7 @@ def test_each_session_reads_its_host_anew() -> None:
     }
 
 
-def test_a_primary_host_that_goes() -> None:
+def test_node_must_disconnect_when_its_primary_host_goes_offline() -> None:
     born = waiting(delivered(said(True, T0)))
     gone = delivered(said(False, T0 + 1))
     death = published(ndeath(), qos=1)
@@ -249,7 +249,7 @@ def test_a_primary_host_that_goes() -> None:
     assert failed([*born, stale, death, left()]) == {f"{LEFT}-timestamp"}
 
 
-def test_one_server_at_a_time() -> None:
+def test_connecting_to_two_servers_at_once_fails() -> None:
     other = replace(connected(1), server="b")
     assert failed([connected(), other]) == {f"{SERVERS}-single-server"}
     assert failed([connected(), left(), other]) == set()
@@ -272,13 +272,13 @@ def test_a_will_of_an_earlier_session_may_come_late_to_a_subscriber() -> None:
     assert failed([first, second, published(ndeath(7)), after]) == {"payloads-ndeath-bdseq"}
 
 
-def test_a_rebirth_is_seen_by_a_subscriber_too() -> None:
+def test_rebirth_is_checked_from_subscriber_traffic_alone() -> None:
     births = [published(nbirth(T0 + 1), T0 + 50), published(dbirth(T0 + 1, 1), T0 + 50)]
     seen = [published(nbirth()), published(dbirth(T0, 1)), published(ASK, client="host"), *births]
     assert {f"{REBIRTHS}-action-1", f"{REBIRTHS}-action-2"} <= judged(seen)[Outcome.PASS]
 
 
-def test_a_device_under_two_nodes_and_names_that_differ_by_case() -> None:
+def test_device_under_two_nodes_and_ids_differing_by_case_are_checked() -> None:
     one = published(dbirth(T0, 1))
     two = published(("spBv1.0/g/DBIRTH/E2/d", dbirth(T0, 1)[1]))
     three = published(("spBv1.0/g/DBIRTH/e2/d", dbirth(T0, 1)[1]))

@@ -82,7 +82,7 @@ def test_conforming_host_passes() -> None:
         ({"will": Publish(STATE, b"{}", 1, True)}, {f"{APP}-connect-will-payload", f"{APP}-death-payload"}),
     ],
 )
-def test_connect(change: dict[str, object], ids: set[str]) -> None:
+def test_invalid_host_connect_fails_its_requirements(change: dict[str, object], ids: set[str]) -> None:
     assert ids <= failed([connect(**change)])
 
 
@@ -105,7 +105,7 @@ def test_connect(change: dict[str, object], ids: set[str]) -> None:
         (Publish(*ASK, 0, False), {f"{TOPIC}-birth-message", "principles-birth-certificates-order"}),
     ],
 )
-def test_the_birth_of_a_host(birth: Publish, ids: set[str]) -> None:
+def test_invalid_host_birth_fails_its_requirements(birth: Publish, ids: set[str]) -> None:
     assert ids <= failed([connect(), SUBSCRIBED, says(birth)])
 
 
@@ -117,11 +117,11 @@ def test_the_birth_of_a_host(birth: Publish, ids: set[str]) -> None:
         ((("spBv1.0/#", 1),), set()),
     ],
 )
-def test_subscriptions(filters: tuple[tuple[str, int], ...], ids: set[str]) -> None:
+def test_host_subscriptions_are_checked(filters: tuple[tuple[str, int], ...], ids: set[str]) -> None:
     assert failed([connect(), Subscribed("h", T0, filters), says(said(True))]) == ids
 
 
-def test_leaving() -> None:
+def test_intentional_host_disconnect_is_checked() -> None:
     clean = f"{TOPIC}-death-payload-timestamp-disconnect-clean"
     assert failed(online(LEFT)) == {clean, f"{APP}-termination"}
     late = says(said(False), T0 + 3_600_000)
@@ -140,7 +140,7 @@ def test_host_corrects_a_false_offline_state() -> None:
     assert id in judged(online(says(said(False)), wrong))[Outcome.NOT_EXERCISED]
 
 
-def test_each_server_has_a_time_of_its_own() -> None:
+def test_host_state_timestamp_is_checked_per_server() -> None:
     other: list[Observation] = [
         connect(server="b"),
         replace(SUBSCRIBED, server="b"),
@@ -150,11 +150,11 @@ def test_each_server_has_a_time_of_its_own() -> None:
     assert f"{APP}-multi-server-timestamp" in judged(online())[Outcome.NOT_EXERCISED]
 
 
-def test_two_hosts_with_one_id() -> None:
+def test_two_hosts_with_the_same_id_fail() -> None:
     assert failed([*online(), replace(connect(), client="h2")]) == {f"{APP}-host-id"}
 
 
-def test_order() -> None:
+def test_host_handling_of_out_of_order_messages_is_checked() -> None:
     birth = [reads(nbirth()), reads(dbirth(T0, 1))]
     asked = says(Publish(*ASK, 0, False))
     filled = judged(online(*birth, reads(data(T0, 3, 1)), reads(data(T0, 2, 1))))[Outcome.PASS]
@@ -176,7 +176,7 @@ def test_host_handles_deaths() -> None:
     assert failed(online(*gone, replace(device, since=5))) == {f"{ACTION}-ndeath-devices-offline"}
 
 
-def test_the_death_of_a_device_is_at_its_own_time() -> None:
+def test_host_must_mark_a_device_offline_at_the_ddeath_timestamp() -> None:
     gone = [reads(nbirth()), reads(dbirth(T0, 1)), reads(ddeath(T0 + 3, 2), T0 + 9)]
     device = Marked("h", T0 + 9, ID, "d", T0 + 3, True)
     assert failed(online(*gone, device)) == set()
@@ -185,6 +185,6 @@ def test_the_death_of_a_device_is_at_its_own_time() -> None:
     assert failed([*online(), published(ddeath(T0, 2)), device]) == set()  # not delivered to it: another reason
 
 
-def test_commands() -> None:
+def test_host_commands_must_be_qos_0_and_not_retained() -> None:
     assert failed(online(says(Publish(*ASK, 0, False)))) == set()
     assert {"payloads-ncmd-qos", "payloads-ncmd-retain"} <= failed(online(says(Publish(*ASK, 1, True))))

@@ -21,5 +21,5 @@ from sparkplug.check.matching import matches
         ("$sparkplug/#", "$sparkplug/x", True),
     ],
 )
-def test_filters(name: str, topic: str, taken: bool) -> None:
+def test_topic_filters_match_the_expected_topics(name: str, topic: str, taken: bool) -> None:
     assert matches(name, topic) is taken

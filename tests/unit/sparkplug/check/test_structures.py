@@ -44,7 +44,7 @@ def prefixed(start: str, *ends: str) -> set[str]:
         ),
     ],
 )
-def test_properties(text: str, ids: set[str]) -> None:
+def test_property_set_requirements_are_checked(text: str, ids: set[str]) -> None:
     assert born(f"datatype: 3 int_value: 1 properties {{ {text} }}") == ids
 
 
@@ -64,7 +64,7 @@ def test_properties(text: str, ids: set[str]) -> None:
         ),
     ],
 )
-def test_data_sets(text: str, ids: set[str]) -> None:
+def test_data_set_requirements_are_checked(text: str, ids: set[str]) -> None:
     assert born(f"datatype: 16 dataset_value {{ {text} }}") == ids
 
 
@@ -103,18 +103,18 @@ def test_data_sets(text: str, ids: set[str]) -> None:
         ),
     ],
 )
-def test_templates(text: str, ids: set[str]) -> None:
+def test_template_requirements_are_checked(text: str, ids: set[str]) -> None:
     assert born(f"datatype: 19 template_value {{ {text} }}") - {"topics-nbirth-templates"} == ids
 
 
-def test_a_definition_is_for_the_nbirth_alone() -> None:
+def test_template_definition_is_allowed_only_in_nbirth() -> None:
     text = f"timestamp: 1700000000000 seq: 1 {DEFINITION}"
     seen = session()
     seen[3] = published(written("DBIRTH", text, "d"))
     assert failed(seen) == prefixed("template", "definition-nbirth-only")
 
 
-def test_an_instance_of_a_device_needs_its_definition_in_the_nbirth() -> None:
+def test_template_instance_in_a_dbirth_needs_its_definition_in_the_nbirth() -> None:
     metric = f'metrics {{ {HEAD} datatype: 19 template_value {{ template_ref: "T" is_definition: false {MEMBERS} }} }}'
     seen = session()
     seen[3] = published(written("DBIRTH", f"timestamp: 1700000000000 seq: 1 {metric}", "d"))
@@ -122,7 +122,7 @@ def test_an_instance_of_a_device_needs_its_definition_in_the_nbirth() -> None:
     assert failed(seen[3:]) == set()  # the NBIRTH was not seen
 
 
-def test_structures_are_not_followed_without_end() -> None:
+def test_checker_limits_template_nesting_depth() -> None:
     inner = "is_definition: true"
     for _ in range(40):
         inner = f'is_definition: true metrics {{ name: "t" datatype: 19 template_value {{ {inner} }} }}'

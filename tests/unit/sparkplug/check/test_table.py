@@ -3,7 +3,7 @@ from collections import Counter
 from sparkplug.check.table import REQUIREMENTS
 
 
-def test_every_requirement_is_there_once() -> None:
+def test_every_requirement_is_listed_once() -> None:
     assert len(REQUIREMENTS) == 299
     roles = Counter(one.role for one in REQUIREMENTS.values())
     assert roles == {

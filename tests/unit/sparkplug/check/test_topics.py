@@ -51,7 +51,7 @@ def failed(verdicts: Verdicts) -> set[str]:
         ("STATE/h", set()),
     ],
 )
-def test_topics(topic: str, ids: set[str]) -> None:
+def test_topic_requirements_are_checked(topic: str, ids: set[str]) -> None:
     verdicts = Verdicts()
     if is_ours(topic):
         check_topic(verdicts, topic)
@@ -59,7 +59,7 @@ def test_topics(topic: str, ids: set[str]) -> None:
 
 
 @pytest.mark.parametrize("type", [type for type in MessageType if type is not MessageType.NDEATH])
-def test_qos_and_retain(type: MessageType) -> None:
+def test_wrong_qos_and_retain_flag_fail_separate_requirements(type: MessageType) -> None:
     good, bad_qos, bad_retain = Verdicts(), Verdicts(), Verdicts()
     check_outside(good, type, Publish("t", b"", 0, False))
     check_outside(bad_qos, type, Publish("t", b"", 1, False))

@@ -37,7 +37,7 @@ def image(path: Path, blocks: str, tail: bytes = b"") -> Path:
     return path
 
 
-def test_zeros_are_left_out_only_where_the_old_content_does_no_harm(tmp_path: Path) -> None:
+def test_zero_blocks_are_unmapped_only_where_old_content_is_harmless(tmp_path: Path) -> None:
     file = image(tmp_path / "image", "x00x0000x0", b"end")
     whole = write_bmap(file, tmp_path / "whole")
     assert whole.extents == [Extent(0, 10 * BLOCK_BYTES + 3, hashlib.sha256(file.read_bytes()).hexdigest())]
@@ -50,7 +50,7 @@ def test_zeros_are_left_out_only_where_the_old_content_does_no_harm(tmp_path: Pa
     assert some.mapped_bytes == 7 * BLOCK_BYTES + 3
 
 
-def test_what_is_written_is_read_back(tmp_path: Path) -> None:
+def test_block_map_round_trips(tmp_path: Path) -> None:
     file = image(tmp_path / "image", "x0000x", b"tail")
     made = write_bmap(file, tmp_path / "image.bmap", [(BLOCK_BYTES, 4 * BLOCK_BYTES)])
     assert read_bmap(tmp_path / "image.bmap") == made
@@ -61,7 +61,7 @@ def test_what_is_written_is_read_back(tmp_path: Path) -> None:
     assert (tmp_path / "again").read_text() == text
 
 
-def test_a_map_that_bmaptool_wrote(tmp_path: Path) -> None:
+def test_block_map_written_by_bmaptool_is_read(tmp_path: Path) -> None:
     file = tmp_path / "map"
     file.write_text(foreign())
     found = read_bmap(file)
@@ -102,7 +102,7 @@ def test_damaged_map_gives_a_one_line_error(tmp_path: Path, text: str, said: str
     assert "\n" not in str(refused.value)
 
 
-def test_the_map_beside_an_image(tmp_path: Path) -> None:
+def test_block_map_is_found_next_to_its_image(tmp_path: Path) -> None:
     assert beside(tmp_path / "a.img.zst") is None
     (tmp_path / "a.img.bmap").touch()
     assert beside(tmp_path / "a.img.zst") == tmp_path / "a.img.bmap"

@@ -72,7 +72,7 @@ def test_mounted_and_fixed_disks_need_force() -> None:
         refuse(disk, GIB, True, "")
 
 
-def test_refusals_that_force_cannot_override() -> None:
+def test_force_does_not_override_size_write_protection_and_type_checks() -> None:
     stick = one(row("sdd"))
     assert refused(stick, 8 * GIB + 1, True) == "/dev/sdd: too small, 8.0 GiB for an image of 8.0 GiB"
     refuse(stick, 8 * GIB, False, "")
@@ -90,7 +90,7 @@ def test_flashable_disks_are_listed() -> None:
     assert found[1].shown() == "no model, 8.0 GiB, 0xbe000000"
 
 
-def test_older_versions_of_lsblk() -> None:
+def test_output_of_older_lsblk_versions_is_parsed() -> None:
     old = row("sdb", rm="1", ro="0", hotplug="0", size=str(8 * GIB), tran=None, mountpoint="/mnt")
     del old["mountpoints"]
     disk = one(old)
@@ -99,7 +99,7 @@ def test_older_versions_of_lsblk() -> None:
         disks("nonsense")
 
 
-def test_a_file_is_no_device(tmp_path: Path) -> None:
+def test_regular_file_is_not_treated_as_a_device(tmp_path: Path) -> None:
     assert not is_device(tmp_path / "new")
     (tmp_path / "there").touch()
     assert not is_device(tmp_path / "there")
@@ -110,6 +110,6 @@ def test_a_file_is_no_device(tmp_path: Path) -> None:
         is_device(Path("/dev/sdzz"))
 
 
-def test_device_unknown_to_lsblk(tmp_path: Path) -> None:
+def test_device_unknown_to_lsblk_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(DiskError, match="lsblk"):
         facts(tmp_path)

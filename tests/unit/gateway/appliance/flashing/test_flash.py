@@ -37,7 +37,7 @@ def bmap(image: Path) -> Bmap:
     return write_bmap(image, image.with_name("image.bmap"), [(3 * MIB, 4 * MIB)])
 
 
-def test_flash_into_a_file(image: Path, tmp_path: Path) -> None:
+def test_image_can_be_flashed_to_a_file(image: Path, tmp_path: Path) -> None:
     target = tmp_path / "target"
     target.write_bytes(b"longer" * 3 * MIB)
     steps: list[tuple[str, int, int]] = []
@@ -52,7 +52,7 @@ def test_flash_into_a_file(image: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("count", [1, HEAD_BYTES, HEAD_BYTES + 1, HEAD_BYTES + CHUNK_BYTES])
-def test_sizes_at_the_edges(tmp_path: Path, count: int) -> None:
+def test_images_of_boundary_sizes_are_flashed_exactly(tmp_path: Path, count: int) -> None:
     (tmp_path / "image").write_bytes(os.urandom(count))
     flash(tmp_path / "image", None, tmp_path / "target", False, quiet)
     assert (tmp_path / "target").read_bytes() == (tmp_path / "image").read_bytes()
@@ -66,7 +66,7 @@ def test_only_mapped_blocks_are_written(image: Path, bmap: Bmap, tmp_path: Path)
     assert target.stat().st_blocks * 512 < 7 * MIB
 
 
-def test_compressed_image_with_block_map(image: Path, bmap: Bmap, tmp_path: Path) -> None:
+def test_compressed_image_is_flashed_with_a_block_map(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     packed = tmp_path / "image.gz"
     packed.write_bytes(gzip.compress(image.read_bytes()))
     steps: list[tuple[str, int, int]] = []
@@ -76,7 +76,7 @@ def test_compressed_image_with_block_map(image: Path, bmap: Bmap, tmp_path: Path
     assert steps[0] == ("write", 0, 6 * MIB + 3)
 
 
-def test_flash_to_a_disk(image: Path, bmap: Bmap, tmp_path: Path) -> None:
+def test_image_can_be_flashed_to_a_disk(image: Path, bmap: Bmap, tmp_path: Path) -> None:
     backing = tmp_path / "disk"
     old = os.urandom(16 * MIB)
     backing.write_bytes(old)
@@ -102,7 +102,7 @@ def test_busy_disk_is_refused(image: Path, tmp_path: Path) -> None:
     assert (tmp_path / "disk").read_bytes() == bytes(16 * MIB)
 
 
-def test_a_disk_that_turns_out_too_small(image: Path, tmp_path: Path) -> None:
+def test_disk_found_too_small_during_flashing_is_left_unbootable(image: Path, tmp_path: Path) -> None:
     """A packed image says how large it is at its end only."""
     packed = tmp_path / "image.gz"
     packed.write_bytes(gzip.compress(image.read_bytes()))

@@ -62,7 +62,7 @@ def test_damaged_image_is_refused(tmp_path: Path, packing: str, fault: str) -> N
     assert "\n" not in str(refused.value)
 
 
-def test_missing_image(tmp_path: Path) -> None:
+def test_missing_or_empty_image_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(ImageError, match="No such file"):
         Unpacked(tmp_path / "none")
     (tmp_path / "empty").touch()
@@ -70,7 +70,7 @@ def test_missing_image(tmp_path: Path) -> None:
         Unpacked(tmp_path / "empty")
 
 
-def test_through_a_pipe(tmp_path: Path) -> None:
+def test_image_can_be_read_from_a_pipe(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     writer = threading.Thread(target=pipe.write_bytes, args=(gzip.compress(DATA),))
@@ -83,7 +83,7 @@ def test_through_a_pipe(tmp_path: Path) -> None:
 
 @zstd_here
 @pytest.mark.parametrize("count", [100, 300, 70_000, 300_000])
-def test_the_size_in_the_header_of_zstd(tmp_path: Path, count: int) -> None:
+def test_image_size_is_read_from_the_zstd_header(tmp_path: Path, count: int) -> None:
     path = packed(tmp_path, "zst", os.urandom(count))
     assert zstd_content_bytes(path.read_bytes()[:18]) == count
     streamed = subprocess.run(["zstd", "-qc"], input=os.urandom(count), capture_output=True, check=True).stdout

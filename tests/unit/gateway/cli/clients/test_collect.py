@@ -136,7 +136,7 @@ async def test_waits_for_the_broker_to_start(tmp_path: Path) -> None:
         broker.kill9()
 
 
-async def test_a_stop_without_a_broker_is_no_failure(tmp_path: Path) -> None:
+async def test_interrupt_without_a_broker_exits_with_0(tmp_path: Path) -> None:
     process = started("t/#", "-o", tmp_path / "m.db", "-p", free_port())
     line = await asyncio.to_thread(lambda: process.stderr.readline())  # type: ignore[union-attr]
     assert "cannot connect" in line
@@ -155,7 +155,7 @@ def test_warns_if_the_broker_does_not_keep_the_session(forebay: Forebay, tmp_pat
         assert code == 0 and err.startswith("forebay: the broker has no session for this client")
 
 
-def test_mistakes_are_named(forebay: Forebay, tmp_path: Path) -> None:
+def test_usage_errors_give_one_line_and_exit_code_2(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "m.jsonl").write_text("no json\n")
     for arguments, text in (
         (["-o", "m.txt"], "m.txt: expected a name that ends in .db"),
@@ -168,7 +168,7 @@ def test_mistakes_are_named(forebay: Forebay, tmp_path: Path) -> None:
         assert (code, out) == (2, "") and text in err and err.count("\n") == 1, err
 
 
-def test_a_refusal_is_named(forebay: Forebay, tmp_path: Path) -> None:
+def test_refused_connection_is_reported_with_its_reason(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data", {"allow_anonymous": "false"}) as broker:
         code, out, err = forebay("collect", "t/#", "-o", "m.db", "-p", str(broker.port))
         assert (code, out) == (1, "") and "connection refused (not authorized" in err

@@ -30,7 +30,7 @@ def collector(broker: Broker, count: int, qos: int = 1) -> tuple[str, ...]:
 
 
 @pytest.mark.parametrize("qos", [1, 2])
-def test_store_and_forward_over_a_crash(forebay: Forebay, broker: Broker, qos: int) -> None:
+def test_queued_messages_survive_a_broker_crash(forebay: Forebay, broker: Broker, qos: int) -> None:
     assert forebay(*collector(broker, 0, qos)) == (0, "", "")
     lines = "".join(f"{i}\n" for i in range(300))
     assert forebay("pub", "t/a", "-p", str(broker.port), "-q", str(qos), stdin=lines.encode()) == (0, "", "")
@@ -40,7 +40,7 @@ def test_store_and_forward_over_a_crash(forebay: Forebay, broker: Broker, qos: i
     assert first.out + second.out == lines
 
 
-def test_one_message_and_its_topic(forebay: Forebay, broker: Broker) -> None:
+def test_verbose_sub_prints_topic_and_payload(forebay: Forebay, broker: Broker) -> None:
     forebay(*collector(broker, 0))
     assert forebay("pub", "t/ä", "grün", "-p", str(broker.port)) == (0, "", "")
     assert forebay(*collector(broker, 1), "-v").out == "t/ä grün\n"
@@ -56,7 +56,7 @@ def test_messages_as_json_can_be_published_again(forebay: Forebay, broker: Broke
     assert forebay(*collector(broker, 1), "-v").out == "t/ä grün\n"
 
 
-def test_a_retained_message(forebay: Forebay, broker: Broker) -> None:
+def test_retained_message_reaches_a_later_subscriber(forebay: Forebay, broker: Broker) -> None:
     forebay("pub", "t/r", "last", "--retain", "-p", str(broker.port))
     assert forebay("sub", "t/r", "-n", "1", "-w", "10", "-p", str(broker.port)).out == "last\n"
 
@@ -65,7 +65,7 @@ def test_sub_exits_after_its_time_limit(forebay: Forebay, broker: Broker) -> Non
     assert forebay("sub", "t/#", "-w", "0.2", "-p", str(broker.port)) == (0, "", "")
 
 
-def test_users(forebay: Forebay, tmp_path: Path) -> None:
+def test_clients_log_in_with_user_and_password_file(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "secret").write_text("right\n")
     (tmp_path / "wrong").write_text("wrong\n")
     forebay("user", "add", "anna", "--password-file", "secret", "--data-dir", "data")
@@ -79,7 +79,7 @@ def test_users(forebay: Forebay, tmp_path: Path) -> None:
             assert err.count("\n") == 1
 
 
-def test_no_broker_listening(forebay: Forebay) -> None:
+def test_unreachable_broker_gives_a_one_line_error(forebay: Forebay) -> None:
     port = str(free_port())
     for arguments in (("pub", "t", "x", "-p", port), ("sub", "t", "-p", port)):
         code, out, err = forebay(*arguments)
@@ -98,14 +98,14 @@ def test_no_broker_listening(forebay: Forebay) -> None:
         (("sub", "t", "--persistent", "--id", "a", "--expiry", "soon"), '--expiry "soon": expected seconds'),
     ],
 )
-def test_bad_usage(forebay: Forebay, arguments: tuple[str, ...], expected: str) -> None:
+def test_bad_usage_gives_one_line_and_exit_code_2(forebay: Forebay, arguments: tuple[str, ...], expected: str) -> None:
     code, out, err = forebay(*arguments)
     assert (code, out) == (2, "")
     assert expected in err
     assert err.count("\n") == 1
 
 
-def test_a_message_that_could_not_be_printed_stays(forebay: Forebay, broker: Broker) -> None:
+def test_message_that_could_not_be_printed_stays_queued(forebay: Forebay, broker: Broker) -> None:
     """The output is a pipe whose reader has gone: nothing is acknowledged, the next one gets it."""
     forebay(*collector(broker, 0))
     forebay("pub", "t", "x", "-p", str(broker.port))
@@ -125,7 +125,7 @@ def test_a_message_that_could_not_be_printed_stays(forebay: Forebay, broker: Bro
     assert forebay(*collector(broker, 1)).out == "x\n"
 
 
-def test_garbage_instead_of_a_broker(forebay: Forebay) -> None:
+def test_non_mqtt_server_gives_one_line_and_exit_code_3(forebay: Forebay) -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()

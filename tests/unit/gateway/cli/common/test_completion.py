@@ -40,7 +40,7 @@ def test_client_ids_with_shell_characters_are_omitted(complete: Complete, tmp_pa
     assert complete(line) == [], "nobody answers"
 
 
-def test_users_and_uplinks(complete: Complete, forebay: Forebay, tmp_path: Path) -> None:
+def test_user_and_uplink_names_are_completed(complete: Complete, forebay: Forebay, tmp_path: Path) -> None:
     assert complete("forebay user remove ") == []
     assert forebay("user", "role", "ann", "device").code == 0
     assert complete("forebay user remove ") == ["ann"]
@@ -51,7 +51,7 @@ def test_users_and_uplinks(complete: Complete, forebay: Forebay, tmp_path: Path)
     assert complete(f"forebay uplink test -c {file} ") == []
 
 
-def test_settings_and_boards(complete: Complete) -> None:
+def test_setting_and_board_names_are_completed(complete: Complete) -> None:
     assert complete("forebay config get mqtt.max_infl") == ["mqtt.max_inflight"]
     assert complete("forebay config set durability=os mqtt.max_infl") == ["mqtt.max_inflight="]
     assert complete("forebay run --set mqtt.max_infl") == ["mqtt.max_inflight="]

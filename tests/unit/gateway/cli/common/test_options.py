@@ -7,7 +7,7 @@ import pytest
 from gateway.cli.common.options import settings_from
 
 
-def test_options_win_over_everything(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_options_override_all_other_setting_sources(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FOREBAY_LISTEN", "h:1")
     monkeypatch.setenv("FOREBAY_DATA_DIR", "/env")
     settings = settings_from(None, "/option", ["h:2", "h:3"], ["mqtt.max_inflight=5", "data_dir=/set"])
@@ -17,7 +17,7 @@ def test_options_win_over_everything(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert settings_from(None, None).listen == [("h", 1)]
 
 
-def test_notes_go_to_the_error_output(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_setting_warnings_go_to_stderr(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setenv("FOREBAY_DURABILTY", "os")
     settings_from(None, None)
     assert capsys.readouterr().err == (

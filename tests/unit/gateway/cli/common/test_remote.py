@@ -63,7 +63,7 @@ def far(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Far]:
             assert file.read_text().strip() not in broker.log()
 
 
-def test_the_commands_as_processes(far: Far) -> None:
+def test_remote_commands_work_as_separate_processes(far: Far) -> None:
     """Nothing of the token stands in the list of processes, since it is read from a file."""
 
     def forebay(*words: str) -> Result:
@@ -80,7 +80,7 @@ def test_the_commands_as_processes(far: Far) -> None:
     assert "by the token operator from 127.0.0.1" in far.broker.log()
 
 
-def test_each_command_of_the_list(far: Far, forebay: Forebay) -> None:
+def test_commands_work_remotely_and_report_refusals(far: Far, forebay: Forebay) -> None:
     reader, operator = far.at(READ_ONLY), far.at(OPERATOR)
     assert "sessions" in forebay(*reader, "status").out
     assert forebay(*reader, "doctor", "--json").code in (0, 1, 4)
@@ -120,7 +120,7 @@ def test_settings_are_read_and_changed_remotely(far: Far, forebay: Forebay) -> N
     assert forebay(*reader, "config", "show", "--set", "a=1").code == 2
 
 
-def test_only_the_pinned_authority_and_the_right_token(far: Far, forebay: Forebay, tmp_path: Path) -> None:
+def test_remote_access_needs_the_pinned_ca_and_a_valid_token(far: Far, forebay: Forebay, tmp_path: Path) -> None:
     other = trustme.CA()
     other.cert_pem.write_to_path(tmp_path / "other.pem")
     token = ["--token-file", str(far.tokens[READ_ONLY])]
@@ -135,7 +135,7 @@ def test_only_the_pinned_authority_and_the_right_token(far: Far, forebay: Foreba
     assert "the token is unknown or was revoked" in err
 
 
-def test_unreachable_gateway(far: Far, forebay: Forebay) -> None:
+def test_unreachable_gateway_gives_exit_code_3(far: Far, forebay: Forebay) -> None:
     words = ["--url", f"https://localhost:{free_port()}", "--token-file", str(far.tokens[OPERATOR])]
     code, out, err = forebay(*words, "status")
     assert (code, out) == (3, "")

@@ -22,19 +22,19 @@ def test_error_is_printed_on_one_line(capfd: pytest.CaptureFixture[str]) -> None
     assert capfd.readouterr() == ("", "forebay: a\\x1b[2J\\nb\n")
 
 
-def test_times() -> None:
+def test_timestamps_are_formatted_as_utc() -> None:
     assert time_of(None) == "no time"
     assert time_of(1_700_000_000_123) == "2023-11-14T22:13:20.123Z"
     assert time_of(2**64) == str(2**64)
 
 
-def test_values() -> None:
+def test_metric_values_are_formatted_and_escaped() -> None:
     assert metric_value({}) == "null"
     assert metric_value({"value": "a\x07"}) == "a\\x07"
     assert metric_value({"value": [1, 2]}) == "[1, 2]"
 
 
-def test_a_question_at_a_terminal_leaves_the_output_alone(
+def test_confirmation_prompt_is_written_to_stderr(
     monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     keys, terminal = pty.openpty()
@@ -55,7 +55,7 @@ def test_a_question_at_a_terminal_leaves_the_output_alone(
     assert capfd.readouterr() == ("", "Go on? [y/N] " * 4)
 
 
-def test_ctrl_c_at_a_question_stops_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ctrl_c_at_a_prompt_aborts_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
     def stopped() -> str:
         raise KeyboardInterrupt
 

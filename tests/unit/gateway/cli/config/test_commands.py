@@ -7,7 +7,7 @@ from gateway.settings.table import TABLE
 from tests.support.process.command import Forebay
 
 
-def test_init_writes_what_check_accepts_and_show_shows(forebay: Forebay, tmp_path: Path) -> None:
+def test_file_from_init_passes_check_and_matches_show(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("config", "init") == (0, "forebay.toml: written\n", "")
     path = tmp_path / "forebay.toml"
     commented = path.read_text()
@@ -20,7 +20,7 @@ def test_init_writes_what_check_accepts_and_show_shows(forebay: Forebay, tmp_pat
     assert forebay("config", "show", "--set", "board=none").out.splitlines() == usual
 
 
-def test_init_does_not_write_over_a_file(forebay: Forebay, tmp_path: Path) -> None:
+def test_init_does_not_overwrite_a_file(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "mine.toml").write_text("x")
     code, _, err = forebay("config", "init", "mine.toml")
     assert (code, err) == (1, "forebay: mine.toml: already exists; use --force to overwrite\n")
@@ -41,5 +41,5 @@ def test_check_names_the_error(forebay: Forebay, tmp_path: Path) -> None:
     )
 
 
-def test_show_one(forebay: Forebay) -> None:
+def test_show_prints_a_single_setting(forebay: Forebay) -> None:
     assert forebay("config", "show", "--set", "sys_interval=5m", "sys_interval").out == 'sys_interval = "5m"\n'

@@ -16,7 +16,7 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
-def test_without_a_gateway(forebay: Forebay, file: Path) -> None:
+def test_set_and_rollback_work_without_a_running_gateway(forebay: Forebay, file: Path) -> None:
     code, out, err = forebay("config", "set", "mqtt.max_inflight=50", "sys_interval=5s", "-c", str(file))
     assert (code, err) == (0, "")
     assert "+max_inflight = 50" in out and out.endswith("saved; the gateway is not running\n")
@@ -45,7 +45,7 @@ def test_running_gateway_applies_reloadable_settings(forebay: Forebay, file: Pat
         assert '- durability = "fsync"\n+ durability = "os"\n' in forebay("config", "diff", "-c", str(file)).out
 
 
-def test_a_change_as_json(forebay: Forebay, file: Path, tmp_path: Path) -> None:
+def test_change_is_reported_as_json(forebay: Forebay, file: Path, tmp_path: Path) -> None:
     told = json.loads(forebay("config", "set", "mqtt.max_inflight=50", "-c", str(file), "--json").out)
     assert "+max_inflight = 50" in told.pop("diff")
     assert told == {"file": str(file), "running": False, "later": [], "fault": ""}
@@ -88,7 +88,7 @@ def test_invalid_change_gives_a_one_line_error(forebay: Forebay, file: Path, wor
     assert not file.with_name("forebay.toml.new").exists()
 
 
-def test_a_file_is_needed(forebay: Forebay, file: Path) -> None:
+def test_editing_needs_a_config_file(forebay: Forebay, file: Path) -> None:
     file.rename(file.with_name("other.toml"))
     assert "expected --config FILE" in forebay("config", "set", "durability=os").err
     file.with_name("other.toml").rename(file)

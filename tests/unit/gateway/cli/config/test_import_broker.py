@@ -166,7 +166,7 @@ def test_bad_input_gives_one_line_and_exit_code_2(
     assert not (tmp_path / "f.toml").exists()
 
 
-def test_files_that_cannot_be_read_or_written(forebay: Forebay, tmp_path: Path) -> None:
+def test_unreadable_input_and_unwritable_output_are_reported(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("config", "import", "emqx", "none").err == (
         "forebay: none: cannot be read: No such file or directory\n"
     )

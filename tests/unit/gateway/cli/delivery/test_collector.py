@@ -23,7 +23,7 @@ def file(tmp_path: Path) -> Path:
     return made
 
 
-def test_add_list_remove(forebay: Forebay, tmp_path: Path, file: Path) -> None:
+def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     code, out, err = forebay("collector", "add", "telegraf", "line1", "-t", "line/1/#", "-c", str(file))
     assert (code, err) == (0, "")
     assert "persistent_session = true" in out
@@ -51,7 +51,7 @@ def test_add_list_remove(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     assert tomllib.loads(file.read_text()) == {"data_dir": "data"}
 
 
-def test_json_has_the_password_and_the_lines(forebay: Forebay, tmp_path: Path, file: Path) -> None:
+def test_json_output_has_the_password_and_configuration_lines(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     told = json.loads(forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file), "--json").out)
     assert told.keys() == {"name", "client_id", "password", "set", "file", "raised", "changed", "running"}
     assert Passwords(tmp_path / "data" / "passwd").verify("h", told["password"].encode())
@@ -82,13 +82,13 @@ def test_invalid_input_gives_one_line_and_changes_nothing(
     assert Access(tmp_path / "data" / "access.toml").rules == []
 
 
-def test_without_a_settings_file_there_is_nowhere_to_write(forebay: Forebay) -> None:
+def test_add_fails_without_a_settings_file(forebay: Forebay) -> None:
     result = forebay("collector", "add", "other", "h", "-t", "#")
     assert result.code == 2
     assert "--config" in result.err
 
 
-def test_a_name_that_is_taken(forebay: Forebay, tmp_path: Path, file: Path) -> None:
+def test_existing_user_name_is_refused(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     Passwords(tmp_path / "data" / "passwd").add("h", b"x")
     result = forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file))
     assert result.code == 1

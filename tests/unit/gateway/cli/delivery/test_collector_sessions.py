@@ -68,7 +68,7 @@ def test_messages_wait_for_the_first_connection(forebay: Forebay, broker: Broker
     assert [row["client_id"] for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == [client_id]
 
 
-def test_a_collector_added_while_the_broker_is_stopped(forebay: Forebay, broker: Broker) -> None:
+def test_collector_added_while_the_broker_is_stopped_gets_its_messages(forebay: Forebay, broker: Broker) -> None:
     broker.sigterm()
     login = add(forebay, broker, "other", "hist")
     broker.start()
@@ -77,7 +77,7 @@ def test_a_collector_added_while_the_broker_is_stopped(forebay: Forebay, broker:
         assert receive(wire, 5) == list(range(5))
 
 
-def test_only_an_unused_session_goes_with_its_collector(forebay: Forebay, broker: Broker) -> None:
+def test_removing_a_collector_deletes_its_session_only_if_unused(forebay: Forebay, broker: Broker) -> None:
     add(forebay, broker, "other", "owed")
     publish(broker, range(1))
     add(forebay, broker, "other", "unused")
@@ -86,7 +86,7 @@ def test_only_an_unused_session_goes_with_its_collector(forebay: Forebay, broker
     assert [row["client_id"] for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == ["owed"]
 
 
-def test_the_window_is_that_of_one_collector(forebay: Forebay, broker: Broker) -> None:
+def test_inflight_window_is_set_per_collector(forebay: Forebay, broker: Broker) -> None:
     windows = {
         1000: add(forebay, broker, "telegraf", "batches"),
         32: add(forebay, broker, "other", "plain"),
@@ -102,7 +102,7 @@ def test_the_window_is_that_of_one_collector(forebay: Forebay, broker: Broker) -
             wire.ping()
 
 
-def test_a_clean_start_leaves_no_session_that_waits_for_ever(forebay: Forebay, broker: Broker) -> None:
+def test_clean_start_removes_the_precreated_session(forebay: Forebay, broker: Broker) -> None:
     login = add(forebay, broker, "factry", "hist", "--client-id", "factry-*")
     publish(broker, range(3))
     Wire.connect(broker.port, "factry-1", 4, **login | {"clean": True}).close()

@@ -23,7 +23,7 @@ def broker(tmp_path: Path) -> Broker:
     return broker
 
 
-def test_peek(forebay: Forebay, broker: Broker) -> None:
+def test_peek_shows_queued_messages(forebay: Forebay, broker: Broker) -> None:
     data = ("--data-dir", str(broker.data_dir))
     out = forebay("queue", "peek", "s", *data).out
     assert "\x1b" not in out and "\\x1b[31m" in out
@@ -36,7 +36,7 @@ def test_peek(forebay: Forebay, broker: Broker) -> None:
     ]
 
 
-def test_export(forebay: Forebay, broker: Broker, tmp_path: Path) -> None:
+def test_export_writes_queued_messages_to_a_new_file(forebay: Forebay, broker: Broker, tmp_path: Path) -> None:
     data = ("--data-dir", str(broker.data_dir))
     file = tmp_path / "waiting.jsonl"
     assert forebay("queue", "export", "s", str(file), *data).out == f"{file}: 3 messages\n"
@@ -57,7 +57,7 @@ def test_unknown_queue_gives_a_one_line_error(forebay: Forebay, broker: Broker) 
     assert "nobody: no session or group" in err and err.count("\n") == 1
 
 
-def test_drop_confirms_counts_and_spares_connected_clients(forebay: Forebay, broker: Broker) -> None:
+def test_drop_asks_first_reports_the_count_and_refuses_connected_clients(forebay: Forebay, broker: Broker) -> None:
     data = ("--data-dir", str(broker.data_dir))
     assert forebay("queue", "drop", "s", "--yes", *data).code == 3, "no gateway runs"
     with broker:

@@ -37,7 +37,9 @@ def test_control_characters_in_names_are_escaped(forebay: Forebay, tmp_path: Pat
         assert "a\\x1b[2J" in shown and "t/\\x1b[31m" in shown and "\x1b" not in shown
 
 
-def test_in_a_pipe_a_session_is_one_line(forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_piped_output_has_one_line_per_session(
+    forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.delenv("COLUMNS")
     name = "historian-of-line-4-" * 10
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, name):
@@ -45,7 +47,7 @@ def test_in_a_pipe_a_session_is_one_line(forebay: Forebay, tmp_path: Path, monke
     assert [line.split()[0] for line in listed.splitlines()] == ["client", name]
 
 
-def test_list_show_remove(forebay: Forebay, tmp_path: Path) -> None:
+def test_sessions_are_listed_shown_and_removed(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data") as broker:
         for name, messages in (("few", 1), ("many", 3)):

@@ -15,14 +15,14 @@ from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker
 
 
-def test_given_rates(forebay: Forebay) -> None:
+def test_size_is_estimated_from_given_rates(forebay: Forebay) -> None:
     code, out, err = forebay("size", "--rate", "50", "--payload", "200", "--board", "pi-4", "--outage", "3d")
     assert (code, err) == (0, "")
     for word in ("store.max_bytes", "years", "RAM", "drained in", "Raspberry Pi 4", "12960000 messages"):
         assert word in out, word
 
 
-def test_json_output_and_a_load_that_does_not_fit(forebay: Forebay) -> None:
+def test_json_output_reports_a_load_that_does_not_fit(forebay: Forebay) -> None:
     code, out, _ = forebay(
         "size", "--rate", "1000", "--payload", "10000", "--outage", "7d", "--board", "pi-4", "--json"
     )
@@ -61,13 +61,13 @@ def test_batching_follows_the_declared_collectors(
     assert told["load"]["prompt"] is prompt
 
 
-def test_endurance_of_the_part_in_use(forebay: Forebay) -> None:
+def test_endurance_option_changes_the_flash_lifetime(forebay: Forebay) -> None:
     usual = json.loads(forebay("size", "--rate", "50", "--json").out)
     other = json.loads(forebay("size", "--rate", "50", "--endurance", "10TiB", "--json").out)
     assert other["years"] < usual["years"]
 
 
-def test_flash_wear_with_collectors_online_and_offline(forebay: Forebay) -> None:
+def test_flash_wear_is_shown_for_online_and_offline_collectors(forebay: Forebay) -> None:
     told = json.loads(forebay("size", "--rate", "50", "--json").out)
     assert told["flash_year_online"] < told["flash_year"] < told["flash_year_away"]
     for option, end in (("0", "flash_year_online"), ("365", "flash_year_away")):
@@ -102,7 +102,7 @@ def test_wrong_usage_gives_one_line(forebay: Forebay, arguments: tuple[str, ...]
     assert words in result.err and result.err.count("\n") == 1
 
 
-def test_measured_on_a_running_broker(forebay: Forebay, tmp_path: Path) -> None:
+def test_load_is_measured_on_a_running_broker(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         data = ("--data-dir", str(tmp_path / "data"))
         result = forebay("size", "--measure", "1s", *data)
@@ -113,7 +113,7 @@ def test_measured_on_a_running_broker(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("size", "--measure", "1s", *data).code == 3
 
 
-def test_load_between_two_status_reports() -> None:
+def test_load_is_computed_from_two_status_reports() -> None:
     def status(count: int, size: int) -> dict[str, Any]:
         counters = {f"received_qos{qos}": count if qos == 1 else 0 for qos in (0, 1, 2)}
         counters |= {f"received_bytes_qos{qos}": size if qos == 1 else 0 for qos in (0, 1, 2)}

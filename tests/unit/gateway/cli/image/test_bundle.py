@@ -11,7 +11,7 @@ TREE = str(Path(__file__).parents[5])
 
 
 @needs_rauc
-def test_after_a_build(forebay: Forebay, tmp_path: Path) -> None:
+def test_bundle_is_created_from_a_build(forebay: Forebay, tmp_path: Path) -> None:
     built(tmp_path / "out" / "x86-64")
     code, out, err = forebay("image", "bundle", "--board", "x86-64", "--out", str(tmp_path / "out"), "--tree", TREE)
     assert code == 0, err

@@ -47,7 +47,7 @@ def card(tmp_path: Path) -> Path:
     return tmp_path / "card.toml"
 
 
-def test_a_card_is_checked_without_being_changed(card: Path) -> None:
+def test_card_file_is_checked_without_being_changed(card: Path) -> None:
     assert is_card(card) and problems(card) == problems(SHIPPED) == []
     text = f'{CARD}log.level = "loud"\n[user]\nname = "a"\nrole = "boss"\npassword = "12345678"\n'
     card.write_text(text)

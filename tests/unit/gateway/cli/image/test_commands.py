@@ -16,19 +16,19 @@ def test_image_command_group_exists(forebay: Forebay) -> None:
         assert name in result.out
 
 
-def test_an_unknown_board_is_answered_with_the_known_ones(forebay: Forebay, tmp_path: Path) -> None:
+def test_unknown_board_error_lists_the_known_boards(forebay: Forebay, tmp_path: Path) -> None:
     result = forebay("image", "build", "--board", "toaster", "--deb", "x", "--tree", str(TOP), "--out", str(tmp_path))
     assert result.code == 2
     assert result.err == "forebay: --board toaster: expected one of arm64, rpi, rpi5, x86-64\n"
 
 
-def test_no_package(forebay: Forebay, tmp_path: Path) -> None:
+def test_missing_deb_package_is_a_usage_error(forebay: Forebay, tmp_path: Path) -> None:
     result = forebay("image", "build", "--board", "rpi", "--deb", "x.deb", "--tree", str(TOP), "--out", str(tmp_path))
     assert result.code == 2
     assert result.err == "forebay: --deb x.deb: expected a .deb file\n"
 
 
-def test_verify(forebay: Forebay, tmp_path: Path) -> None:
+def test_verify_accepts_a_signed_image_and_rejects_a_modified_one(forebay: Forebay, tmp_path: Path) -> None:
     image = tmp_path / "f-1-rpi.img"
     image.write_bytes(b"disk")
     signing = open_signing(tmp_path / "signing")

@@ -49,7 +49,7 @@ def node(tmp_path: Path) -> Path:
     return path
 
 
-def test_flash_into_a_file(forebay: Forebay, image: Path) -> None:
+def test_image_is_flashed_into_a_file(forebay: Forebay, image: Path) -> None:
     code, out, err = forebay("image", "flash", "image", "new")
     assert code == 0, err
     assert out.startswith("new: 5.0 MiB written in ")
@@ -69,7 +69,7 @@ def test_overwriting_a_file_needs_confirmation(forebay: Forebay, image: Path) ->
     assert Path("there").read_bytes() == image.read_bytes()
 
 
-def test_a_loop_device_as_json(forebay: Forebay, image: Path, tmp_path: Path) -> None:
+def test_flashing_a_loop_device_is_reported_as_json(forebay: Forebay, image: Path, tmp_path: Path) -> None:
     write_bmap(image, tmp_path / "image.bmap", [(3 * MIB, 2 * MIB)])
     (tmp_path / "image.gz").write_bytes(gzip.compress(image.read_bytes()))
     (tmp_path / "disk").write_bytes(bytes(8 * MIB))
@@ -86,7 +86,7 @@ def test_a_loop_device_as_json(forebay: Forebay, image: Path, tmp_path: Path) ->
     assert (tmp_path / "disk").read_bytes()[: 5 * MIB] == image.read_bytes()
 
 
-def test_a_disk_that_is_too_small(forebay: Forebay, image: Path, tmp_path: Path) -> None:
+def test_too_small_disk_is_refused_and_left_unchanged(forebay: Forebay, image: Path, tmp_path: Path) -> None:
     (tmp_path / "disk").write_bytes(b"\x55" * (4 * MIB))
     with loop_device(tmp_path / "disk") as device:
         code, _, err = forebay("image", "flash", "image", str(device), "--force", device.name)
@@ -94,7 +94,7 @@ def test_a_disk_that_is_too_small(forebay: Forebay, image: Path, tmp_path: Path)
     assert (tmp_path / "disk").read_bytes() == b"\x55" * (4 * MIB)
 
 
-def test_a_mounted_disk(forebay: Forebay, image: Path, tmp_path: Path) -> None:
+def test_mounted_disk_is_not_flashed_unless_forced(forebay: Forebay, image: Path, tmp_path: Path) -> None:
     (tmp_path / "disk").write_bytes(bytes(16 * MIB))
     with loop_device(tmp_path / "disk") as device, mounted(device, tmp_path / "there"):
         code, _, err = forebay("image", "flash", "image", str(device))
@@ -130,7 +130,7 @@ def test_removable_disk_needs_confirmation_by_name(
 
 
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGKILL])
-def test_interrupted_flash(tmp_path: Path, end: signal.Signals) -> None:
+def test_interrupted_flash_leaves_the_disk_unbootable(tmp_path: Path, end: signal.Signals) -> None:
     """A partly written disk must not boot. The image comes through a pipe, so that the write can be interrupted."""
     pipe, target, data = tmp_path / "pipe", tmp_path / "target", os.urandom(24 * MIB)
     os.mkfifo(pipe)

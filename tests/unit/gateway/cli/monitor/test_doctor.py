@@ -9,7 +9,7 @@ from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker
 
 
-def test_findings_text_json_and_exit_codes(forebay: Forebay, tmp_path: Path) -> None:
+def test_findings_are_reported_as_text_json_and_exit_code(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data") as broker:
         assert forebay("doctor", *data).code == 0
@@ -51,7 +51,7 @@ def test_wrong_options_and_no_broker_give_one_line(forebay: Forebay, tmp_path: P
     assert forebay("doctor", *data).code == 3
 
 
-def test_a_client_that_asks_for_no_expiry(forebay: Forebay, tmp_path: Path) -> None:
+def test_collector_with_session_expiry_0_is_reported(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         with Wire.connect(broker.port, "h", version=5, clean=False, props=[(mqtt.SESSION_EXPIRY, 0)]) as wire:
             wire.subscribe("#", qos=1)
@@ -94,7 +94,7 @@ def test_sessions_of_a_removed_user_are_named_and_reported(forebay: Forebay, tmp
         assert forebay("doctor").out.count("[session_user_removed]") == 2
 
 
-def test_a_denied_topic_is_a_finding_and_no_flow(forebay: Forebay, tmp_path: Path) -> None:
+def test_denied_topic_is_reported_as_a_finding_and_not_as_a_flow(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "historian", clean=False) as reader:
         reader.subscribe("line/#", qos=1)

@@ -10,7 +10,7 @@ from gateway.core.base.acl import READ, WRITE, Rule
 from tests.support.process.command import Forebay
 
 
-def test_allow_deny_list_remove(forebay: Forebay, tmp_path: Path) -> None:
+def test_rules_are_added_listed_and_removed(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "f.toml").write_text('acl = [{ allow = "read", topic = "site/#" }]\n')
     assert forebay("acl", "allow", "write", "plant/%u/#", "--user", "plc-*").out == (
         '{ allow = "write", topic = "plant/%u/#", username = "plc-*" }\n'

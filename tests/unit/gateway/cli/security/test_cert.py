@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.support.process.command import Forebay
 
 
-def test_ca_life_cycle(forebay: Forebay, tmp_path: Path) -> None:
+def test_ca_is_created_and_issues_usable_certificates(forebay: Forebay, tmp_path: Path) -> None:
     code, out, _ = forebay("cert", "init", "--name", "Plant")
     assert code == 0
     assert out == 'tls.client_ca = "var/ca/ca.crt"\ntls.crl = "var/ca/ca.crl"\n'

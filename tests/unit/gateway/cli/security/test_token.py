@@ -7,7 +7,7 @@ from gateway.auth.tokens import Tokens
 from tests.support.process.command import Forebay
 
 
-def test_add_list_and_revoke(forebay: Forebay, tmp_path: Path) -> None:
+def test_tokens_are_added_listed_and_revoked(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     code, out, err = forebay("token", "add", "ann", "--role", "operator", *data)
     assert code == 0

@@ -14,7 +14,7 @@ from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker
 
 
-def test_add_list_remove(forebay: Forebay, tmp_path: Path) -> None:
+def test_users_are_added_listed_and_removed(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "secret").write_bytes(b"from a file\r\nnot this\n")
     code, out, err = forebay("user", "add", "anna", "--password-file", "secret")
     assert (code, out, f"using {tmp_path}/var/passwd" in err) == (0, "anna: added\n", True)
@@ -27,13 +27,15 @@ def test_add_list_remove(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("user", "remove", "anna") == (1, "", 'forebay: var/passwd: no user "anna"\n')
 
 
-def test_password_from_the_environment(forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_password_is_read_from_the_environment(
+    forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("FOREBAY_PASSWORD", "hush")
     assert forebay("user", "add", "anna", "--data-dir", "d") == (0, "anna: added\n", "")
     assert Passwords(tmp_path / "d" / "passwd").verify("anna", b"hush")
 
 
-def test_missing_password_source(forebay: Forebay) -> None:
+def test_missing_password_source_is_a_usage_error(forebay: Forebay) -> None:
     code, _, err = forebay("user", "add", "anna")
     assert code == 2
     assert (
@@ -53,7 +55,7 @@ def test_damaged_lines_are_reported(forebay: Forebay, tmp_path: Path) -> None:
     assert err == "forebay: passwd: line 1: not NAME:$argon2id$...; line ignored\n"
 
 
-def test_roles(forebay: Forebay, tmp_path: Path) -> None:
+def test_roles_are_assigned_and_removed(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("user", "add", "anna", "--role", "device", "--password-file", "-", stdin=b"x").code == 0
     assert forebay("user", "role", "plc-1", "application").out == "plc-1: application\n"
     assert Access(tmp_path / "var" / "access.toml").roles == {"anna": "device", "plc-1": "application"}
@@ -76,7 +78,7 @@ def test_roles(forebay: Forebay, tmp_path: Path) -> None:
     assert Access(tmp_path / "var" / "access.toml").roles == {}
 
 
-def test_a_user_is_not_added_without_the_role_that_it_should_have(forebay: Forebay) -> None:
+def test_user_is_not_added_if_the_role_is_unknown(forebay: Forebay) -> None:
     assert forebay("user", "add", "anna", "--role", "nosuch", "--password-file", "-", stdin=b"x").code == 2
     assert forebay("user", "list").out == ""
 
@@ -87,7 +89,7 @@ def test_failed_add_assigns_no_role(forebay: Forebay) -> None:
     assert forebay("user", "list").out == ""
 
 
-def test_bans(forebay: Forebay) -> None:
+def test_bans_are_added_listed_and_lifted(forebay: Forebay) -> None:
     assert forebay("user", "ban", "eve").out == "eve: banned\n"
     assert forebay("user", "ban", "--client-id", "c-*").code == 0
     assert forebay("user", "ban", "--address", "10.0.0.7/24").out == "10.0.0.0/24: banned\n"

@@ -81,7 +81,7 @@ async def test_conforming_node_passes(broker: Broker) -> None:
     assert said["counts"]["pass"] == len(passed)
 
 
-async def test_qos_retain_and_seq_are_seen_as_they_were_sent(broker: Broker) -> None:
+async def test_wrong_qos_retain_flag_and_seq_fail_the_check(broker: Broker) -> None:
     at = now()
     found = await checked(broker, [*births(at), data(at, 5, 5)], "--json", qos=1, retain=True)
     assert found.code == 1
@@ -98,7 +98,7 @@ async def test_text_output_shows_failures_with_evidence(broker: Broker) -> None:
     assert found.out.splitlines()[-1].startswith("g/e: 3 messages checked against tck-ids: ")
 
 
-async def test_a_value_that_did_not_change_is_shown_but_no_failure(broker: Broker) -> None:
+async def test_unchanged_value_is_reported_but_does_not_fail(broker: Broker) -> None:
     at = now()
     found = await checked(broker, [*births(at), data(at, 2, 10)], "--all")
     assert found.code == 0
@@ -119,6 +119,6 @@ def test_invalid_node_is_a_usage_error(node: str, forebay: Forebay) -> None:
     assert "expected GROUP/NODE" in done.err
 
 
-def test_no_broker(forebay: Forebay) -> None:
+def test_unreachable_broker_gives_exit_code_3(forebay: Forebay) -> None:
     done = forebay("sparkplug", "check", "g/e", "--port", str(free_port()))
     assert done.code == 3

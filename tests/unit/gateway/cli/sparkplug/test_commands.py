@@ -20,12 +20,12 @@ def test_json_output_matches_the_vector(forebay: Forebay, case: Case) -> None:
     assert json.loads(done.out) == case.expected
 
 
-def test_hex_and_stdin(forebay: Forebay) -> None:
+def test_hex_input_is_decoded_from_stdin(forebay: Forebay) -> None:
     done = forebay("sparkplug", "decode", "-", "--hex", "--json", stdin=b"08 01\n18 05")
     assert (done.code, json.loads(done.out)) == (0, {"timestamp": 1, "seq": 5, "metrics": []})
 
 
-def test_text_output(forebay: Forebay) -> None:
+def test_text_output_lists_the_metrics(forebay: Forebay) -> None:
     metrics = [
         Metric("Temp\x1b[31m", 3, 1_700_000_000_100, DataType.Double, 20.5, is_historical=True),
         Metric("n", None, None, DataType.Int32),

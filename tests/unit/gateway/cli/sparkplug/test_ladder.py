@@ -51,7 +51,7 @@ def edge(data_dir: Path) -> Iterator[Wire]:
             yield wire
 
 
-def test_level_follows_the_observed_traffic(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_guarantee_level_follows_the_observed_traffic(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
     folder = ("--data-dir", str(data_dir))
     (row,) = json.loads(forebay("sparkplug", "ladder", *folder, "--json").out)
     assert (row["node"], row["step"], row["profile"]) == ("g/e", "ingest", "acme-press")
@@ -65,7 +65,7 @@ def test_level_follows_the_observed_traffic(forebay: Forebay, edge: Wire, data_d
     assert forebay("sparkplug", "ladder", "g/none", *folder).code == 1
 
 
-def test_a_live_node_is_matched(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_live_node_is_matched_to_a_device_profile(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
     folder = ("--data-dir", str(data_dir))
     found = forebay("profile", "match", "g/e", *folder)
     assert found == (0, "acme-press: unknown, confidence high, matched by topic\n", "")
@@ -89,7 +89,9 @@ class Obedient(threading.Thread):
             self.edge.publish(TOPIC.format("NDATA"), data(seq, seq), qos=int(self.obeys))
 
 
-def test_an_upgrade_is_written_and_seen_on_the_wire(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_qos_upgrade_is_sent_to_the_device_and_observed_in_its_traffic(
+    forebay: Forebay, edge: Wire, data_dir: Path
+) -> None:
     device = Obedient(edge, True)
     code, out, err = forebay(
         "sparkplug", "upgrade", "g/e", "--yes", "--messages", "4", "--wait", "30", "--data-dir", str(data_dir)
@@ -106,7 +108,9 @@ def test_an_upgrade_is_written_and_seen_on_the_wire(forebay: Forebay, edge: Wire
     assert [advice["to"] for advice in row["advice"]].count("device") == 1, "only the probe is left to do"
 
 
-def test_a_device_that_does_not_obey_stays_where_it_is(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_device_that_ignores_the_upgrade_keeps_its_guarantee_level(
+    forebay: Forebay, edge: Wire, data_dir: Path
+) -> None:
     device = Obedient(edge, False)
     code, out, _ = forebay(
         "sparkplug", "upgrade", "g/e", "--yes", "--messages", "4", "--wait", "30", "--data-dir", str(data_dir)
@@ -134,7 +138,7 @@ def test_manual_upgrade_steps_are_printed(forebay: Forebay, edge: Wire, data_dir
     assert told == (1, "g/e: no QoS setting is known\n", "")
 
 
-def test_a_metric_that_is_not_there_is_refused(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_upgrade_metric_missing_from_the_birth_is_refused(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
     upgrade = {**PROFILE["upgrade"], "ncmd": {"metric": "None", "datatype": "Int64", "value": 1}}
     (data_dir / "profiles" / "acme-press.toml").write_text(as_toml({**PROFILE, "upgrade": upgrade}))
     code, _, err = forebay("sparkplug", "upgrade", "g/e", "--yes", "--data-dir", str(data_dir))

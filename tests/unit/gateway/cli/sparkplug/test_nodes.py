@@ -13,7 +13,7 @@ from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath
 REBIRTH = metric("Node Control/Rebirth", 0, datatype=11)
 
 
-def test_nodes_and_rebirth(forebay: Forebay, tmp_path: Path) -> None:
+def test_nodes_are_listed_and_a_rebirth_is_requested(forebay: Forebay, tmp_path: Path) -> None:
     folder = ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data") as broker:
         assert json.loads(forebay("sparkplug", "nodes", *folder, "--json").out) == []
@@ -47,5 +47,5 @@ def test_disabled_bridge_is_reported(forebay: Forebay, tmp_path: Path) -> None:
     assert "bridge.enabled" in err
 
 
-def test_without_a_broker(forebay: Forebay, tmp_path: Path) -> None:
+def test_missing_broker_gives_exit_code_3(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("sparkplug", "nodes", "--data-dir", str(tmp_path)).code == 3

@@ -62,11 +62,11 @@ def test_existing_profile_is_detected_before_probing(forebay: Forebay, data: tup
     assert (code, err) == (2, "forebay: plant-press.toml: already exists; use --force to overwrite\n")
 
 
-def test_without_a_broker(forebay: Forebay, tmp_path: Path) -> None:
+def test_missing_broker_gives_exit_code_3(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("sparkplug", "probe", "plant/press", "--data-dir", str(tmp_path)).code == 3
 
 
-def test_a_node_that_is_not_there(forebay: Forebay, data: tuple[str, str]) -> None:
+def test_unknown_node_gives_a_one_line_error(forebay: Forebay, data: tuple[str, str]) -> None:
     code, _, err = forebay("sparkplug", "probe", "plant/press", *data)
     assert code == 1
     assert err.startswith("forebay: plant/press: no client with the id or with a will on spBv1.0/plant/NDEATH/press")
@@ -86,7 +86,9 @@ def test_nothing_happens_without_confirmation(
     assert list(tmp_path.glob("*.toml")) == []
 
 
-def test_missing_answer_stops_the_probe(forebay: Forebay, broker: Broker, data: tuple[str, str]) -> None:
+def test_unanswered_confirmation_prompt_stops_the_probe(
+    forebay: Forebay, broker: Broker, data: tuple[str, str]
+) -> None:
     with Wire.connect(broker.port, "press-1", will=WILL) as press:
         code, _, err = forebay("sparkplug", "probe", "plant/press", *data)
         assert code == 1
@@ -94,7 +96,7 @@ def test_missing_answer_stops_the_probe(forebay: Forebay, broker: Broker, data: 
         press.ping()
 
 
-def test_a_device_that_stays_away_is_unknown_and_gets_no_profile(
+def test_device_that_does_not_reconnect_is_unknown_and_gets_no_profile(
     forebay: Forebay, broker: Broker, data: tuple[str, str], tmp_path: Path
 ) -> None:
     with Wire.connect(broker.port, "press-1", will=WILL) as press:
@@ -108,7 +110,7 @@ def test_a_device_that_stays_away_is_unknown_and_gets_no_profile(
         press.ping()
 
 
-def test_a_profile_is_written_where_it_is_asked_for(tmp_path: Path) -> None:
+def test_profile_is_written_to_the_requested_path(tmp_path: Path) -> None:
     findings = Findings(qos={"NDATA": 0})
     _write(draft("g/e", findings, judge(findings), {}, False, "2026-11-30"), tmp_path / "g-e.toml")
     assert read(tmp_path / "g-e.toml").evidence.verdict == "qos0_lossy"

@@ -104,7 +104,7 @@ def test_the_broker_of_an_uplink_is_the_destination(forebay: Forebay, tmp_path: 
         ([], "mqtt://h", "", "expected either --to HOST or --uplink NAME"),
     ],
 )
-def test_an_uplink_that_cannot_be_the_destination(
+def test_unusable_destination_uplink_is_a_usage_error(
     forebay: Forebay, tmp_path: Path, arguments: list[str], address: str, extra: str, said: str
 ) -> None:
     result = forebay("sparkplug", "republish", "Out/a", *arguments, *uplink(tmp_path, address, extra))

@@ -75,7 +75,7 @@ def values(payload: Payload) -> dict[str | int | None, object]:
     return {metric.name or metric.alias: metric.value for metric in payload.metrics}
 
 
-async def test_births_data_and_deaths_in_their_order(broker: Broker) -> None:
+async def test_births_data_and_deaths_are_published_in_order(broker: Broker) -> None:
     watcher = await watching(broker.port)
     simulation = Simulation(
         broker.port, "--nodes", "1", "--devices", "2", "--metrics", "6", "--rate", "50", "--count", "3"
@@ -108,7 +108,7 @@ async def test_births_data_and_deaths_in_their_order(broker: Broker) -> None:
     assert (said["rebirths"], said["lost"], said["refused"], said["waiting"]) == (0, 0, 0, 0)
 
 
-async def test_commands_and_rebirth(broker: Broker) -> None:
+async def test_simulated_node_handles_commands_and_rebirth_requests(broker: Broker) -> None:
     watcher = await watching(broker.port)
     simulation = Simulation(broker.port, "--devices", "1", "--metrics", "2", "--rate", "0.01")
     await watcher.until("DBIRTH/node-1/device-1")
@@ -128,7 +128,7 @@ async def test_commands_and_rebirth(broker: Broker) -> None:
     assert (said["NBIRTH"], said["rebirths"], said["commands"], said["DDEATH"]) == (2, 1, 1, 1)
 
 
-async def test_a_killed_node_leaves_its_will(broker: Broker) -> None:
+async def test_will_of_a_killed_node_is_published(broker: Broker) -> None:
     watcher = await watching(broker.port)
     simulation = Simulation(broker.port, "--devices", "0", "--rate", "20")
     await watcher.until("NDATA/node-1", 2)
@@ -153,7 +153,7 @@ async def test_offline_changes_are_sent_later(broker: Broker) -> None:
     assert (said["lost"], said["sessions"], said["NBIRTH"], said["waiting"], said["dropped"]) == (1, 2, 2, 0, 0)
 
 
-async def test_waiting_for_the_primary_host(broker: Broker) -> None:
+async def test_births_wait_for_the_primary_host(broker: Broker) -> None:
     watcher = await watching(broker.port)
     simulation = Simulation(broker.port, "--devices", "0", "--primary-host", "plant", "--rate", "50", "--count", "2")
     state = json.dumps({"online": True, "timestamp": time.time_ns() // 1_000_000}).encode()
@@ -165,7 +165,7 @@ async def test_waiting_for_the_primary_host(broker: Broker) -> None:
     assert watcher.topics()[0] == "NBIRTH/node-1"
 
 
-def test_bad_options(forebay: Forebay) -> None:
+def test_bad_options_and_unreachable_broker_are_reported(forebay: Forebay) -> None:
     done = forebay("sparkplug", "simulate", "--group", "a/b")
     assert (done.code, done.err) == (2, "forebay: --group 'a/b' contains '/': expected text without + / #\n")
     assert forebay("sparkplug", "simulate", "--nodes", "0").code == 2

@@ -46,10 +46,10 @@ def test_invalid_node_is_refused(forebay: Forebay, node: str) -> None:
     assert (code, out, err.count("\n")) == (2, "", 1)
 
 
-def test_a_time_limit(forebay: Forebay, tmp_path: Path) -> None:
+def test_watch_exits_after_its_time_limit(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         assert forebay("sparkplug", "watch", "g", "-p", str(broker.port), "-w", "0.2") == (0, "", "")
 
 
-def test_without_a_broker(forebay: Forebay) -> None:
+def test_unreachable_broker_gives_exit_code_3(forebay: Forebay) -> None:
     assert forebay("sparkplug", "watch", "-p", "1").code == 3

@@ -18,7 +18,7 @@ def test_detects_this_machine(forebay: Forebay) -> None:
     assert "data disk" in out
 
 
-def test_a_board_that_is_set_gives_its_defaults_and_the_file_wins(forebay: Forebay, tmp_path: Path) -> None:
+def test_configured_board_sets_defaults_that_the_config_file_overrides(forebay: Forebay, tmp_path: Path) -> None:
     file = tmp_path / "forebay.toml"
     file.write_text('board = "pi-3"\nstore.cache_bytes = "1MiB"\n')
     told = json.loads(forebay("board", "-c", str(file), "--json").out)
@@ -43,7 +43,7 @@ def test_each_known_board_is_shown(forebay: Forebay, name: str) -> None:
     assert json.loads(forebay("board", name, "--json").out)["profile"]["name"] == name
 
 
-def test_the_list_and_a_wrong_name(forebay: Forebay) -> None:
+def test_boards_are_listed_and_an_unknown_name_is_refused(forebay: Forebay) -> None:
     assert [row["name"] for row in json.loads(forebay("board", "--list", "--json").out)] == names()
     assert all(name in forebay("board", "--list").out for name in names())
     code, _, err = forebay("board", "cray")

@@ -38,7 +38,7 @@ def test_non_root_user_gets_an_error(forebay: Forebay, monkeypatch: pytest.Monke
         )
 
 
-def test_install_fails_while_only_management_runs(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_install_fails_if_the_broker_cannot_start(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:
     shown = "ActiveState=active\nStatusText=listening on 127.0.0.1:1883"
     monkeypatch.setattr(Machine, "check", lambda _: None)
     monkeypatch.setattr(Machine, "asks", lambda *_: shown)

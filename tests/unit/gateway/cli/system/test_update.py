@@ -61,7 +61,7 @@ def refused(forebay: Forebay, root: Path, *words: str) -> str:
     return result.err
 
 
-def test_update_and_rollback(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+def test_update_is_installed_and_rolled_back(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     file = str(bundle(tmp_path / "forebay-1.3.0-test.raucb", tmp_path / "keys", NEW, root=b"new root"))
     assert "version 1.3.0; this system runs 1.2.0" in update(forebay, root, "check", file).out
     assert update(forebay, root, "install", file, "--reboot").out.startswith("version 1.3.0 boots next")
@@ -110,7 +110,7 @@ def test_a_version_that_rejects_the_settings_rolls_back(forebay: Forebay, root: 
     assert (root / "systemctl").read_text() == "reboot\n"
 
 
-def test_refusals_before_anything_is_written(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+def test_invalid_updates_are_refused_before_anything_is_written(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     make = partial(bundle, keys=tmp_path / "keys", version=NEW)
     alien = bundle(tmp_path / "alien.raucb", authority(tmp_path / "theirs"), NEW)
     assert "signature verification failed" in refused(forebay, root, "install", str(alien))
@@ -131,7 +131,9 @@ def test_refusals_before_anything_is_written(forebay: Forebay, root: Path, tmp_p
     assert "not an appliance" in refused(forebay, tmp_path, "status")
 
 
-def test_data_that_only_the_new_version_can_read(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+def test_update_that_changes_the_data_format_needs_no_rollback_option(
+    forebay: Forebay, root: Path, tmp_path: Path
+) -> None:
     raises = bundle(tmp_path / "r.raucb", tmp_path / "keys", Version("2.0.0", SCHEMA + 1, SCHEMA + 1))
     assert "--no-rollback" in refused(forebay, root, "install", str(raises))
     update(forebay, root, "install", str(raises), "--no-rollback")
@@ -154,7 +156,7 @@ def test_failed_installation_reports_its_cause(forebay: Forebay, root: Path, tmp
     update(forebay, root, "install", str(file))
 
 
-def test_from_a_web_server(forebay: Forebay, root: Path, tmp_path: Path) -> None:
+def test_update_is_installed_from_a_web_server(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     www = tmp_path / "www"
     www.mkdir()
     file = bundle(www / "forebay-1.3.0-test.raucb", tmp_path / "keys", NEW)
@@ -173,7 +175,7 @@ def test_from_a_web_server(forebay: Forebay, root: Path, tmp_path: Path) -> None
     assert not (root / "data/appliance/update/download.raucb").exists()
 
 
-def test_rauc_backend_command(root: Path) -> None:
+def test_rauc_backend_command_reads_and_sets_the_slot_state(root: Path) -> None:
     """As RAUC calls it, each in a process of its own."""
 
     def backend(*words: str) -> tuple[int, str]:

@@ -14,7 +14,7 @@ def settings(tmp_path: Path, *addresses: str, **keys: object) -> tuple[str, str]
     return "--set", f"uplink={json.dumps([row])}"
 
 
-def test_all_steps_succeed(forebay: Forebay, tmp_path: Path) -> None:
+def test_uplink_test_reports_every_step_as_ok(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "far") as far:
         for version in ("5", "3.1.1"):
             options = settings(tmp_path, f"mqtt://127.0.0.1:{far.port}", version=version)
@@ -42,6 +42,6 @@ def test_every_address_is_tried_and_the_step_that_fails_is_named(forebay: Foreba
         assert [step["step"] for step in found[1]["steps"]] == ["DNS", "TCP"]
 
 
-def test_unknown_uplink_name(forebay: Forebay, tmp_path: Path) -> None:
+def test_unknown_uplink_name_is_an_error(forebay: Forebay, tmp_path: Path) -> None:
     code, out, err = forebay("uplink", "test", "other", *settings(tmp_path, "mqtt://h"))
     assert (code, out, err) == (2, "", "forebay: no uplink other: expected one of far\n")

@@ -72,7 +72,7 @@ def test_paused_uplink_queues_and_resumed_uplink_drains(forebay: Forebay, pair: 
     assert (code, out) == (0, "far: empty\n")
 
 
-def test_unknown_uplink_name(forebay: Forebay, pair: Pair) -> None:
+def test_unknown_uplink_name_is_an_error(forebay: Forebay, pair: Pair) -> None:
     data = ("--data-dir", str(pair[0].data_dir))
     for command in ("pause", "resume", "drain"):
         code, out, err = forebay("uplink", command, "other", *data)
@@ -80,7 +80,7 @@ def test_unknown_uplink_name(forebay: Forebay, pair: Pair) -> None:
         assert err == "forebay: no uplink other: expected one of far\n"
 
 
-def test_without_uplinks(forebay: Forebay, tmp_path: Path) -> None:
+def test_commands_report_that_no_uplinks_are_configured(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as near:
         data = ("--data-dir", str(near.data_dir))
         assert rows(forebay, near) == []

@@ -41,11 +41,11 @@ def rights(*rules: Rule, username: str = "u", client_id: str = "c") -> Rights:
         ("$SYS/#", "#", False),
     ],
 )
-def test_one_filter_covers_another(outer: str, inner: str, covered: bool) -> None:
+def test_covers_detects_whether_one_filter_includes_another(outer: str, inner: str, covered: bool) -> None:
     assert covers(outer, inner) is covered
 
 
-def test_covers_and_overlap_agree_with_what_filters_match() -> None:
+def test_covers_and_overlap_agree_with_topic_matching() -> None:
     levels = ["a", "b", "$s"]
     topics = ["/".join(made) for n in (1, 2, 3) for made in itertools.product(levels, repeat=n)]
     parts = ["a", "b", "+", "$s"]
@@ -76,7 +76,9 @@ def test_covers_and_overlap_agree_with_what_filters_match() -> None:
         ("%u/#", "$SYS", "c", ""),
     ],
 )
-def test_names_stand_for_one_level_and_nothing_more(topic: str, username: str, client_id: str, filter: str) -> None:
+def test_user_name_and_client_id_placeholders_expand_to_exactly_one_level(
+    topic: str, username: str, client_id: str, filter: str
+) -> None:
     assert expand(topic, username, client_id) == filter
 
 
@@ -89,7 +91,7 @@ def test_default_is_deny_and_read_does_not_imply_write() -> None:
     assert not made.may_subscribe("#", False)
 
 
-def test_a_denial_wins_wherever_it_stands() -> None:
+def test_deny_rule_wins_regardless_of_rule_order() -> None:
     rules = [Rule(True, BOTH, "#"), Rule(False, BOTH, "secret/#")]
     for made in (rights(*rules), rights(*reversed(rules))):
         assert not made.may_write("secret/x")
@@ -101,13 +103,13 @@ def test_a_denial_wins_wherever_it_stands() -> None:
         assert made.may_subscribe("open/#", True)
 
 
-def test_a_name_that_fits_no_level_gets_nothing() -> None:
+def test_client_id_that_is_not_a_valid_topic_level_gets_no_access() -> None:
     made = rights(Rule(True, BOTH, "plant/%c/#"), client_id="#")
     assert not made.may_write("plant/x")
     assert not made.may_subscribe("plant/#/#", False)
 
 
-def test_derived_topics_use_the_original_permissions() -> None:
+def test_derived_topics_use_the_permissions_of_the_original_topic() -> None:
     made = rights(Rule(True, WRITE, "a/#"), Rule(True, READ, "spBv1.0/G/#"))
     assert made.may_write("$delayed/60/a/b")
     assert not made.may_write("$delayed/60/b")
@@ -118,7 +120,7 @@ def test_derived_topics_use_the_original_permissions() -> None:
     assert not hidden.may_read("$sparkplug/certificates/spBv1.0/G/NBIRTH/E")
 
 
-def test_rule_subject_matching() -> None:
+def test_rules_apply_only_to_the_clients_that_they_name() -> None:
     acl = Acl(
         [],
         [
@@ -143,7 +145,7 @@ def test_rule_subject_matching() -> None:
     assert acl.of("anna", "x") is not None
 
 
-def test_a_role_without_rules_allows_nothing_and_general_rules_hold_for_all() -> None:
+def test_role_without_rules_allows_nothing_and_general_rules_apply_to_all() -> None:
     held = Acl([], [], {"anna": "nosuch"}).of("anna", "x")
     assert held is not None
     assert not held.may_write("a")
@@ -152,7 +154,7 @@ def test_a_role_without_rules_allows_nothing_and_general_rules_hold_for_all() ->
     assert not everybody.may_read("a")
 
 
-def test_the_roles() -> None:
+def test_built_in_roles_grant_the_expected_permissions() -> None:
     def of(role: str) -> Rights:
         return Rights("anna", "c1", ROLES[role])
 
@@ -191,7 +193,7 @@ def guarded(*more: Rule, roles: dict[str, str] | None = None) -> MemoryBroker:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_filter_is_refused_alone(version: int) -> None:
+def test_denied_filter_does_not_affect_the_others_in_a_subscribe(version: int) -> None:
     b = guarded()
     client = connect(b, "c", version=version, username="anna")
     refused = 0x87 if version == 5 else 0x80
@@ -202,7 +204,7 @@ def test_a_filter_is_refused_alone(version: int) -> None:
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_a_denied_publish_goes_nowhere_and_is_counted(version: int, qos: int) -> None:
+def test_denied_publish_is_dropped_and_counted(version: int, qos: int) -> None:
     b = guarded()
     reader = connect(b, "r", username="r")
     client = connect(b, "c", version=version)
@@ -220,7 +222,7 @@ def test_a_denied_publish_goes_nowhere_and_is_counted(version: int, qos: int) ->
     reader.disconnect()
 
 
-def test_others_may_publish_where_one_may_not() -> None:
+def test_denied_publish_does_not_block_other_users_on_that_topic() -> None:
     b = guarded(Rule(True, BOTH, "#", username="boss"))
     boss = connect(b, "b", username="boss")
     other = connect(b, "o", username="other")
@@ -268,7 +270,7 @@ def test_a_will_that_is_no_longer_allowed_is_not_published() -> None:
 
 
 @pytest.mark.parametrize("crash", [False, True], ids=["live", "over a restart"])
-def test_subscriptions_that_lose_their_right_end(crash: bool) -> None:
+def test_subscriptions_are_removed_when_their_permission_is_revoked(crash: bool) -> None:
     b = guarded()
     client = connect(b, "c", username="anna")
     client.subscribe("open/#", "in/anna", "$share/g/open/#", qos=1)
@@ -315,7 +317,7 @@ def test_the_session_of_another_user_is_not_taken_over() -> None:
     assert connect(b, "c", username="anna").connack.session_present
 
 
-def test_a_reassigned_session_keeps_what_its_new_user_may_have() -> None:
+def test_reassigned_session_keeps_only_subscriptions_its_new_user_may_have() -> None:
     b = broker()
     before = connect(b, "c")
     before.subscribe("open/#", "closed/#", qos=1)
@@ -328,7 +330,7 @@ def test_a_reassigned_session_keeps_what_its_new_user_may_have() -> None:
     assert list(session_of(b, "c").subscriptions) == ["open/#"]
 
 
-def test_no_checks_without_rules() -> None:
+def test_acl_checks_are_skipped_if_there_are_no_rules() -> None:
     b = broker()
     connect(b, "c", username="anna")
     assert session_of(b, "c").rights is None

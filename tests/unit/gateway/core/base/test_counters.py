@@ -34,7 +34,7 @@ def test_unaccounted_message_is_detected() -> None:
     assert unaccounted(book, 4, matched=20, acknowledged=11, held=7) == -1
 
 
-def test_changes_are_absolute_and_taken_once() -> None:
+def test_counter_changes_are_returned_once_as_absolute_values() -> None:
     book = Ledger()
     assert book.take_changes() == []
     book.received_qos1 += 2
@@ -54,7 +54,7 @@ def test_changes_are_absolute_and_taken_once() -> None:
     ]
 
 
-def test_drops_can_be_taken_alone() -> None:
+def test_drop_counter_changes_can_be_fetched_separately() -> None:
     book = Ledger()
     book.bytes_sent += 9
     book.drop(0, drop_reasons.CONGESTED)
@@ -74,7 +74,7 @@ def test_forgetting_a_session_keeps_the_totals_and_stores_no_row_for_it() -> Non
     assert sorted(book.take_changes()) == [(0, "dropped.session_end", 6), (5, "dropped.session_end", 1)]
 
 
-def test_counting_goes_on_after_a_restart() -> None:
+def test_counting_continues_after_a_restart() -> None:
     before = Ledger()
     before.puback_sent += 10
     before.drop(4, drop_reasons.DISK, 3)

@@ -53,7 +53,7 @@ def test_popped_slots_are_reused() -> None:
     assert len(ours._items) <= 2 * SPARE
 
 
-def test_empty_queue_is_reported() -> None:
+def test_empty_queue_raises_index_error() -> None:
     with pytest.raises(IndexError):
         Fifo[int]().popleft()
     with pytest.raises(IndexError):

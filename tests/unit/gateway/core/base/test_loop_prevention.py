@@ -8,7 +8,7 @@ CONTENT = b"\x03\x00\x04json"
 CORRELATION = b"\x09" + len(first_mark("g1")).to_bytes(2, "big") + first_mark("g1")
 
 
-def test_the_first_gateway_marks_and_the_next_ones_count() -> None:
+def test_first_gateway_adds_the_origin_marker_and_later_ones_count_hops() -> None:
     props = FORMAT + CONTENT
     once = add_hop(props, first_mark("g1"))
     assert once == props + encode_pair(b"uplink-origin", b"g1") + encode_pair(b"uplink-hops", b"1")
@@ -29,7 +29,7 @@ def test_marker_inside_another_property_is_ignored() -> None:
     assert add_hop(CORRELATION, first_mark("g1")) == CORRELATION + first_mark("g1")
 
 
-def test_invalid_hop_count_restarts() -> None:
+def test_invalid_hop_count_is_reset() -> None:
     for value in (b"", b"x", b"-1", b"99999"):
         props = encode_pair(b"uplink-hops", value)
         assert hops(props) == 0

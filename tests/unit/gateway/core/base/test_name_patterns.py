@@ -20,7 +20,7 @@ def test_only_stars_and_question_marks_are_special(text: str, pattern: str, fits
     assert matches(text, pattern) is fits
 
 
-def test_patterns_without_wildcards() -> None:
+def test_patterns_without_wildcards_are_recognized_as_literal() -> None:
     assert is_plain("plc-[1]")
     assert not is_plain("plc-*")
     assert not is_plain("plc-?")

@@ -12,7 +12,7 @@ def passes(meter: Meter, now: int) -> bool:
     return True
 
 
-def test_allows_a_full_burst_then_the_rate() -> None:
+def test_allows_a_full_burst_and_then_limits_to_the_rate() -> None:
     meter = Meter([(10, 1)], None, 0)
     assert [passes(meter, 0) for _ in range(11)] == [True] * 10 + [False]
     assert meter.wait(0) == 100
@@ -23,7 +23,7 @@ def test_allows_a_full_burst_then_the_rate() -> None:
     assert sum(passes(meter, 3_600_000) for _ in range(20)) == 10
 
 
-def test_all_limits_hold_and_so_do_those_that_are_shared() -> None:
+def test_all_per_client_and_shared_limits_are_enforced() -> None:
     shared = Meter([(6, 1)], None, 0)
     one, other = Meter([(10, 1), (5, 60)], shared, 0), Meter([(10, 1)], shared, 0)
     assert sum(passes(one, 0) for _ in range(9)) == 5
@@ -47,7 +47,7 @@ def test_no_window_ever_gets_more_than_twice_its_count(seed: int) -> None:
     assert len(through) >= min(count * (now // span), 5000 // 4)
 
 
-def test_large_limits_do_not_overflow_and_a_clock_that_stands_still_gives_nothing() -> None:
+def test_large_limits_do_not_overflow_and_a_stopped_clock_adds_no_tokens() -> None:
     bucket = Bucket(999_999_999, 999_999, 0)
     assert bucket.wait(10**15) == 0
     slow = Bucket(1, 999_999, 0)

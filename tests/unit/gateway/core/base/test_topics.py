@@ -8,13 +8,13 @@ def found(trie: Trie, topic: str) -> list[tuple[str, int]]:
     return sorted((sub.filter, sub.sid) for sub in trie.match(topic))
 
 
-def test_options_are_the_byte_of_a_subscribe() -> None:
+def test_subscription_options_are_encoded_as_in_a_subscribe_packet() -> None:
     sub = Subscription(7, "a/+", 2, no_local=True, retain_as_published=False, retain_handling=2, identifier=9)
     assert sub.options == 0b0010_0110
     assert Subscription(7, "a", 1, False, True, 1, 0).options == 0b0001_1001
 
 
-def test_a_row_gives_the_same_subscription_back() -> None:
+def test_subscription_is_restored_unchanged_from_its_stored_row() -> None:
     for options in range(64):
         if options & 3 != 3 and options >> 4 != 3:
             sub = Subscription.from_row(3, "x/#", options, 268_435_455)
@@ -26,18 +26,18 @@ def test_a_row_gives_the_same_subscription_back() -> None:
 
 
 @pytest.mark.parametrize("filter", ["#", "+", "/", "//", "a", "a/#", "+/#", "/#", "+/+", "a/+/b", "$SYS/#", "a b", "$"])
-def test_good_filters(filter: str) -> None:
+def test_valid_filters_are_accepted(filter: str) -> None:
     assert check_filter(filter, 0)
 
 
 @pytest.mark.parametrize(
     "filter", ["", "a\0b", "a#", "#a", "#/", "#/a", "a/#/b", "##", "#/#", "a+", "+a", "a/b+/c", "++"]
 )
-def test_bad_filters(filter: str) -> None:
+def test_invalid_filters_are_rejected(filter: str) -> None:
     assert not check_filter(filter, 0)
 
 
-def test_levels_are_counted_with_the_empty_ones() -> None:
+def test_level_limit_counts_empty_levels() -> None:
     assert check_name_levels("a", 1)
     assert not check_name_levels("/", 1)
     assert check_name_levels("a//b", 3)
@@ -47,7 +47,7 @@ def test_levels_are_counted_with_the_empty_ones() -> None:
     assert not check_filter("a/b/#", 2)
 
 
-def test_share_is_split_off() -> None:
+def test_share_name_is_split_from_the_filter() -> None:
     assert split_share("$share/g/a/+/b") == ("g", "a/+/b")
     assert split_share("$share/g//") == ("g", "/")
     assert split_share("a/b") == ("", "a/b")
@@ -59,7 +59,7 @@ def test_share_is_split_off() -> None:
 @pytest.mark.parametrize(
     "filter", ["$share", "$share/", "$share/g", "$share/g/", "$share//a", "$share/+/a", "$share/g#/a", "$share/#"]
 )
-def test_malformed_shares(filter: str) -> None:
+def test_malformed_shared_subscriptions_raise_an_error(filter: str) -> None:
     with pytest.raises(ValueError, match="share"):
         split_share(filter)
 
@@ -104,7 +104,7 @@ DIFFERENT = [
 
 
 @pytest.mark.parametrize(("filter", "topic"), MATCHING)
-def test_matching(filter: str, topic: str) -> None:
+def test_matching_filter_is_found_for_the_topic(filter: str, topic: str) -> None:
     trie = Trie()
     trie.add(Subscription(1, filter, 0))
     assert matches(filter, topic)
@@ -112,7 +112,7 @@ def test_matching(filter: str, topic: str) -> None:
 
 
 @pytest.mark.parametrize(("filter", "topic"), DIFFERENT)
-def test_not_matching(filter: str, topic: str) -> None:
+def test_non_matching_filter_is_not_found_for_the_topic(filter: str, topic: str) -> None:
     trie = Trie()
     trie.add(Subscription(1, filter, 0))
     assert not matches(filter, topic)
@@ -143,7 +143,7 @@ def test_add_replaces_the_same_filter_of_the_same_session(filter: str) -> None:
 
 
 @pytest.mark.parametrize("filter", ["a/b", "a/+", "a/#", "+/b/#", "#", "$SYS/+"])
-def test_remove(filter: str) -> None:
+def test_remove_deletes_only_the_given_subscription(filter: str) -> None:
     trie = Trie()
     sub = Subscription(1, filter, 0)
     trie.add(sub)
@@ -158,7 +158,7 @@ def test_remove(filter: str) -> None:
     assert len(trie) == 0
 
 
-def test_generation_grows_at_each_change_only() -> None:
+def test_trie_generation_increases_only_on_changes() -> None:
     trie = Trie()
     seen = [trie.generation]
     trie.add(Subscription(1, "a/#", 0))
@@ -173,7 +173,7 @@ def test_generation_grows_at_each_change_only() -> None:
     assert trie.generation == seen[-1]
 
 
-def test_remove_prunes_what_is_empty_and_nothing_else() -> None:
+def test_remove_prunes_only_empty_trie_nodes() -> None:
     trie = Trie()
     for filter in ("a/+/c/#", "a/+", "a/+/c/d/+"):
         trie.add(Subscription(1, filter, 0))

@@ -12,7 +12,7 @@ def test_prefixes_are_remapped() -> None:
     assert renamed("line1/a/b", rule.local, rule.remote) == "factory/hall2/a/b"
 
 
-def test_the_first_rule_that_matches_counts_and_only_its_direction() -> None:
+def test_first_matching_rule_for_the_direction_applies() -> None:
     first, second, third = Rule(IN, "a/#"), Rule(OUT, "a/b", "", "x/"), Rule(BOTH, "a/#", "", "y/")
     rules = [first, second, third]
     assert rule_for(rules, "a/b", True) is second
@@ -46,7 +46,7 @@ def test_looping_rules_are_named() -> None:
     assert looping([Rule(OUT, "a"), Rule(IN, "b")]) == ""
 
 
-def test_a_topic_that_only_ends_where_a_prefix_does_is_not_behind_it() -> None:
+def test_topic_that_equals_a_prefix_without_its_slash_does_not_match() -> None:
     """a/# matches a."""
     rule = Rule(BOTH, "#", "a/", "b/")
     assert rule_for([rule], "a", True) is None

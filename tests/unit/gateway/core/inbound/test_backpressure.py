@@ -12,7 +12,7 @@ def full():
     return b
 
 
-def test_a_collector_that_publishes_drains_a_full_store():
+def test_collector_that_also_publishes_can_still_drain_a_full_store():
     b = full()
     host = connect(b, "host")
     host.publish("state", b"105", 1, retain=True)
@@ -20,7 +20,7 @@ def test_a_collector_that_publishes_drains_a_full_store():
         assert int(host.take().payload) == number
 
 
-def test_pings_are_answered_and_keep_alive_expires():
+def test_paused_client_gets_ping_responses_and_its_keep_alive_still_expires():
     b = full()
     client = connect(b, "p", clean=True, keep_alive=2)
     client.publish("t", b"1", 1)
@@ -31,7 +31,7 @@ def test_pings_are_answered_and_keep_alive_expires():
     assert status(b)["drops"] == {"backpressure": 1} and status(b)["parked"] == 0
 
 
-def test_sparkplug_data_is_kept_when_its_connection_ends():
+def test_paused_sparkplug_data_is_kept_when_its_connection_ends():
     b = full()
     node = connect(b, "node", clean=True)
     for number in range(105, 110):
@@ -40,7 +40,7 @@ def test_sparkplug_data_is_kept_when_its_connection_ends():
     assert collect(b, "host") == list(range(110))
 
 
-def test_buffer_overrun_is_read_and_then_closed():
+def test_overflow_of_the_pause_buffer_is_dropped_and_the_client_disconnected():
     b = full()
     b.limits.waiting_bytes_max = 100_000
     client = connect(b, "p", clean=True, keep_alive=10)
@@ -66,7 +66,7 @@ def test_a_client_that_receives_its_own_messages_is_not_deadlocked():
         client.ack("PUBACK", client.wait_for("PUBLISH", payload=payload(number, 1)).pid)
 
 
-def test_a_rate_limit_delays_the_disconnect_with_the_messages():
+def test_disconnect_is_processed_after_the_rate_limited_messages_before_it():
     b = broker(client_rate_on=True, client_rate=[(1, 1)])
     reader = connect(b, "reader")
     reader.subscribe("t", qos=0)
@@ -79,7 +79,7 @@ def test_a_rate_limit_delays_the_disconnect_with_the_messages():
     assert numbers(reader) == [1, 2] and client.link.closed
 
 
-def test_publishers_that_catch_up_take_turns():
+def test_paused_publishers_resume_in_round_robin_order():
     b = broker(store_bytes_max=MIB, push_back_ms=2000)
     for number in range(130):
         offline(b, f"panel{number}", "#")

@@ -40,7 +40,7 @@ def waiting(b: MemoryBroker) -> Any:
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_delivered_on_time_and_not_before(qos: int) -> None:
+def test_delayed_message_is_delivered_on_time_and_not_earlier(qos: int) -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t/#", qos=2)
@@ -57,7 +57,7 @@ def test_delivered_on_time_and_not_before(qos: int) -> None:
 
 
 @pytest.mark.parametrize("version", [3, 4])
-def test_works_for_311_clients(version: int) -> None:
+def test_delayed_publish_works_for_mqtt_3_1_1_clients(version: int) -> None:
     b = broker()
     client = connect(b, "s", version)
     client.subscribe("t", qos=1)
@@ -103,7 +103,7 @@ def test_a_bad_interval_or_topic_is_refused(topic: str) -> None:
     assert waiting(b)["messages"] == 0
 
 
-def test_the_longest_interval() -> None:
+def test_maximum_delay_is_accepted() -> None:
     b = broker()
     assert connect(b, "p").put("$delayed/4294967/t", b"x").reason == 0
     assert waiting(b)["next_ms"] == 4_294_967_000
@@ -139,14 +139,14 @@ def test_subscribers_see_nothing_before_the_due_time() -> None:
     client.take(topic="t")
 
 
-def test_a_will_cannot_be_delayed_this_way() -> None:
+def test_will_with_a_delayed_topic_is_refused() -> None:
     b = broker()
     client = Client(b.open(), 5)
     client.send_connect("p", will=("$delayed/5/t", b"x", 1, False))
     client.expect_refused(TOPIC_NAME_INVALID)
 
 
-def test_messages_of_one_moment_keep_their_order_however_many() -> None:
+def test_messages_due_at_the_same_time_keep_their_order() -> None:
     b = broker(receive_maximum=1000)
     away(b)
     publisher = connect(b, "p")
@@ -169,7 +169,7 @@ def test_acknowledged_message_is_on_disk() -> None:
     assert len(b.store.delayed) == 1
 
 
-def test_qos_2_is_taken_once() -> None:
+def test_repeated_qos_2_publish_is_scheduled_only_once() -> None:
     b = broker()
     away(b, qos=2)
     publisher = connect(b, "p")
@@ -211,7 +211,7 @@ def test_crash_keeps_messages_and_due_times() -> None:
     assert not b.store.delayed
 
 
-def test_an_id_is_not_given_twice() -> None:
+def test_delayed_message_ids_are_not_reused_after_a_crash() -> None:
     b = broker()
     away(b)
     connect(b, "p").put("$delayed/60/t/a", b"1")
@@ -237,7 +237,7 @@ def test_publication_and_removal_are_one_commit() -> None:
     assert got(b) == [b"x"]
 
 
-def test_removed_even_without_subscribers() -> None:
+def test_due_message_is_removed_even_without_subscribers() -> None:
     b = broker()
     connect(b, "p").put("$delayed/5/t/a", b"x")
     b.advance(6_000)
@@ -245,7 +245,7 @@ def test_removed_even_without_subscribers() -> None:
     assert core_of(b).ledger.no_subscriber == 1
 
 
-def test_retained_when_published() -> None:
+def test_retain_flag_takes_effect_when_the_message_is_due() -> None:
     b = broker()
     connect(b, "p").put("$delayed/5/t", b"x", retain=True)
     b.advance(4_000)
@@ -282,7 +282,7 @@ def test_default_expiry_runs_from_publication() -> None:
     assert got(b) == [b"x"]
 
 
-def test_no_local_applies() -> None:
+def test_no_local_applies_to_delayed_messages() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1, no_local=True)
@@ -293,7 +293,7 @@ def test_no_local_applies() -> None:
     client.expect_nothing()
 
 
-def test_a_command_does_not_wait_for_its_node_longer_than_others() -> None:
+def test_delayed_sparkplug_command_expires_like_any_other_command() -> None:
     b = broker()
     away(b, "spBv1.0/#")
     connect(b, "p").put("$delayed/60/spBv1.0/g/NCMD/n", b"x")
@@ -303,7 +303,7 @@ def test_a_command_does_not_wait_for_its_node_longer_than_others() -> None:
     assert backlog_of(b, "w").count == 0
 
 
-def test_delayed_sparkplug_copy_is_not_ingested_as_the_nodes() -> None:
+def test_delayed_sparkplug_message_is_not_attributed_to_the_node() -> None:
     b = broker()
     away(b, "spBv1.0/#")
     connect(b, "p").put("$delayed/5/spBv1.0/g/NDATA/n", b"x")
@@ -333,7 +333,7 @@ def test_byte_size_is_limited() -> None:
     assert publisher.put("$delayed/5/t", b"x" * 10).reason == 0
 
 
-def test_311_client_is_disconnected_and_resends() -> None:
+def test_mqtt_3_1_1_client_is_disconnected_at_the_delayed_message_limit() -> None:
     b = broker(delayed_messages_max=1)
     publisher = connect(b, "p", 4)
     publisher.put("$delayed/5/t", b"x")
@@ -354,7 +354,7 @@ def test_status_counts_delayed_messages() -> None:
     assert waiting(b) == shown
 
 
-def test_a_damaged_row_is_left_out() -> None:
+def test_damaged_delayed_message_row_is_skipped() -> None:
     b = broker()
     away(b)
     connect(b, "p").put("$delayed/60/t/a", b"x")
@@ -393,7 +393,7 @@ def room(b: MemoryBroker) -> None:
     b.advance(2_000)
 
 
-def test_full_disk_neither_acknowledges_nor_loses() -> None:
+def test_delayed_publish_on_a_full_disk_is_neither_acknowledged_nor_lost() -> None:
     b = broker(error_hold_ms=60_000)
     away(b)
     publisher = connect(b, "p")
@@ -424,7 +424,7 @@ def test_due_messages_wait_for_disk_space() -> None:
 
 
 @pytest.mark.parametrize("crash", [False, True])
-def test_stays_on_disk_if_published_without_room(crash: bool) -> None:
+def test_delayed_message_stays_stored_if_it_is_due_while_the_disk_is_full(crash: bool) -> None:
     """If the commit that publishes it fails, the delayed message must stay stored."""
     b = broker(error_hold_ms=60_000)
     away(b)

@@ -8,7 +8,7 @@ from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fi
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_full_disk_pauses_and_room_resumes_in_order(version: int) -> None:
+def test_full_disk_pauses_a_publisher_and_free_space_resumes_it_in_order(version: int) -> None:
     b = broker(store_bytes_max=10_000)
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -25,7 +25,7 @@ def test_a_full_disk_pauses_and_room_resumes_in_order(version: int) -> None:
     assert not core_of(b).paused_clients
 
 
-def test_a_publisher_may_be_paused_again_and_again() -> None:
+def test_publisher_can_be_paused_repeatedly() -> None:
     b = broker(store_bytes_max=10_000)
     connect(b, "s").subscribe("t", qos=1)
     publisher = connect(b, "p", clean=True)
@@ -54,7 +54,7 @@ def test_paused_client_does_not_time_out() -> None:
 
 
 @pytest.mark.parametrize("end", ["drain", "leave"])
-def test_a_full_memory_queue_pushes_back_until_it_drains_or_ends(end: str) -> None:
+def test_full_memory_queue_pauses_publishers_until_it_drains_or_is_removed(end: str) -> None:
     b = broker(mqueue_policy=PUSH_BACK, max_mqueue_len=1, out_high_bytes=20)
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -73,7 +73,7 @@ def test_a_full_memory_queue_pushes_back_until_it_drains_or_ends(end: str) -> No
     assert [publisher.expect("PUBACK").pid for _ in range(4)] == [1, 2, 3, 4]
 
 
-def test_a_queue_of_qos_0_that_drains_lets_publishers_go_on() -> None:
+def test_draining_a_qos_0_queue_resumes_publishers() -> None:
     b = broker(mqueue_policy=PUSH_BACK, max_mqueue_len=1, out_high_bytes=20)
     client = connect(b, "s", clean=True, expiry=0)
     client.subscribe("t", qos=0)
@@ -88,7 +88,7 @@ def test_a_queue_of_qos_0_that_drains_lets_publishers_go_on() -> None:
     assert len([publisher.expect("PUBACK") for _ in range(6)]) == 6
 
 
-def test_pubcomp_waits_for_the_removal_also_on_another_connection() -> None:
+def test_pubcomp_waits_for_the_packet_id_removal_even_after_a_reconnect() -> None:
     """Else the id is taken for a duplicate after a crash, and the next message is lost."""
     b = broker()
     connect(b, "s").subscribe("t", qos=2)
@@ -110,7 +110,7 @@ def test_pubcomp_waits_for_the_removal_also_on_another_connection() -> None:
     assert backlog_of(b, "s").count == 2
 
 
-def test_pubcomp_of_an_unknown_id_waits_while_a_removal_is_under_way() -> None:
+def test_pubcomp_of_an_unknown_id_waits_for_a_pending_removal_to_commit() -> None:
     b = broker()
     connect(b, "s").subscribe("t", qos=2)
     publisher = connect(b, "p")
@@ -124,7 +124,7 @@ def test_pubcomp_of_an_unknown_id_waits_while_a_removal_is_under_way() -> None:
     assert [publisher.expect("PUBCOMP", pid=7).reason for _ in range(2)] == [0, 0x92]
 
 
-def test_a_duplicate_waits_for_the_same_commit_as_the_first() -> None:
+def test_duplicate_publish_waits_for_the_same_commit_as_the_original() -> None:
     b = broker()
     connect(b, "s").subscribe("t", qos=2)
     publisher = connect(b, "p")
@@ -137,7 +137,7 @@ def test_a_duplicate_waits_for_the_same_commit_as_the_first() -> None:
     assert backlog_of(b, "s").count == 1
 
 
-def test_qos_0_for_some_offline_sessions_has_a_copy_each() -> None:
+def test_qos_0_message_is_queued_once_for_each_offline_session() -> None:
     b = broker(mqueue_store_qos0_persistent=True)
     for name in ("one", "two", "three"):
         client = connect(b, name)
@@ -172,7 +172,7 @@ def test_clients_cannot_publish_to_sys() -> None:
     assert session_of(b, "p").awaiting == {}
 
 
-def test_on_a_full_disk_qos_0_goes_on_but_is_not_retained() -> None:
+def test_qos_0_is_delivered_but_not_retained_on_a_full_disk() -> None:
     b = broker(store_bytes_max=10_000)
     client = connect(b, "s")
     client.subscribe("t", qos=0)

@@ -23,7 +23,7 @@ def waiting(c: Channel, type: int, *ids: int) -> list[PendingAck]:
     return made
 
 
-def test_only_completed_head_is_acknowledged() -> None:
+def test_acknowledgements_are_sent_only_from_the_completed_head_of_the_queue() -> None:
     core = Core(Limits(), 0, 1)
     c = Channel(None, "", 100, 0)
     c.version = 4
@@ -81,7 +81,9 @@ def collected(**limits: Any) -> MemoryBroker:
         ("$delayed/60/t", False, {}),
     ],
 )
-def test_pingresp_waits_for_stored_qos_0(topic: str, retain: bool, limits: dict[str, Any]) -> None:
+def test_pingresp_waits_until_earlier_qos_0_messages_are_stored(
+    topic: str, retain: bool, limits: dict[str, Any]
+) -> None:
     b = collected(**limits)
     node, other = connect(b, "node", 4), connect(b, "other", 4)
     b.hold()
@@ -99,7 +101,7 @@ def test_pingresp_waits_for_stored_qos_0(topic: str, retain: bool, limits: dict[
     node.ping()
 
 
-def test_a_ping_waits_for_nothing_else() -> None:
+def test_pingresp_does_not_wait_for_messages_that_need_no_storage() -> None:
     b = collected()
     node = connect(b, "node", 4)
     b.hold()
@@ -107,7 +109,7 @@ def test_a_ping_waits_for_nothing_else() -> None:
     node.ping()
 
 
-def test_failing_disk_does_not_disconnect() -> None:
+def test_pings_are_answered_while_the_disk_fails() -> None:
     b = collected()
     node = connect(b, "node", 4)
     b.hold()
@@ -116,7 +118,7 @@ def test_failing_disk_does_not_disconnect() -> None:
     node.ping()
 
 
-def test_hanging_disk_does_not_disconnect() -> None:
+def test_pings_are_answered_while_the_disk_hangs() -> None:
     b = collected()
     node = connect(b, "node", 4)
     b.hold()
@@ -139,7 +141,7 @@ def test_hanging_disk_does_not_disconnect() -> None:
     node.expect_nothing()
 
 
-def test_a_ping_that_waits_when_the_disk_fails_is_answered() -> None:
+def test_pending_ping_is_answered_when_the_disk_fails() -> None:
     b = collected()
     node = connect(b, "node", 4)
     b.hold()

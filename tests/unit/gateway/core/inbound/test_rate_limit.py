@@ -43,7 +43,7 @@ def test_others_continue_and_paused_client_does_not_time_out() -> None:
     assert [got.type for got in writer.drain()] == ["PUBACK"] * 3
 
 
-def test_global_limit() -> None:
+def test_global_rate_limit_throttles_publishers() -> None:
     b = broker(total_rate_on=True, total_rate=[(6, 1)])
     b.router.reload(b.limits, b.now)
     writers = [connect(b, f"w{i}") for i in range(3)]
@@ -58,7 +58,7 @@ def test_global_limit() -> None:
     assert core_of(b).ledger.received_qos0 == 18
 
 
-def test_a_limit_that_is_lifted_while_somebody_waits() -> None:
+def test_disabling_the_rate_limit_releases_waiting_messages() -> None:
     b = limited()
     writer = connect(b, "w")
     for n in range(12):

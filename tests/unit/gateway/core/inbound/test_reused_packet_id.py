@@ -23,7 +23,7 @@ def forwarded(b) -> list[bytes]:
 
 @pytest.mark.parametrize("crashes", [0, 1, 2])
 @pytest.mark.parametrize("second", [b"before", b"after"])
-def test_an_open_id_without_dup_delivers_only_new_content(crashes: int, second: bytes) -> None:
+def test_unreleased_packet_id_reused_without_dup_delivers_only_new_content(crashes: int, second: bytes) -> None:
     b = gateway(UP)
     publish_unreleased(b, b"before")
     for _ in range(crashes):

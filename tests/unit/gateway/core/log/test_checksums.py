@@ -16,7 +16,7 @@ def changed(data: bytes) -> list[bytes]:
 
 
 @pytest.mark.parametrize("step", [1, 300])
-def test_every_changed_byte(step: int) -> None:
+def test_any_corrupted_byte_loses_at_most_its_own_record(step: int) -> None:
     batch = segment(3, [b"", b"a", b"b" * 130, b"c"], step)
     checksums, whole = record_checksums(batch.records), messages(batch.records)
     for records in changed(batch.records):
@@ -28,6 +28,6 @@ def test_every_changed_byte(step: int) -> None:
     assert targets_from(batch.records, 0) == (batch.segment_last, batch.targets)
 
 
-def test_size() -> None:
+def test_checksums_are_compact_and_omitted_for_a_single_record() -> None:
     assert record_checksums(segment(1, [b"alone"]).records) is None
     assert len(record_checksums(segment(1, [bytes(200)] * 100).records)) < 610

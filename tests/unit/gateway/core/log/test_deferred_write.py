@@ -65,7 +65,7 @@ def receivers(broker: MemoryBroker, segment: int) -> set[str]:
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("qos", [1, 2])
-def test_prompt_receivers_need_no_disk(broker: MemoryBroker, version: int, qos: int) -> None:
+def test_messages_acknowledged_promptly_are_never_written_to_disk(broker: MemoryBroker, version: int, qos: int) -> None:
     """No commit is made however long it runs. A QoS 2 subscription receives QoS 1 messages at QoS 1."""
     stations = [receiver(broker, f"r{number}", version, qos) for number in range(3)]
     sender = publisher(broker, version)
@@ -82,7 +82,7 @@ def test_prompt_receivers_need_no_disk(broker: MemoryBroker, version: int, qos: 
     assert broker.router.core.log.deferred_bytes == 0
 
 
-def test_the_packet_ids_of_a_receiver_cost_few_commits(broker: MemoryBroker) -> None:
+def test_reserving_packet_ids_for_a_receiver_needs_few_commits(broker: MemoryBroker) -> None:
     station, sender = receiver(broker), publisher(broker)
     before = batches(broker)
     for _ in range(5000):
@@ -105,7 +105,7 @@ def test_deliveries_do_not_wait_for_the_next_block_of_packet_ids(broker: MemoryB
         assert len(station.take()) == 1
 
 
-def test_the_acknowledgements_keep_their_order(broker: MemoryBroker) -> None:
+def test_publisher_acknowledgements_keep_their_order(broker: MemoryBroker) -> None:
     station, sender = receiver(broker), publisher(broker)
     sent = [sender.publish("t/a") for _ in range(3)]
     pids = station.pids(mqtt.PUBLISH)
@@ -116,7 +116,7 @@ def test_the_acknowledgements_keep_their_order(broker: MemoryBroker) -> None:
     assert not broker.router.core.log.deferred
 
 
-def test_the_publisher_waits_for_the_commit_when_no_acknowledgement_comes(broker: MemoryBroker) -> None:
+def test_publisher_waits_for_the_commit_if_the_receiver_does_not_acknowledge(broker: MemoryBroker) -> None:
     receiver(broker)
     sender = publisher(broker)
     broker.hold()
@@ -132,7 +132,7 @@ def test_the_publisher_waits_for_the_commit_when_no_acknowledgement_comes(broker
 
 
 @pytest.mark.parametrize("code", [0x80, 0x97])
-def test_a_refusal_is_an_acknowledgement(broker: MemoryBroker, code: int) -> None:
+def test_puback_with_an_error_code_completes_a_deferred_message(broker: MemoryBroker, code: int) -> None:
     station, sender = receiver(broker), publisher(broker)
     before = batches(broker)
     pid = sender.publish("t/a")
@@ -143,7 +143,7 @@ def test_a_refusal_is_an_acknowledgement(broker: MemoryBroker, code: int) -> Non
     assert not broker.store.segments
 
 
-def test_a_message_too_large_for_its_receiver_is_done_with_the_drop(broker: MemoryBroker) -> None:
+def test_dropping_an_oversized_deferred_message_acknowledges_the_publisher(broker: MemoryBroker) -> None:
     station = TimedClient(broker, "r", props=[(mqtt.MAXIMUM_PACKET_SIZE, 100)])
     station.subscribe("t/#")
     sender = publisher(broker)
@@ -178,7 +178,7 @@ def test_one_missed_window_marks_a_session_slow(broker: MemoryBroker) -> None:
     assert waits(broker)
 
 
-def test_one_slow_among_fast_ones(broker: MemoryBroker) -> None:
+def test_message_is_stored_only_for_the_slow_subscriber_among_fast_ones(broker: MemoryBroker) -> None:
     """Without deferral, rows are written only for subscribers that have not acknowledged when the commit closes."""
     fast, slow, sender = receiver(broker, "fast"), receiver(broker, "slow"), publisher(broker)
     sender.publish("t/a", b"late")
@@ -200,7 +200,7 @@ def test_one_slow_among_fast_ones(broker: MemoryBroker) -> None:
     assert TimedClient(broker, "slow").take() == [b"first", b"second"]
 
 
-def test_all_answer_before_the_commit_is_closed(broker: MemoryBroker) -> None:
+def test_message_acknowledged_by_all_before_its_commit_is_not_written(broker: MemoryBroker) -> None:
     """Even without deferral, a message that everyone acknowledges before its commit is not written."""
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
@@ -235,7 +235,7 @@ def silence(broker: MemoryBroker, station: TimedClient) -> None:
 @pytest.mark.parametrize(
     "way", [lambda broker, station: station.drop(), lambda broker, station: station.disconnect(), takeover, silence]
 )
-def test_a_receiver_that_goes_away_needs_the_disk_at_once(
+def test_receiver_disconnect_commits_its_deferred_messages_at_once(
     broker: MemoryBroker, way: Callable[[MemoryBroker, TimedClient], None]
 ) -> None:
     station, other, sender = receiver(broker), receiver(broker, "other"), publisher(broker)
@@ -267,7 +267,7 @@ def removed(broker: MemoryBroker, station: TimedClient) -> None:
 
 
 @pytest.mark.parametrize("way", [end_at_disconnect, clean_start, removed])
-def test_the_end_of_a_session_is_a_counted_drop_and_an_answer(
+def test_session_end_drops_deferred_messages_and_acknowledges_the_publisher(
     broker: MemoryBroker, way: Callable[[MemoryBroker, TimedClient], None]
 ) -> None:
     station, other, sender = receiver(broker), receiver(broker, "other"), publisher(broker)
@@ -317,7 +317,7 @@ def test_qos_2_is_not_deferred(broker: MemoryBroker) -> None:
     assert straight_to_the_commit(broker, publisher(broker), qos=2)
 
 
-def test_shared_group_is_not_deferred(broker: MemoryBroker) -> None:
+def test_message_for_a_shared_subscription_is_not_deferred(broker: MemoryBroker) -> None:
     receiver(broker)
     member = TimedClient(broker, "m")
     member.subscribe("$share/g/t/#")
@@ -343,7 +343,7 @@ def test_window_of_0_disables_deferral(broker: MemoryBroker) -> None:
     assert straight_to_the_commit(broker, publisher(broker))
 
 
-def test_offline_receiver_is_not_deferred(broker: MemoryBroker) -> None:
+def test_message_for_an_offline_receiver_is_not_deferred(broker: MemoryBroker) -> None:
     receiver(broker)
     receiver(broker, "away").drop()
     assert straight_to_the_commit(broker, publisher(broker))
@@ -365,7 +365,7 @@ def test_nothing_is_deferred_above_the_byte_limit(broker: MemoryBroker) -> None:
     assert broker.router.core.log.deferred_bytes == 0
 
 
-def test_full_window_defers_only_if_it_drains_fast_enough(broker: MemoryBroker) -> None:
+def test_writes_are_deferred_for_a_full_inflight_window_only_if_it_drains_fast(broker: MemoryBroker) -> None:
     station = TimedClient(broker, "r", props=[(mqtt.RECEIVE_MAXIMUM, 2)])
     station.subscribe("t/#")
     sender = publisher(broker)
@@ -390,7 +390,7 @@ def test_full_window_defers_only_if_it_drains_fast_enough(broker: MemoryBroker) 
 # Beside commits
 
 
-def test_acknowledgement_after_the_batch_is_written_later(broker: MemoryBroker) -> None:
+def test_acknowledgement_after_the_commit_began_is_stored_by_a_later_commit(broker: MemoryBroker) -> None:
     """Too late to be left out: the row is written, removed by a later commit, and not delivered again after a crash."""
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
@@ -460,7 +460,7 @@ def test_non_persistent_traffic_continues_while_the_store_fails(broker: MemoryBr
     assert len(broker.router.core.paused_clients) == 1
 
 
-def test_order_after_a_crash_with_deferred_and_written_messages(broker: MemoryBroker) -> None:
+def test_deferred_and_written_messages_keep_their_order_after_a_crash(broker: MemoryBroker) -> None:
     """A commit includes the earlier deferred messages of the same queue, to keep their order."""
     one, two, sender = receiver(broker, "one"), receiver(broker, "two"), publisher(broker)
     two.subscribe("both/#", "two/#", qos=2)

@@ -29,7 +29,7 @@ def test_requeued_message_keeps_its_position() -> None:
     assert not b.held
 
 
-def test_acknowledged_before_an_older_one_that_came_back() -> None:
+def test_acknowledgement_ahead_of_a_requeued_message_is_stored_separately() -> None:
     """The acknowledgement must be stored separately, since the cursor stays at the older message."""
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
@@ -58,7 +58,7 @@ def test_message_requeued_to_an_unloaded_queue_is_reread() -> None:
     assert not b.held
 
 
-def test_one_message_that_is_never_acknowledged_lets_nothing_grow() -> None:
+def test_one_unacknowledged_message_does_not_cause_unbounded_state_growth() -> None:
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     written = Segment(1)

@@ -31,7 +31,7 @@ def test_a_target_set_is_written_once_however_many_messages_it_has() -> None:
     assert [e.message.topic for e in entries(batch.records)] == [b"t/a", b"t/b", b"t/a", b"t/c"]
 
 
-def test_a_commit_that_failed_goes_on_without_its_messages_and_these_are_tried_again() -> None:
+def test_failed_commit_is_retried_without_its_messages_which_follow_later() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -92,13 +92,13 @@ def test_state_row_records_acknowledgements() -> None:
     assert state.id_end >= s.packet_ids.counter
 
 
-def test_targets_are_packed_with_their_owner() -> None:
+def test_packed_target_includes_its_session_id() -> None:
     one = Target(Session(300, "a"), None, 1, False, True, [7])
     assert pack_targets([one]) == b"\xac\x02\x0d\x01\x07"
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_neighbours_with_the_same_options_are_packed_as_one(seed: int) -> None:
+def test_consecutive_targets_with_the_same_options_are_packed_as_one_run(seed: int) -> None:
     chance = random.Random(seed)
     sids = chance.sample(range(1, 400), chance.choice([2, 50, 300]))
     made = [
@@ -111,12 +111,12 @@ def test_neighbours_with_the_same_options_are_packed_as_one(seed: int) -> None:
     assert found == wanted
 
 
-def test_many_readers_of_a_stream_cost_as_much_as_one() -> None:
+def test_many_consecutive_subscribers_pack_almost_as_small_as_one() -> None:
     readers = [Target(Session(sid, str(sid)), None, 1, False, False, None) for sid in range(200, 250)]
     assert len(pack_targets(readers)) == len(pack_targets(readers[:1])) + 1
 
 
-def test_drops_of_memory_sessions_are_not_stored() -> None:
+def test_drops_of_non_persistent_sessions_are_not_stored_per_session() -> None:
     """Their sids are reused after a crash."""
     b = broker(max_mqueue_len=1, counter_commit_ms=0)
     client = connect(b, "m", clean=True, expiry=0, receive_maximum=1)
@@ -154,7 +154,7 @@ def test_a_cursor_is_written_once_a_second_and_not_with_each_commit() -> None:
     connect(b, "s").expect_nothing()
 
 
-def test_a_drop_is_counted_with_the_cursor_that_passed_it() -> None:
+def test_drop_count_is_stored_together_with_the_cursor_that_skips_the_message() -> None:
     b = broker(sys_interval_ms=0)
     client = connect(b, "s", maximum_packet_size=60)
     client.subscribe("t", qos=1)

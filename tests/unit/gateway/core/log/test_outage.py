@@ -20,7 +20,7 @@ def is_outage(broker: MemoryBroker) -> bool:
 
 
 @pytest.mark.parametrize("topic_filter", ["t/#", "$share/g/t/#"])
-def test_a_forgotten_session_is_no_outage(topic_filter: str) -> None:
+def test_long_offline_session_no_longer_counts_as_an_outage(topic_filter: str) -> None:
     broker = MemoryBroker({"mqtt.session_expiry_interval": "30d"})
     collector = TimedClient(broker, "collector", 4)
     collector.subscribe(topic_filter)

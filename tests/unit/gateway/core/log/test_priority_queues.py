@@ -29,7 +29,7 @@ def test_no_priority_queues_without_priorities() -> None:
     assert session_of(b, "s").ranks is None
 
 
-def test_each_priority_queue_has_its_own_sid_and_cursor() -> None:
+def test_each_priority_queue_has_its_own_session_id_and_cursor() -> None:
     b = broker(mqueue_priorities=TABLE)
     b.crash()  # with these limits
     away(b, ("high", 2), ("low", 1), ("none", 3))
@@ -51,7 +51,7 @@ def test_ended_session_leaves_no_priority_queue() -> None:
     assert not b.store.segments
 
 
-def test_slow_low_priority_does_not_hold_the_high_cursor() -> None:
+def test_slow_low_priority_queue_does_not_block_the_high_priority_cursor() -> None:
     """With one cursor for both priorities, every acknowledgement past the low one would have to be stored."""
     b = broker(mqueue_priorities=TABLE, max_inflight=2)
     b.crash()
@@ -63,7 +63,7 @@ def test_slow_low_priority_does_not_hold_the_high_cursor() -> None:
     assert all(len(q.ahead) <= 1 for q in s.backlogs())
 
 
-def test_messages_of_before_a_new_table_are_not_overtaken() -> None:
+def test_messages_queued_before_a_priority_change_are_not_overtaken() -> None:
     b = broker(mqueue_priorities=[("t", 1), ("u", 9)])
     b.crash()
     away(b, ("t", 3), ("u", 3))
@@ -75,7 +75,7 @@ def test_messages_of_before_a_new_table_are_not_overtaken() -> None:
     assert got == [("u", b"0"), ("u", b"1"), ("u", b"2")] + [("t", str(n).encode()) for n in range(6)]
 
 
-def test_two_new_tables_in_a_row() -> None:
+def test_order_is_kept_across_consecutive_priority_table_changes() -> None:
     b = broker(mqueue_priorities=[("t", 1)])
     b.crash()
     away(b, ("t", 2))

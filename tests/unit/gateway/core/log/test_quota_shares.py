@@ -16,7 +16,7 @@ def until_refused(client, topic, size, **options):
 
 
 @pytest.mark.parametrize("limits", [{"store_bytes_max": MIB}, {"retained_bytes_max": MIB // 4}])
-def test_retained_messages(limits):
+def test_retained_messages_are_refused_beyond_their_quota_share(limits):
     b = broker(**limits)
     client = connect(b, "p")
     assert 100 < until_refused(client, "r", 1100, retain=True) < 150
@@ -30,7 +30,7 @@ def test_retained_messages(limits):
     assert client.put("r/new", b"x" * 1100, 1, retain=True).reason < 0x80
 
 
-def test_retained_messages_above_the_quota_open_whole_and_leave_the_log_room():
+def test_retained_messages_above_the_quota_all_load_and_do_not_block_the_log():
     b = broker()
     offline(b, "collector", "t")
     client = connect(b, "p")
@@ -48,11 +48,11 @@ def test_retained_messages_above_the_quota_open_whole_and_leave_the_log_room():
     assert numbers(reader) == list(range(30))
 
 
-def test_delayed_messages():
+def test_delayed_messages_are_refused_beyond_their_quota_share():
     assert until_refused(connect(broker(store_bytes_max=MIB), "p"), "$delayed/60/t", 10_000) == 13
 
 
-def test_sessions_and_subscriptions():
+def test_sessions_and_subscriptions_are_refused_beyond_their_quota_share():
     b = broker(store_bytes_max=MIB)
     client = connect(b, "first")
     for number in range(80):
@@ -67,7 +67,7 @@ def test_sessions_and_subscriptions():
     connect(b, "n" * 900)
 
 
-def test_a_persistent_subscription_takes_retained_messages_lazily_and_over_a_crash():
+def test_retained_messages_are_queued_lazily_and_survive_a_crash():
     b = broker()
     client = connect(b, "p")
     for number in range(700):
@@ -82,7 +82,7 @@ def test_a_persistent_subscription_takes_retained_messages_lazily_and_over_a_cra
     assert collect(b, "laptop") == []
 
 
-def test_wills():
+def test_wills_are_refused_beyond_their_quota_share():
     b = broker(store_bytes_max=MIB)
     will = ("gone", bytes(20_000), 1, False)
     connect(b, "first", will=will)
@@ -94,7 +94,7 @@ def test_wills():
     connect(b, "collector", will=will)
 
 
-def test_births():
+def test_births_beyond_their_quota_share_are_delivered_but_not_cached():
     b = broker(store_bytes_max=MIB)
     offline(b, "collector", "spBv1.0/#")
     node = connect(b, "node")

@@ -15,7 +15,7 @@ from tests.support.core.memory import MemoryBroker
 from tests.support.core.timed_client import TimedClient
 
 
-def test_offline_nothing_stays_in_ram_and_all_comes_back_in_order() -> None:
+def test_offline_queue_keeps_nothing_in_ram_and_is_read_back_in_order() -> None:
     b = broker(window_messages=4)
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -33,7 +33,7 @@ def test_offline_nothing_stays_in_ram_and_all_comes_back_in_order() -> None:
     assert not b.store.segments
 
 
-def test_a_slow_client_fills_the_window_and_no_more() -> None:
+def test_slow_client_keeps_at_most_one_window_of_messages_in_ram() -> None:
     b = broker(window_messages=4)
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -57,7 +57,7 @@ def test_uncommitted_tail_is_read_from_ram() -> None:
     client.expect_nothing()
 
 
-def test_a_cursor_inside_a_segment_after_a_crash() -> None:
+def test_delivery_resumes_from_a_cursor_inside_a_segment_after_a_crash() -> None:
     """Partly acknowledged segments are counted last, but must be read first."""
     b = broker(window_messages=2)
     client = connect(b, "s", receive_maximum=1)
@@ -78,7 +78,7 @@ def test_a_cursor_inside_a_segment_after_a_crash() -> None:
     assert [int(client.take().payload) for _ in range(11)] == list(range(1, 12))
 
 
-def test_a_damaged_segment_is_counted_and_passed() -> None:
+def test_damaged_segment_is_counted_and_skipped() -> None:
     b = broker(window_messages=2)
     connect(b, "s").subscribe("t", qos=1)
     client = connect(b, "s")
@@ -94,7 +94,7 @@ def test_a_damaged_segment_is_counted_and_passed() -> None:
     assert not core_of(b).log.segments
 
 
-def test_giving_up_a_damaged_segment_skips_nothing_else() -> None:
+def test_dropping_a_damaged_segment_skips_no_other_messages() -> None:
     b = broker(window_messages=2)
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -125,7 +125,7 @@ def one_commit(b: MemoryBroker, count: int) -> None:
     b.advance(2_000)
 
 
-def test_a_large_commit_comes_in_slices() -> None:
+def test_large_commit_is_read_in_slices() -> None:
     b = broker(receive_maximum=10_000)
     one_commit(b, 3_000)
     queue = backlog_of(b, "s")
@@ -143,7 +143,7 @@ def test_a_large_commit_comes_in_slices() -> None:
     assert not queue.parts
 
 
-def test_a_client_that_leaves_in_the_middle_of_a_part_finds_the_rest() -> None:
+def test_client_that_disconnects_within_a_stored_batch_gets_the_rest_later() -> None:
     b = broker(receive_maximum=10_000)
     one_commit(b, 1_000)
     got: list[bytes] = []
@@ -157,14 +157,14 @@ def test_a_client_that_leaves_in_the_middle_of_a_part_finds_the_rest() -> None:
     assert got == [b"first", *(b"%d" % n for n in range(1_000))]
 
 
-def test_a_window_of_one() -> None:
+def test_window_of_one_message_still_delivers_everything_in_order() -> None:
     b = broker(receive_maximum=10_000, window_messages=1)
     one_commit(b, 50)
     client = connect(b, "s", receive_maximum=1)
     assert [client.take().payload for _ in range(51)] == [b"first", *(b"%d" % n for n in range(50))]
 
 
-def test_bytes_bound_a_slice_as_well() -> None:
+def test_slice_size_is_also_limited_in_bytes() -> None:
     b = broker(receive_maximum=10_000, window_bytes=100)
     one_commit(b, 500)
     client = connect(b, "s", receive_maximum=1)

@@ -98,7 +98,7 @@ def test_uncommitted_messages_are_replayed() -> None:
 
 
 @pytest.mark.parametrize("when", ["before counting", "in the middle", "twice"])
-def test_a_crash_changes_nothing(when: str) -> None:
+def test_replay_continues_correctly_after_a_crash(when: str) -> None:
     b = rig(window_messages=8)
     away(b, "device")
     fill(b, "t", 60)
@@ -141,7 +141,7 @@ def test_replayed_qos_2_keeps_its_id_over_a_crash() -> None:
     audit(core_of(b), b.store)
 
 
-def test_a_session_that_ends_lets_go_of_the_log() -> None:
+def test_ended_session_releases_its_log_segments() -> None:
     b = rig()
     away(b, "device")
     fill(b, "t", 20)
@@ -153,7 +153,7 @@ def test_a_session_that_ends_lets_go_of_the_log() -> None:
     audit_idle(core_of(b), b.store)
 
 
-def test_a_session_that_ends_while_it_is_counted_lets_go_of_the_log() -> None:
+def test_session_that_ends_during_the_replay_scan_releases_its_log_segments() -> None:
     b = rig()
     away(b, "device")
     fill(b, "t", 20)

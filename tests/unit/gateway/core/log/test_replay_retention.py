@@ -81,7 +81,7 @@ def test_message_acknowledged_before_its_commit_is_still_written() -> None:
     assert earliest(b, "app2") == [0, 1, 2, 3]
 
 
-def test_the_oldest_go_by_bytes() -> None:
+def test_oldest_replayable_messages_are_deleted_above_the_size_limit() -> None:
     b = rig(log_keep_bytes=2_000, store_bytes_max=30_000)
     for turn in range(20):
         settle(b, 5, start=5 * turn)
@@ -92,7 +92,7 @@ def test_the_oldest_go_by_bytes() -> None:
     assert got == list(range(100))[-len(got) :]
 
 
-def test_the_oldest_go_by_age() -> None:
+def test_oldest_replayable_messages_are_deleted_above_the_age_limit() -> None:
     b = rig(log_keep_bytes=1_000_000, log_keep_age_s=100)
     settle(b, 5)
     b.advance(60_000)
@@ -110,7 +110,7 @@ def test_retained_log_is_evicted_before_backpressure() -> None:
     assert core_of(b).log.replayable_bytes <= 9_000
 
 
-def test_a_reload_that_keeps_nothing_empties_it() -> None:
+def test_reload_with_retention_off_empties_the_retained_log() -> None:
     b = rig(log_keep_bytes=1_000_000)
     settle(b, 5)
     b.limits.log_keep_bytes = 0
@@ -120,7 +120,7 @@ def test_a_reload_that_keeps_nothing_empties_it() -> None:
     assert not core_of(b).log.replayable
 
 
-def test_a_message_settled_ahead_of_others_stays_settled_over_a_crash() -> None:
+def test_out_of_order_acknowledgement_survives_a_crash() -> None:
     b = rig(log_keep_bytes=1_000_000)
     fill(b, "t", 30)
     device = TimedClient(b, "device", props=[(mqtt.RECEIVE_MAXIMUM, 30)])

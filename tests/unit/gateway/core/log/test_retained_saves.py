@@ -48,7 +48,9 @@ def test_a_queued_message_is_still_stored_before_its_puback(broker: MemoryBroker
     assert [one.message.payload for row in broker.store.segments.values() for one in entries(row[2])] == [b"value"]
 
 
-def test_a_delete_is_stored_at_once_and_no_unsaved_value_follows_it(broker: MemoryBroker, plc: TimedClient) -> None:
+def test_retained_delete_is_stored_at_once_and_cancels_the_unsaved_value(
+    broker: MemoryBroker, plc: TimedClient
+) -> None:
     plc.publish("t/a", b"saved", retain=True)
     broker.advance(11_000)
     assert "t/a" in broker.store.retained

@@ -25,7 +25,7 @@ def numbers(b: MemoryBroker, name: str) -> list[int]:
     return found
 
 
-def test_oldest_above_max_bytes_are_dropped_and_counted() -> None:
+def test_oldest_messages_above_max_bytes_are_dropped_and_counted() -> None:
     b = rig(app_max_bytes=4 * SIZE)
     away(b, "app")
     away(b, "device")
@@ -134,7 +134,7 @@ def test_retention_does_not_apply_to_devices() -> None:
     assert numbers(b, "device") == list(range(5))
 
 
-def test_a_session_that_ends_while_it_is_trimmed() -> None:
+def test_session_can_end_while_retention_trims_its_queue() -> None:
     b = rig(app_max_bytes=1)
     away(b, "app")
     fill(b, "t", 5)
@@ -148,7 +148,7 @@ def test_a_session_that_ends_while_it_is_trimmed() -> None:
     assert core.ledger.drops(0) == {"session_end": 5}
 
 
-def test_with_priorities_the_oldest_of_all_go_first() -> None:
+def test_retention_drops_the_oldest_messages_across_all_priorities() -> None:
     b = rig(app_max_bytes=6 * SIZE, mqueue_priorities=[("u", 9)])
     client = connect(b, "app")
     client.subscribe("t", "u", qos=1)

@@ -59,7 +59,7 @@ def test_small_commits_are_merged_after_a_restart_too() -> None:
     audit_idle(core, b.store)
 
 
-def test_a_segment_grows_behind_a_reader_and_nothing_is_left_out() -> None:
+def test_segment_that_grows_while_it_is_read_loses_no_message() -> None:
     b = broker(window_messages=4, sys_interval_ms=0)
     away(b, "s")
     fill(b, "t", 10)
@@ -103,7 +103,7 @@ def test_messages_of_different_queues_share_a_segment() -> None:
         ({"damaged": True}, False),
     ],
 )
-def test_conditions_for_merging_segments(change: dict[str, int], joins: bool) -> None:
+def test_segments_are_merged_only_if_all_conditions_hold(change: dict[str, int], joins: bool) -> None:
     before, segment = Segment(5), Segment(7)
     before.upto = 6
     before.since = before.time = segment.time = 1000
@@ -113,7 +113,7 @@ def test_conditions_for_merging_segments(change: dict[str, int], joins: bool) ->
     assert segments.can_merge(core_of(broker()), before, segment) == joins
 
 
-def test_a_segment_stays_far_below_the_budget() -> None:
+def test_segment_size_stays_far_below_the_disk_quota() -> None:
     b = broker(store_bytes_max=20_000, sys_interval_ms=0)
     away(b, "s")
     fill(b, "t", 50)
@@ -121,7 +121,7 @@ def test_a_segment_stays_far_below_the_budget() -> None:
     assert taken(b, "s") == list(range(50))
 
 
-def test_damage_to_one_part_costs_only_that_part() -> None:
+def test_damage_to_one_stored_batch_loses_only_that_batch() -> None:
     b = broker(sys_interval_ms=0, window_messages=4)
     away(b, "s", "other")
     fill(b, "t", 30)
@@ -136,7 +136,7 @@ def test_damage_to_one_part_costs_only_that_part() -> None:
     audit(core_of(b), b.store)
 
 
-def test_many_readers_read_and_unpack_a_part_once() -> None:
+def test_stored_batch_is_read_and_unpacked_once_for_many_readers() -> None:
     b = broker(sys_interval_ms=0, window_messages=50)
     names = [f"s{number}" for number in range(5)]
     away(b, *names)
@@ -159,7 +159,7 @@ def test_many_readers_read_and_unpack_a_part_once() -> None:
     assert core_of(b).unpacked.bytes <= segments.UNPACKED_BYTES
 
 
-def test_one_reader_leaves_nothing_unpacked_behind() -> None:
+def test_single_reader_leaves_nothing_in_the_unpacked_cache() -> None:
     b = broker(sys_interval_ms=0)
     away(b, "s")
     fill(b, "t", 100)
@@ -180,7 +180,7 @@ def test_unpacked_cache_is_bounded() -> None:
     assert taken(b, "two") == list(range(40))
 
 
-def test_a_reader_passes_unpacked_parts_that_are_not_its_own() -> None:
+def test_reader_skips_cached_batches_of_other_queues() -> None:
     b = broker(sys_interval_ms=0)
     for name in ("x1", "x2", "y"):
         client = connect(b, name)

@@ -53,7 +53,7 @@ def drops(broker: MemoryBroker) -> object:
     return broker.router.status(broker.now)["drops"]
 
 
-def test_a_collector_comes_back_and_drains_while_publishers_wait(broker: MemoryBroker) -> None:
+def test_collector_reconnects_and_drains_while_publishers_wait(broker: MemoryBroker) -> None:
     away(broker)
     publisher = TimedClient(broker, "p", persistent=False)
     for number in range(3):
@@ -114,7 +114,7 @@ def test_an_incoming_qos_2_id_is_not_on_disk_before_its_message(broker: MemoryBr
     assert [packet["payload"] for packet in [*back.early, *back.come()] if packet.type == mqtt.PUBLISH] == [b"x"]
 
 
-def test_an_outgoing_qos_2_delivery_waits_for_its_message(broker: MemoryBroker) -> None:
+def test_outgoing_qos_2_delivery_waits_until_its_message_is_stored(broker: MemoryBroker) -> None:
     receiver = TimedClient(broker, "r")
     receiver.subscribe("t/#", qos=2)
     broker.advance(2000)
@@ -130,7 +130,7 @@ def test_an_outgoing_qos_2_delivery_waits_for_its_message(broker: MemoryBroker) 
     assert [pid for pid, _, _ in unpack_state(broker.store.cursors[sid]).sent] != []
 
 
-def test_a_retained_message_waits_too(broker: MemoryBroker) -> None:
+def test_retained_message_also_waits_for_disk_space(broker: MemoryBroker) -> None:
     publisher = TimedClient(broker, "p", persistent=False)
     broker.hold()
     publisher.publish("t/a", b"x", retain=True)

@@ -26,7 +26,7 @@ def test_timers_of_ended_objects_do_not_accumulate() -> None:
     assert (14_999, SESSION_END, 7) in c.timers
 
 
-def test_a_client_that_comes_and_goes_leaves_no_timers() -> None:
+def test_flapping_client_leaves_no_timers() -> None:
     b = broker()
     for n in range(300):
         b.now += 1
@@ -34,7 +34,7 @@ def test_a_client_that_comes_and_goes_leaves_no_timers() -> None:
     assert len(core_of(b).timers) <= 64 + 3
 
 
-def test_the_earliest_wake_counts() -> None:
+def test_earliest_wake_up_time_wins() -> None:
     c = core()
     c.wake(50)
     c.wake(70)
@@ -69,7 +69,7 @@ def test_commit_without_pending_changes_is_idle() -> None:
     assert commit.idle()
 
 
-def test_the_row_of_a_stored_will_is_written_only_when_there_is_one() -> None:
+def test_will_row_is_deleted_only_if_a_will_was_stored() -> None:
     c = core()
     c.will_row("a", None)
     assert not c.commit.wills

@@ -14,7 +14,7 @@ from gateway.core.model.client_history import (
 from tests.support.core.core_rig import broker, connect, core_of
 
 
-def test_connect_subscribe_publish_leave() -> None:
+def test_history_records_connect_subscribe_publish_and_disconnect() -> None:
     b = broker()
     client = connect(b, "s", 5, clean=False, expiry=60, keep_alive=30)
     client.subscribe("t/#", qos=1)
@@ -32,7 +32,7 @@ def test_connect_subscribe_publish_leave() -> None:
     assert (s.left_at, s.connects, s.asked) == (0, 2, None), "what it asks for is that of this connection"
 
 
-def test_each_qos_of_a_topic_after_a_change_of_subscriptions() -> None:
+def test_new_qos_of_a_topic_is_recorded_after_subscriptions_change() -> None:
     b = broker()
     publisher = connect(b, "p", 4)
     publisher.put("t", b"x", 1)
@@ -43,7 +43,7 @@ def test_each_qos_of_a_topic_after_a_change_of_subscriptions() -> None:
     assert core_of(b).seen["p"].topics == {"t": 3}
 
 
-def test_message_expiry_and_size() -> None:
+def test_history_records_message_expiry_and_the_largest_size() -> None:
     b = broker()
     publisher = connect(b, "p", 5)
     publisher.put("a", b"x" * 50, 1, message_expiry_interval=9)
@@ -64,7 +64,7 @@ def test_takeover_soon_after_connect_counts_as_a_duplicate_id() -> None:
     assert seen.takeovers == 1, "a dead link that its client has left"
 
 
-def test_silence_is_counted() -> None:
+def test_keep_alive_timeout_is_counted() -> None:
     b = broker()
     connect(b, "s", keep_alive=1)
     b.advance(3_000)
@@ -81,7 +81,7 @@ def test_a_refused_filter_is_remembered_with_its_reason() -> None:
     assert (asked["a"], asked["b"] >= 0x80) == (1, True)
 
 
-def test_history_limits() -> None:
+def test_history_is_limited_in_clients_and_topic_names() -> None:
     known: dict[str, ClientHistory] = {}
     for number in range(CLIENTS_MAX + 3):
         remember(known, str(number))

@@ -3,7 +3,7 @@
 from gateway.core.model.engine_state import CLOSED, FILTERS, EngineState
 
 
-def test_captured_topics_are_those_of_the_filters() -> None:
+def test_only_topics_that_match_the_capture_filters_are_captured() -> None:
     engine = EngineState()
     engine.capture = ["plant/#", "+/alarm"]
     assert engine.captures("plant/line1/count")
@@ -13,7 +13,7 @@ def test_captured_topics_are_those_of_the_filters() -> None:
     assert not engine.captures("$SYS/alarm")
 
 
-def test_last_of_consecutive_filter_changes_counts() -> None:
+def test_only_the_last_of_consecutive_filter_changes_is_kept() -> None:
     engine = EngineState()
     engine.tell(FILTERS, "a", ["x"])
     engine.tell(FILTERS, "a", ["x", "y"])
@@ -25,7 +25,7 @@ def test_last_of_consecutive_filter_changes_counts() -> None:
     ]  # fmt: skip
 
 
-def test_busy_while_work_waits_for_the_driver() -> None:
+def test_engine_state_is_busy_while_work_waits_for_the_driver() -> None:
     engine = EngineState()
     assert not engine.busy()
     engine.settled.append(("a", 1))

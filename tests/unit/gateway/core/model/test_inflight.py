@@ -46,7 +46,7 @@ def test_behaves_like_a_list(steps: list[tuple[str, int]]) -> None:
     assert not [d for d in model if d.held]
 
 
-def test_unacknowledged_delivery_does_not_retain_others() -> None:
+def test_unacknowledged_delivery_does_not_keep_later_ones_in_memory() -> None:
     held = QueueInflight()
     held.add(delivery(1))
     for seq in range(2, 10 * SPARE):
@@ -56,7 +56,7 @@ def test_unacknowledged_delivery_does_not_retain_others() -> None:
         assert len(held._items) <= SPARE + 3
 
 
-def test_requeued_twice() -> None:
+def test_requeuing_a_delivery_twice_has_no_further_effect() -> None:
     held = QueueInflight()
     d = delivery(1)
     held.add(d)

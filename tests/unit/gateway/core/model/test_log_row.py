@@ -14,7 +14,7 @@ def records() -> bytes:
     return pack_segment_records(sets, 1 << 35, rows)
 
 
-def test_messages_with_their_positions_and_targets() -> None:
+def test_messages_are_unpacked_with_their_offsets_and_targets() -> None:
     segment = Segment(7)
     found = Part(segment, records()).all()
     assert found is not None
@@ -37,7 +37,7 @@ def test_unpacks_incrementally_and_repeatably() -> None:
     assert part.all() == [first, second]
 
 
-def test_a_record_of_an_unknown_target_set_is_damage_that_costs_none_before_it() -> None:
+def test_record_with_an_unknown_target_set_does_not_damage_earlier_records() -> None:
     rows = [number(0), TargetSet(0, b"", []).index, pack_message(Message(b"t", b"x", 1, False))]
     rows += [number(1), number(5), pack_message(Message(b"t", b"y", 1, False))]
     part = Part(Segment(7), pack_segment_records([TargetSet(0, b"", [])], 1, rows))
@@ -55,7 +55,7 @@ def test_unreadable_row_is_damaged() -> None:
 
 
 @pytest.mark.parametrize("end", range(len(records())))
-def test_cut_short_it_is_damaged_or_ends_at_a_message(end: int) -> None:
+def test_truncated_row_is_damaged_or_ends_at_a_message_boundary(end: int) -> None:
     part = Part(Segment(7), records()[:end])
     got = 0
     while part.entry(got) is not None:

@@ -50,7 +50,7 @@ def test_a_topic_alias_is_resolved() -> None:
     assert w.take()[0].topic == b"long/topic"
 
 
-def test_another_connection_is_not_noted() -> None:
+def test_events_of_another_connection_are_not_captured() -> None:
     w, old = Watch("press", WILL), Channel(None, "", 100, 0)
     w.client = Channel(None, "", 100, 0)
     w.packet(old, publish(b"a"), 0)

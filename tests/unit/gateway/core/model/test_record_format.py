@@ -54,23 +54,23 @@ def delayed() -> bytes:
 
 
 @pytest.mark.parametrize("n", [0, 127, 128, 16_383, 16_384, 1 << 35, (1 << 56) - 1])
-def test_numbers_of_any_size(n: int) -> None:
+def test_numbers_of_any_size_survive_a_round_trip(n: int) -> None:
     assert Reader(number(n)).number() == n
 
 
-def test_a_number_that_never_ends_is_corrupt() -> None:
+def test_unterminated_number_is_corrupt() -> None:
     with pytest.raises(Corrupt):
         Reader(b"\xff" * 12).number()
 
 
-def test_fixed_width_numbers() -> None:
+def test_fixed_width_numbers_are_read_correctly() -> None:
     r = Reader(u64(1 << 50) + b"\x01\x02")
     assert r.u64() == 1 << 50
     assert r.u16() == 258
     assert not r.more()
 
 
-def test_a_message() -> None:
+def test_message_survives_a_round_trip() -> None:
     m = read_message(Reader(message()))
     assert (m.topic, m.payload, m.qos, m.retain, m.props, m.deadline) == (
         b"a/b",
@@ -86,14 +86,14 @@ def test_a_message_that_never_expires_has_no_deadline() -> None:
     assert read_message(Reader(pack_message(Message(b"t", b"", 0, False)))).deadline == 0
 
 
-def test_the_state_of_a_session() -> None:
+def test_session_state_survives_a_round_trip() -> None:
     s = unpack_state(state())
     assert (s.cursor, s.id_end) == (1 << 33, 2048)
     assert s.ahead == [(1 << 33) + 2, (1 << 33) + 9, (1 << 33) + 70_000]
     assert (s.sent, s.released, s.awaiting) == ([(7, 300, 1 << 34)], [9, 65_535], [1])
 
 
-def test_the_targets_of_a_segment() -> None:
+def test_segment_targets_survive_a_round_trip() -> None:
     first, time, expires, sets = unpack_segment_targets(targets())
     assert (first, time, expires) == (10, 20, 30)
     assert [(s.messages, s.bytes) for s in sets] == [(3, 1 << 40)]
@@ -102,12 +102,12 @@ def test_the_targets_of_a_segment() -> None:
 
 
 @pytest.mark.parametrize("expiry", [-1, 0, 60])
-def test_a_will(expiry: int) -> None:
+def test_will_survives_a_round_trip(expiry: int) -> None:
     w, at = unpack_will(pack_will(Will(b"w", b"gone", 1, True, b"", expiry, 5), 99))
     assert (w.topic, w.payload, w.qos, w.retain, w.expiry, w.delay, at) == (b"w", b"gone", 1, True, expiry, 5, 99)
 
 
-def test_a_delayed_message() -> None:
+def test_delayed_message_survives_a_round_trip() -> None:
     at, client_id, m = unpack_delayed(delayed())
     assert (at, client_id, m.topic, m.payload, m.qos, m.retain, m.deadline) == (
         1 << 41, "p", b"w", b"late", 1, True, 1 << 40,
@@ -132,7 +132,7 @@ def test_truncated_records_are_corrupt(data: bytes, unpack: Callable[[bytes], ob
             unpack(data[:end])
 
 
-def test_a_run_of_targets() -> None:
+def test_run_of_targets_expands_to_consecutive_session_ids() -> None:
     key = pack_target(126, 1, True, None, 3) + pack_target(7, 0, False, None)
     found = [(t.sid, t.qos, t.retain_as_published, t.identifiers) for t in unpack_targets(key)]
     assert found == [(sid, 1, True, None) for sid in (126, 127, 128, 129)] + [(7, 0, False, None)]

@@ -11,7 +11,7 @@ def message(topic: str, seq: int) -> Message:
     return m
 
 
-def test_filters_select_with_their_options() -> None:
+def test_replay_applies_the_options_of_the_matching_subscription() -> None:
     h = History(10, [Subscription(7, "a/#", 1, identifier=3), Subscription(7, "a/b", 2, retain_as_published=True)])
     found = h.target(message("a/b", 9), 7)
     assert found is not None
@@ -28,11 +28,11 @@ def test_messages_after_the_subscription_are_not_replayed() -> None:
     assert h.target(message("$SYS/a", 1), 7) is None
 
 
-def test_a_subscription_of_qos_0_keeps_nothing() -> None:
+def test_qos_0_subscription_replays_nothing() -> None:
     assert History(10, [Subscription(7, "#", 0)]).target(message("a", 1), 7) is None
 
 
-def test_private_copies_and_qos_0_are_not_replayed() -> None:
+def test_per_session_copies_and_qos_0_messages_are_not_replayed() -> None:
     h = History(10, [Subscription(7, "#", 1)])
     copy = message("a", 1)
     copy.single = True

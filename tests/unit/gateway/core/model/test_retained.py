@@ -23,7 +23,7 @@ def topics(retained: Retained, filter: str) -> list[str]:
     return [topic for topic, _ in retained.match(filter)]
 
 
-def test_the_last_message_of_a_topic_stays() -> None:
+def test_only_the_last_message_of_a_topic_is_retained() -> None:
     retained = Retained()
     first, second = message("a/b"), message("a/b")
     assert retained.get("a/b") is None
@@ -65,7 +65,7 @@ def test_matches_in_insertion_order(filter: str, found: list[str]) -> None:
     assert topics(holding(*TOPICS), filter) == found
 
 
-def test_a_topic_set_again_keeps_its_place_and_one_removed_loses_it() -> None:
+def test_updated_topic_keeps_its_position_and_a_removed_one_loses_it() -> None:
     retained = holding("a", "b", "c")
     retained.set("a", message("a"))
     assert topics(retained, "+") == ["a", "b", "c"]
@@ -99,7 +99,7 @@ def test_messages_expire_at_their_deadline_earliest_first() -> None:
     assert topics(retained, "#") == ["forever", "later"]
 
 
-def test_only_the_deadline_of_the_message_held_counts() -> None:
+def test_only_the_deadline_of_the_current_retained_message_applies() -> None:
     retained = Retained()
     retained.set("later", message("later", deadline=100))
     retained.set("later", message("later", deadline=200))
@@ -117,7 +117,7 @@ def test_only_the_deadline_of_the_message_held_counts() -> None:
     assert topics(retained, "#") == ["never"]
 
 
-def test_a_topic_set_over_and_over_does_not_pile_up_deadlines() -> None:
+def test_repeatedly_updated_topic_does_not_accumulate_deadlines() -> None:
     retained = Retained()
     for i in range(100):
         retained.set(f"still/{i}", message("still/0", deadline=1_000_000 + i * 37 % 100))

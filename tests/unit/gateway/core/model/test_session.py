@@ -10,7 +10,7 @@ def delivery(seq: int) -> Delivery:
     return Delivery(m, 1, False, None, None)
 
 
-def test_the_lowest_position_that_is_not_settled() -> None:
+def test_lowest_returns_the_first_unacknowledged_offset() -> None:
     b = Backlog(1, 10)
     assert b.lowest(50) == 50  # all that there is
     b.ram.append(delivery(30))
@@ -28,7 +28,7 @@ def test_everything_beyond_the_window_is_pending() -> None:
     assert b.lowest(50) == 13
 
 
-def test_take_gives_all_bytes_once() -> None:
+def test_take_returns_all_pending_output_bytes_once() -> None:
     c = Channel(None, "peer", 1000, 0)
     c.out.write(b"a")
     c.out.write(b"b")
@@ -37,7 +37,7 @@ def test_take_gives_all_bytes_once() -> None:
     assert c.out.size == 0
 
 
-def test_only_a_plain_connection_takes_frames_as_they_came() -> None:
+def test_fast_path_forwarding_is_enabled_only_for_a_simple_open_connection() -> None:
     c = Channel(None, "peer", 1000, 0)
     c.version, c.connected = 5, True
     c.set_quick()

@@ -20,7 +20,7 @@ from gateway.core.model.sparkplug_nodes import TAP_BYTES_MAX, TAP_MESSAGES_MAX, 
         ("spBv1.0/plant/DCMD/press/axis", (sparkplug_nodes.DCMD, "plant", "press", "axis")),
     ],
 )
-def test_the_topics_of_nodes_and_devices(topic: str, found: tuple[int, str, str, str]) -> None:
+def test_node_and_device_topics_are_parsed(topic: str, found: tuple[int, str, str, str]) -> None:
     assert parse(topic) == found
 
 
@@ -33,12 +33,12 @@ def test_the_topics_of_nodes_and_devices(topic: str, found: tuple[int, str, str,
         "spBv1.0/plant/NOTHING/press", "plant/spBv1.0/plant/NDATA/press",
     ],
 )  # fmt: skip
-def test_all_others_are_plain_topics(topic: str) -> None:
+def test_other_topics_are_not_parsed_as_sparkplug(topic: str) -> None:
     assert parse(topic) is None
     assert Nodes().source_of(topic) is None
 
 
-def test_the_sources_of_a_node_share_it() -> None:
+def test_topics_of_one_node_share_the_same_node_state() -> None:
     known = Nodes()
     first, second = known.source_of("spBv1.0/g/NDATA/e"), known.source_of("spBv1.0/g/DDATA/e/d")
     assert first is not None
@@ -72,7 +72,7 @@ def test_node_state_is_bounded() -> None:
     assert (len(known.by_key), len(known.sources)) == (sparkplug_nodes.NODES_MAX, sparkplug_nodes.NODES_MAX + 1)
 
 
-def test_a_tap_gives_what_came_after_a_number() -> None:
+def test_tap_returns_the_messages_after_a_given_number() -> None:
     tap = Tap()
     for number in range(5):
         tap.note(sparkplug_nodes.NDATA, "", bytes([number]))
@@ -84,7 +84,7 @@ def test_a_tap_gives_what_came_after_a_number() -> None:
     assert tap.after(4) is None
 
 
-def test_a_tap_is_bounded_and_says_when_something_is_gone() -> None:
+def test_tap_buffer_is_bounded_and_reports_missed_messages() -> None:
     tap = Tap()
     for _ in range(TAP_MESSAGES_MAX + 10):
         tap.note(sparkplug_nodes.DDATA, "d", b"x")

@@ -19,7 +19,7 @@ def cache(size: int = 10) -> FlushCache:
     return FlushCache(size, EXPIRATION, INTERVAL, IDLE)
 
 
-def test_flushes_by_count_and_counts_anew_after_the_flush() -> None:
+def test_flush_is_due_at_the_message_count_and_resets_the_count() -> None:
     f, c = cache(), client(3)
     for _ in range(2):
         assert [f.wrote(c, 0) for _ in range(3)] == [False, False, True]
@@ -27,7 +27,7 @@ def test_flushes_by_count_and_counts_anew_after_the_flush() -> None:
         f.flushed(c, 0)
 
 
-def test_a_write_between_the_call_for_a_flush_and_the_flush_goes_with_it() -> None:
+def test_write_between_the_flush_request_and_the_flush_is_included_in_it() -> None:
     """A message after the flush is counted exactly once."""
     f, c = cache(), client(3)
     assert [f.wrote(c, 0) for _ in range(4)] == [False, False, True, True]
@@ -44,7 +44,7 @@ def test_count_of_zero_flushes_every_write() -> None:
     assert [f.wrote(c, 0), f.wrote(c, 0)] == [True, True]
 
 
-def test_the_scheduler_runs_only_while_something_waits() -> None:
+def test_flush_timer_runs_only_while_writes_are_buffered() -> None:
     f, c = cache(), client()
     assert f.due() == 0
     f.wrote(c, 1000)
@@ -56,7 +56,7 @@ def test_the_scheduler_runs_only_while_something_waits() -> None:
     assert f.due() == 1000 + EXPIRATION
 
 
-def test_old_flush_ends_the_polling() -> None:
+def test_write_long_after_the_last_flush_is_flushed_at_the_next_check() -> None:
     f, c = cache(), client()
     f.wrote(c, 0)
     c.take()
@@ -67,7 +67,7 @@ def test_old_flush_ends_the_polling() -> None:
     assert f.run(1100) == [c]
 
 
-def test_one_that_was_flushed_meanwhile_is_left_alone() -> None:
+def test_timer_skips_a_client_that_was_already_flushed() -> None:
     f, a, b = cache(), client(), client()
     f.wrote(a, 0)
     f.wrote(b, 0)
@@ -76,7 +76,7 @@ def test_one_that_was_flushed_meanwhile_is_left_alone() -> None:
     assert f.run(300) == [b]
 
 
-def test_expiry_flushes_and_forgets() -> None:
+def test_expired_entry_is_flushed_and_removed() -> None:
     f = FlushCache(10, 150, 1000, 10_000)
     a, b = client(), client()
     f.wrote(a, 0)
@@ -93,7 +93,7 @@ def test_expiry_flushes_and_forgets() -> None:
     assert f.due() == 0
 
 
-def test_least_recently_written_is_evicted() -> None:
+def test_least_recently_written_client_is_evicted() -> None:
     f, a, b, c = cache(2), client(), client(), client()
     for one in (a, b, a, c):
         f.wrote(one, 0)
@@ -155,7 +155,9 @@ STEPS = st.lists(
 
 
 @given(STEPS, st.integers(0, 6), st.integers(0, 4), st.sampled_from([150, 350, 5000]))
-def test_matches_the_reference_model(steps: list[tuple[str, int]], count: int, size: int, expiration: int) -> None:
+def test_flush_cache_matches_the_reference_model(
+    steps: list[tuple[str, int]], count: int, size: int, expiration: int
+) -> None:
     """No write waits longer than the idle time plus interval or beyond the count, and every flush has a cause."""
     f, model = FlushCache(size, expiration, INTERVAL, IDLE), Model()
     clients = [client(count) for _ in range(4)]

@@ -33,7 +33,7 @@ def payloads(client: Client) -> list[bytes]:
 
 @pytest.mark.parametrize("crash", [False, True])
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_backlog_begins_with_its_own_births_although_newer_ones_follow(version: int, crash: bool) -> None:
+def test_backlog_starts_with_its_own_births_even_if_newer_ones_exist(version: int, crash: bool) -> None:
     b = broker()
     first = collector(b, version=version)
     edge, old = born(b, "old")
@@ -48,7 +48,7 @@ def test_a_backlog_begins_with_its_own_births_although_newer_ones_follow(version
     assert payloads(connect(b, "collector", version=version)) == [*old, data(2, 1), *new, data(2, 2)]
 
 
-def test_a_new_collector_gets_the_births_once_and_marked() -> None:
+def test_new_collector_gets_the_births_once_marked_as_repeated() -> None:
     b = broker()
     edge, births = born(b, "x")
     late = collector(b)
@@ -81,7 +81,7 @@ def test_unsubscribed_or_denied_births_are_not_repeated(why: str) -> None:
     assert payloads(late) == [data(2)]
 
 
-def test_ram_for_superseded_births_is_limited_and_the_head_of_the_queue_keeps_its_own() -> None:
+def test_superseded_births_use_bounded_ram_and_the_queue_head_keeps_its_births() -> None:
     b = broker()
     first = collector(b)
     edge, births = born(b, "x")

@@ -19,7 +19,7 @@ from tests.support.core.core_rig import broker, connect, core_of, session_of
         ("y", None, None),
     ],
 )
-def test_the_first_rule_that_names_a_client_holds(client_id: str, username: str | None, which: int | None) -> None:
+def test_first_matching_client_rule_applies(client_id: str, username: str | None, which: int | None) -> None:
     limits = Limits()
     limits.client_types = [
         ClientRule("x-*", "bad", False),
@@ -31,14 +31,14 @@ def test_the_first_rule_that_names_a_client_holds(client_id: str, username: str 
     assert (None if found is None else limits.client_types.index(found)) == which
 
 
-def test_only_stars_and_question_marks_are_special() -> None:
+def test_only_stars_and_question_marks_are_wildcards_in_client_rules() -> None:
     limits = Limits()
     limits.client_types = [ClientRule("[a]?", "", True)]
     assert rule_of(limits, "[a]1", None)
     assert rule_of(limits, "a1", None) is None
 
 
-def test_a_rule_by_user_name_holds_while_nobody_is_connected_and_after_a_crash() -> None:
+def test_rule_by_user_name_applies_while_offline_and_after_a_crash() -> None:
     b = broker(client_types=[ClientRule("", "his*", True, max_bytes=500)], app_max_age_s=7)
     connect(b, "s", username="historian", password=b"x").drop()
     for _ in range(2):
@@ -69,7 +69,7 @@ def test_reload_changes_the_policy() -> None:
     assert list(core_of(b).apps.bounded) == [session_of(b, "device")]
 
 
-def test_a_session_without_a_log_has_no_rule() -> None:
+def test_client_rules_do_not_apply_to_non_persistent_sessions() -> None:
     b = broker(client_types=[ClientRule("*", "", True)], app_max_bytes=1, app_drain_rate=1)
     connect(b, "s", clean=True, expiry=0)
     s = session_of(b, "s")

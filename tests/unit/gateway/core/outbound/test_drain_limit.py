@@ -21,7 +21,7 @@ def drained(core: Core, s: Session, now: int) -> int:
     return n
 
 
-def test_the_rate_holds_over_time() -> None:
+def test_drain_rate_is_accurate_over_time() -> None:
     for rate in (1, 7, 100, 5000):
         core, s = rig(rate)
         drained(core, s, 1000)
@@ -29,7 +29,7 @@ def test_the_rate_holds_over_time() -> None:
         assert abs(got - 10 * rate) <= 1, rate
 
 
-def test_idle_time_earns_only_a_short_burst() -> None:
+def test_idle_time_allows_only_a_short_burst() -> None:
     core, s = rig(1000)
     assert drained(core, s, 1_000_000) == 1 + BURST_MS
 

@@ -51,7 +51,7 @@ def test_other_clients_and_live_messages_are_not_rate_limited() -> None:
     assert client.take() == [b"10", b"11", b"12", b"13", b"14"]
 
 
-def test_the_next_is_due_when_its_credit_is_there() -> None:
+def test_next_message_is_sent_when_the_rate_limit_allows_it() -> None:
     b = rig(4)
     fill(b, "t", 3)
     client = TimedClient(b, "app")
@@ -77,7 +77,7 @@ def test_reload_without_a_rate_releases_the_backlog() -> None:
     assert client.take() == [b"%d" % number for number in range(1, 9)]
 
 
-def test_a_reader_that_stops_pauses_itself_and_resumes_without_a_publish() -> None:
+def test_stalled_subscriber_is_paused_and_resumes_without_a_new_publish() -> None:
     b = rig(0)
     fill(b, "t", 300)
     core_of(b).limits.out_high_bytes = 400
@@ -96,7 +96,7 @@ def test_a_reader_that_stops_pauses_itself_and_resumes_without_a_publish() -> No
     assert got == list(range(301))
 
 
-def test_the_time_that_is_left_follows_from_the_measured_rate() -> None:
+def test_remaining_drain_time_is_estimated_from_the_measured_rate() -> None:
     b = rig(50)
     fill(b, "t", 1000)
     row = b.router.session("app", b.now)

@@ -55,7 +55,7 @@ Path = tuple[dict[str, Any], int, bool]
 # Gathering on the direct and the device path
 
 
-def test_messages_wait_until_the_count_is_reached(path: Path) -> None:
+def test_messages_are_buffered_until_the_count_is_reached(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
     c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
@@ -67,7 +67,7 @@ def test_messages_wait_until_the_count_is_reached(path: Path) -> None:
     assert c.come() == []
 
 
-def test_idle_time_flushes_the_rest_in_idle_time_and_interval(path: Path) -> None:
+def test_remaining_messages_are_flushed_after_the_idle_timeout(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
     c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
@@ -96,7 +96,7 @@ def test_another_packet_flushes_buffered_messages_in_order(path: Path) -> None:
     assert c.come() == []  # counted anew
 
 
-def test_retained_messages_after_a_subscribe_leave_at_once(path: Path) -> None:
+def test_retained_messages_after_a_subscribe_are_sent_immediately(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
     c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
@@ -109,7 +109,7 @@ def test_retained_messages_after_a_subscribe_leave_at_once(path: Path) -> None:
     assert mqtt.SUBACK in [packet.type for packet in came]
 
 
-def test_a_retained_message_that_had_to_wait_for_the_disk_leaves_at_once() -> None:
+def test_retained_message_is_sent_immediately_after_its_commit() -> None:
     """QoS 2: behind the SUBACK, when message and packet id are stored."""
     b = broker(DEVICE)
     c, giver = taker(b, "c", 2), TimedClient(b, "p", persistent=False)
@@ -131,7 +131,7 @@ def test_pubrel_flushes_buffered_messages() -> None:
         assert [packet.type for packet in c.come()] == [mqtt.PUBLISH, mqtt.PUBREL]
 
 
-def test_a_full_window_flushes_for_nothing_can_follow() -> None:
+def test_full_inflight_window_triggers_a_flush() -> None:
     for settings, persistent in ((DIRECT, False), (DEVICE, True)):
         key = next(iter(settings)).replace("write-and-flush", "buffered-msg-count")
         b = broker({**settings, key: 50, "mqtt.max_inflight": 3})
@@ -188,7 +188,7 @@ def test_shutdown_flushes_all_buffers(path: Path) -> None:
         assert (came[-1].type == mqtt.DISCONNECT) == (version == 5)
 
 
-def test_a_reconnect_leaves_no_dead_entry(path: Path) -> None:
+def test_reconnect_leaves_no_stale_cache_entry(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
     c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
@@ -225,7 +225,7 @@ def test_buffered_bytes_count_towards_congestion() -> None:
     assert not session_of(b, "c").client.congested  # type: ignore[union-attr]
 
 
-def test_messages_of_one_turn_are_counted_one_by_one(path: Path) -> None:
+def test_messages_in_one_loop_iteration_are_counted_individually(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
     c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
@@ -236,7 +236,7 @@ def test_messages_of_one_turn_are_counted_one_by_one(path: Path) -> None:
 # At once
 
 
-def test_with_both_flags_true_there_is_no_cache_and_nothing_waits() -> None:
+def test_no_flush_cache_is_used_if_both_paths_flush_every_write() -> None:
     assert flush_cache(Limits()) is None
     for persistent in (False, True):
         b = broker({})
@@ -246,7 +246,7 @@ def test_with_both_flags_true_there_is_no_cache_and_nothing_waits() -> None:
         assert core_of(b).flush is None
 
 
-def test_each_path_has_its_own_flag() -> None:
+def test_direct_and_device_paths_have_separate_buffering_flags() -> None:
     for settings, waits in ((DIRECT, [True, False]), (DEVICE, [False, True])):
         b = broker(settings)
         direct, device = taker(b, "a", 1, persistent=False), taker(b, "b", 1)
@@ -254,7 +254,7 @@ def test_each_path_has_its_own_flag() -> None:
         assert [not numbers(c.come()) for c in (direct, device)] == waits
 
 
-def test_a_reload_flushes_and_counts_for_those_who_are_connected(path: Path) -> None:
+def test_reload_flushes_buffers_and_applies_to_connected_clients(path: Path) -> None:
     settings, qos, persistent = path
     b = broker(settings)
     c, giver = taker(b, "c", qos, persistent=persistent), TimedClient(b, "p", persistent=False)
@@ -281,7 +281,7 @@ def application(b: MemoryBroker, queued: int, qos: int = 1, **options: Any) -> T
     return TimedClient(b, "app", **options)
 
 
-def test_the_end_of_a_batch_flushes_whatever_the_count_and_the_idle_time() -> None:
+def test_end_of_a_batch_flushes_regardless_of_count_and_idle_time() -> None:
     quiet = {"mqtt.buffered-delivery.idle-session-flush-timeout-ms": 60_000}
     for count in (0, 1, 7, 50, 1000):
         key = "mqtt.persistent-session.app.persisted-messages.buffered-msg-count"
@@ -295,7 +295,7 @@ def test_the_end_of_a_batch_flushes_whatever_the_count_and_the_idle_time() -> No
         assert numbers(c.come()) == [25, 26]
 
 
-def test_only_packets_within_a_batch_count_against_it() -> None:
+def test_only_packets_within_a_batch_count_towards_its_size() -> None:
     core, c = Core(Limits(), 0, 0), Channel(object(), "peer", 1000, 0)
     c.path = APPLICATION
     configure(core, c)
@@ -327,7 +327,7 @@ def writes(b: MemoryBroker, name: str) -> list[list[int]]:
     return found
 
 
-def test_a_batch_holds_200_and_the_next_follows_behind_its_write() -> None:
+def test_backlog_is_written_in_batches_of_200_messages() -> None:
     for settings, sizes in ((APPLICATIONS, [200, 200, 50]), ({}, [450])):
         b = broker({**settings, "mqtt.max_inflight": 65_535})
         taker(b, "app", 1).disconnect()
@@ -366,7 +366,7 @@ def test_pubrels_and_publishes_of_a_batch_share_a_write() -> None:
 # Types
 
 
-def test_an_application_without_a_persistent_session_goes_the_direct_path() -> None:
+def test_application_without_a_persistent_session_uses_the_direct_path() -> None:
     b = broker({**APPLICATIONS, **DIRECT})
     for persistent, shown in ((False, "direct"), (True, "application")):
         c = taker(b, "app", 0, persistent=persistent, clean=True)
@@ -400,7 +400,7 @@ def test_changing_client_type_keeps_the_queue() -> None:
 # What a device's queue keeps
 
 
-def test_a_limit_keeps_the_newest_of_a_device_and_counts_the_rest() -> None:
+def test_device_queue_limit_keeps_the_newest_messages_and_counts_drops() -> None:
     limit = {"mqtt.persistent-session.device.persisted-messages.limit": 4}
     for settings, kept in (({}, [6, 7, 8, 9]), (APPLICATIONS, list(range(10)))):
         b = broker({**limit, **settings})
@@ -411,7 +411,7 @@ def test_a_limit_keeps_the_newest_of_a_device_and_counts_the_rest() -> None:
         assert row["drops"] == ({"queue_full": 6} if len(kept) == 4 else {})
 
 
-def test_a_limit_does_not_count_what_is_in_flight() -> None:
+def test_device_queue_limit_excludes_inflight_messages() -> None:
     b = broker({"mqtt.persistent-session.device.persisted-messages.limit": 2, "mqtt.max_inflight": 3})
     c, giver = taker(b, "c", 1), TimedClient(b, "p", persistent=False)
     publish(giver, 8, 1)
@@ -421,7 +421,7 @@ def test_a_limit_does_not_count_what_is_in_flight() -> None:
     assert taken == [b"0", b"1", b"2", b"6", b"7"]
 
 
-def test_default_expiry_applies_to_messages_without_one() -> None:
+def test_default_expiry_applies_to_messages_without_an_expiry() -> None:
     ttl = {"mqtt.persistent-session.device.persisted-messages.ttl": 60}
     for settings, kept in (({}, [1, 2]), (APPLICATIONS, [0, 1, 2])):
         b = broker({**ttl, **settings})

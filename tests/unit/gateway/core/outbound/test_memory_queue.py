@@ -8,7 +8,7 @@ from gateway.core.outbound.memory_queue import SHARE_BYTES
 from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 
 
-def test_the_queue_of_a_memory_session_drops_qos_0_first() -> None:
+def test_queue_of_a_non_persistent_session_drops_qos_0_first() -> None:
     b = broker(max_mqueue_len=2, out_high_bytes=20)
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -48,7 +48,7 @@ def test_shared_memory_limit_drops_from_the_longest_queues() -> None:
     assert core_of(b).waiting == 0
 
 
-def test_the_bytes_of_a_session_count_over_its_priorities_and_the_lowest_gives_next() -> None:
+def test_byte_limit_spans_all_priorities_and_drops_own_then_lowest_priority() -> None:
     b = broker(mqueue_priorities=[("high", 9)], max_mqueue_bytes=3000)
     b.crash()
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
@@ -75,7 +75,7 @@ def test_subscriptions_of_a_client_are_bounded(version: int) -> None:
     assert client.subscribe("d", qos=1) == [1]
 
 
-def test_qos_0_is_bounded_despite_push_back() -> None:
+def test_qos_0_queue_is_bounded_despite_backpressure() -> None:
     """QoS 0 has no acknowledgement to delay, so a flood must still be bounded."""
     b = broker(mqueue_policy=PUSH_BACK, max_mqueue_len=5, out_high_bytes=20)
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
@@ -88,7 +88,7 @@ def test_qos_0_is_bounded_despite_push_back() -> None:
     assert core_of(b).ledger.drops(s.sid) == {"queue_full": int(s.matched) - 6 - int(s.settled)}
 
 
-def test_a_group_of_memory_members_is_bounded_with_push_back_too() -> None:
+def test_non_persistent_shared_group_is_bounded_despite_backpressure() -> None:
     b = broker(mqueue_policy=PUSH_BACK, max_mqueue_len=5)
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("$share/g/t", qos=1)

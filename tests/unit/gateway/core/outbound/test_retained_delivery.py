@@ -90,7 +90,7 @@ def test_resubscribe_restarts_the_retained_delivery(core: Core) -> None:
     assert s.settled == first + 100
 
 
-def test_an_expired_one_is_left_out(core: Core) -> None:
+def test_expired_retained_message_is_skipped(core: Core) -> None:
     core.retained.set("t/0", Message(b"t/0", b"x", 0, True, b"", 50))
     s, _ = subscribed(core, 0)
     retained_delivery.pump_retained(core, s, 60)

@@ -8,7 +8,7 @@ from tests.support.core.core_rig import broker, connect, core_of, fill, session_
 
 
 @pytest.mark.parametrize("clean", [True, False], ids=["memory", "persistent"])
-def test_311_client_gets_retransmissions(clean: bool) -> None:
+def test_mqtt_311_client_gets_retransmissions(clean: bool) -> None:
     b = broker(retry_ms=5000)
     client = connect(b, "s", 4, clean=clean)
     client.subscribe("t", qos=2)
@@ -81,7 +81,7 @@ def awaiting(b_core: Core, client: Client) -> list[int]:
 
 
 @pytest.mark.parametrize("clean", [True, False], ids=["memory", "persistent"])
-def test_an_incoming_id_is_given_up_when_its_pubrel_does_not_come(clean: bool) -> None:
+def test_incoming_qos_2_id_is_released_if_its_pubrel_times_out(clean: bool) -> None:
     b = broker(await_rel_ms=5000)
     sub = connect(b, "s")
     sub.subscribe("t", qos=1)

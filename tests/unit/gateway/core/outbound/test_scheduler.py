@@ -8,7 +8,7 @@ from tests.support.core.core_rig import broker, connect, fill, session_of
 from tests.support.core.memory import MemoryLink
 
 
-def test_qos_1_does_not_overtake_a_qos_2_that_is_on_its_way_to_the_disk() -> None:
+def test_qos_1_does_not_overtake_an_uncommitted_qos_2_message() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=2)
@@ -21,7 +21,7 @@ def test_qos_1_does_not_overtake_a_qos_2_that_is_on_its_way_to_the_disk() -> Non
     assert [client.expect("PUBLISH").payload for _ in range(2)] == [b"2", b"1"]
 
 
-def test_a_staged_delivery_goes_out_once_however_the_connection_changes() -> None:
+def test_delivery_awaiting_its_commit_is_sent_once_across_a_reconnect() -> None:
     """Its commit ends while the CONNACK is outstanding."""
     b = broker()
     client = connect(b, "s")

@@ -5,7 +5,7 @@ from tests.conformance.client import Client
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 
 
-def test_the_window_is_the_smaller_of_both_maxima() -> None:
+def test_inflight_window_is_the_minimum_of_broker_and_client_limits() -> None:
     b = broker(max_inflight=3)
     wide, narrow = connect(b, "wide", receive_maximum=10), connect(b, "narrow", receive_maximum=2)
     old = connect(b, "old", 4)
@@ -40,7 +40,7 @@ def test_alias_is_defined_before_use() -> None:
     assert aliased(client, 6) == topics
 
 
-def test_a_message_that_is_too_large_takes_no_alias_from_another_topic() -> None:
+def test_oversized_message_does_not_evict_the_alias_of_another_topic() -> None:
     b = broker()
     client = connect(b, "s", topic_alias_maximum=3, maximum_packet_size=60)
     client.subscribe("#", qos=1)
@@ -52,7 +52,7 @@ def test_a_message_that_is_too_large_takes_no_alias_from_another_topic() -> None
     assert backlog_of(b, "s").count == 0
 
 
-def test_packet_ids_wait_for_their_block_and_never_come_again_after_a_crash() -> None:
+def test_packet_ids_are_reserved_in_blocks_and_not_reused_after_a_crash() -> None:
     b = broker(max_inflight=65_535)
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -71,7 +71,7 @@ def test_packet_ids_wait_for_their_block_and_never_come_again_after_a_crash() ->
     assert all(got.pid > ID_BLOCK + 2 for got in again.drain())
 
 
-def test_three_crashes_in_a_row_at_the_highest_rate_give_no_packet_id_again() -> None:
+def test_three_crashes_in_a_row_at_the_highest_rate_reuse_no_packet_id() -> None:
     b = broker()
     publisher = connect(b, "p", clean=True, expiry=0)
     connect(b, "s").subscribe("t", qos=1)
@@ -89,7 +89,7 @@ def test_three_crashes_in_a_row_at_the_highest_rate_give_no_packet_id_again() ->
     assert 2 * ID_BLOCK_MAX < skipped < 65_535 - b.limits.max_inflight
 
 
-def test_ids_that_are_free_again_wake_a_group() -> None:
+def test_shared_group_delivery_resumes_when_packet_ids_become_available() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("$share/g/t", qos=1)

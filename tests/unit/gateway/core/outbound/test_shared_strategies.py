@@ -35,13 +35,13 @@ def numbers(client: Client) -> list[int]:
 
 
 @pytest.mark.parametrize("persistent", [True, False])
-def test_round_robin_takes_turns(persistent: bool) -> None:
+def test_round_robin_distributes_messages_evenly(persistent: bool) -> None:
     b, members = rig(ROUND_ROBIN, 3, persistent)
     publish(b, ["t/a"] * 9)
     assert [len(numbers(m)) for m in members] == [3, 3, 3]
 
 
-def test_least_inflight_spares_the_slow_one() -> None:
+def test_least_inflight_avoids_the_slow_member() -> None:
     b, (slow, quick) = rig(LEAST_INFLIGHT, 2)
     got = 0
     for _ in range(20):
@@ -52,7 +52,7 @@ def test_least_inflight_spares_the_slow_one() -> None:
 
 
 @pytest.mark.parametrize("persistent", [True, False])
-def test_hash_topic_gives_a_topic_to_one_member(persistent: bool) -> None:
+def test_hash_topic_assigns_each_topic_to_one_member(persistent: bool) -> None:
     b, members = rig(HASH_TOPIC, 3, persistent)
     topics = [f"t/{number % 20}" for number in range(100)]
     publish(b, topics)
@@ -65,7 +65,7 @@ def test_hash_topic_gives_a_topic_to_one_member(persistent: bool) -> None:
     assert len(Counter(next(iter(who)) for who in owner.values())) == 3
 
 
-def test_hash_topic_passes_a_member_that_has_no_room_and_keeps_each_topic_in_order() -> None:
+def test_hash_topic_skips_a_full_member_and_keeps_each_topic_in_order() -> None:
     b, (stuck, quick) = rig(HASH_TOPIC, 2, receive_maximum=2)
     topics = [f"t/{number % 8}" for number in range(80)]
     publish(b, topics)
@@ -94,7 +94,7 @@ def test_hash_topic_reads_past_a_stuck_members_messages() -> None:
     assert got[-1] > 880
 
 
-def test_sticky_stays_with_one_until_it_goes() -> None:
+def test_sticky_uses_one_member_until_it_disconnects() -> None:
     b, (one, two) = rig(STICKY, 2)
     publish(b, ["t/a", "t/b", "t/c"])
     assert numbers(one) == [0, 1, 2]
@@ -106,7 +106,7 @@ def test_sticky_stays_with_one_until_it_goes() -> None:
     assert numbers(two) == [0]
 
 
-def test_sticky_waits_for_the_one_that_is_full() -> None:
+def test_sticky_waits_for_its_member_if_the_window_is_full() -> None:
     b, (one, two) = rig(STICKY, 2, receive_maximum=2)
     publish(b, ["t/a"] * 5)
     two.expect_nothing()
@@ -151,7 +151,7 @@ def test_messages_are_reassigned_from_a_full_ended_session(strategy: int) -> Non
 
 
 @pytest.mark.parametrize("strategy", [ROUND_ROBIN, LEAST_INFLIGHT, HASH_TOPIC, STICKY])
-def test_the_cursor_of_the_group_outlives_a_crash_and_every_member(strategy: int) -> None:
+def test_group_cursor_survives_a_crash_and_the_loss_of_all_members(strategy: int) -> None:
     b, members = rig(strategy, 2, receive_maximum=3)
     publish(b, [f"t/{number % 5}" for number in range(30)])
     got = [number for member in members for number in numbers(member)][:30]

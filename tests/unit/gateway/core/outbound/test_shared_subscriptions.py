@@ -56,7 +56,7 @@ def test_requeued_message_acknowledged_out_of_order_is_not_repeated() -> None:
     assert [got.payload for got in two.drain()] == [got.payload for got in first]
 
 
-def test_a_sent_qos_2_message_goes_to_nobody_else_and_is_counted() -> None:
+def test_sent_qos_2_message_is_not_reassigned_and_is_counted_as_dropped() -> None:
     """[MQTT-4.8.2-5]"""
     b = broker()
     one = connect(b, "one")
@@ -70,7 +70,7 @@ def test_a_sent_qos_2_message_goes_to_nobody_else_and_is_counted() -> None:
     assert core_of(b).ledger.drops(core_of(b).groups[SHARE].sid) == {"shared_qos2": 1}
 
 
-def test_a_staged_qos_2_message_goes_to_another_member() -> None:
+def test_unsent_qos_2_message_awaiting_its_commit_goes_to_another_member() -> None:
     b = broker()
     one = connect(b, "one")
     one.subscribe(SHARE, qos=2)
@@ -96,7 +96,7 @@ def test_joining_member_gets_the_backlog() -> None:
     assert [two.take().payload for _ in range(3)] == [b"0", b"1", b"2"]
 
 
-def test_members_of_a_memory_group_take_over_what_waits() -> None:
+def test_members_of_a_non_persistent_group_take_over_pending_messages() -> None:
     b = broker()
     one = connect(b, "one", clean=True, expiry=0, receive_maximum=1)
     one.subscribe(SHARE, qos=1)
@@ -126,7 +126,7 @@ def test_group_ends_with_its_last_member() -> None:
     assert core_of(b).ledger.drops(0) == {"session_end": 2}
 
 
-def test_a_received_qos_2_message_comes_to_nobody_after_a_crash() -> None:
+def test_qos_2_message_with_a_pubrec_is_not_redelivered_after_a_crash() -> None:
     """The group's cursor is written with the PUBREC."""
     b = broker()
     one = connect(b, "one")

@@ -6,7 +6,7 @@ from gateway.core.model.inflight import RELEASED, RELEASING
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 
 
-def test_pubrel_leaves_when_the_pubrec_is_on_disk() -> None:
+def test_pubrel_is_sent_after_the_pubrec_is_committed() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=2)
@@ -24,7 +24,7 @@ def test_pubrel_leaves_when_the_pubrec_is_on_disk() -> None:
     assert not session_of(b, "s").inflight
 
 
-def test_a_memory_member_of_a_durable_group_waits_for_the_disk_too() -> None:
+def test_non_persistent_member_of_a_durable_group_also_waits_for_the_commit() -> None:
     """Else its message would go to another member after a crash."""
     b = broker()
     connect(b, "durable").subscribe("$share/g/t", qos=2)
@@ -41,7 +41,7 @@ def test_a_memory_member_of_a_durable_group_waits_for_the_disk_too() -> None:
 
 
 @pytest.mark.parametrize("kind", ["PUBACK", "PUBREC", "PUBCOMP"])
-def test_an_unknown_id_settles_nothing(kind: str) -> None:
+def test_unknown_packet_id_acknowledges_nothing(kind: str) -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=2)
@@ -55,7 +55,7 @@ def test_an_unknown_id_settles_nothing(kind: str) -> None:
 
 
 @pytest.mark.parametrize(("qos", "kind"), [(1, "PUBREC"), (1, "PUBCOMP"), (2, "PUBACK")])
-def test_the_answer_of_the_other_qos_is_a_protocol_error(qos: int, kind: str) -> None:
+def test_acknowledgement_for_the_wrong_qos_is_a_protocol_error(qos: int, kind: str) -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=qos)
@@ -64,7 +64,7 @@ def test_the_answer_of_the_other_qos_is_a_protocol_error(qos: int, kind: str) ->
     client.expect_closed(0x82)
 
 
-def test_a_refusal_ends_a_qos_2_message() -> None:
+def test_pubrec_with_an_error_code_drops_the_qos_2_message() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=2)
@@ -76,7 +76,7 @@ def test_a_refusal_ends_a_qos_2_message() -> None:
     assert core_of(b).ledger.drops(s.sid) == {"refused": 1}
 
 
-def test_refusal_of_a_message_that_awaits_resending_after_a_crash() -> None:
+def test_message_awaiting_retransmission_after_a_crash_can_be_refused() -> None:
     b = broker()
     client = connect(b, "s", receive_maximum=2)
     client.subscribe("t", qos=2)

@@ -58,7 +58,7 @@ def test_only_the_poison_messages_are_dead_lettered(how: Verdict, qos: int, pres
 
 @pytest.mark.parametrize("how", [("nack", 0x87), CLOSE], ids=str)
 @pytest.mark.parametrize("bad", [range(5, 45), range(0, 60, 2)], ids=["run", "every other"])
-def test_many_poison_messages(how: Verdict, bad: range) -> None:
+def test_many_poison_messages_are_all_dead_lettered(how: Verdict, bad: range) -> None:
     remote = rejecting(backlog(80), bad, how)
     drain(remote)
     assert remote.numbers() == [n for n in range(80) if n not in bad]
@@ -66,7 +66,7 @@ def test_many_poison_messages(how: Verdict, bad: range) -> None:
 
 
 @pytest.mark.parametrize("how", [("nack", 0x87), ("nack", 0x95)], ids=str)
-def test_the_last_message_is_judged_by_its_reason_code(how: Verdict) -> None:
+def test_last_message_is_dead_lettered_based_on_its_reason_code(how: Verdict) -> None:
     made = login()
     made.beat_topic, made.status_topic = "beat", "status"
     remote = rejecting(backlog(3), {2}, how, made=made)
@@ -86,13 +86,13 @@ def with_tail(tail: list[tuple[str, int]], how: Verdict, beat_topic: str = "beat
 
 
 @pytest.mark.parametrize("how", [("nack", 0x87), ("disconnect", 0x95)], ids=str)
-def test_poison_messages_at_the_end_of_the_queue(how: Verdict) -> None:
+def test_poison_messages_at_the_end_of_the_queue_are_dead_lettered(how: Verdict) -> None:
     remote = with_tail([("t", 2000), ("t/forbidden", 1)] * 5, how)
     drain(remote)
     assert (remote.numbers(), row(remote.b)["dead_letters"]) == (list(range(60)), 10)
 
 
-def test_a_run_of_oversized_messages_beyond_the_look_ahead() -> None:
+def test_run_of_oversized_messages_beyond_the_look_ahead_is_dead_lettered() -> None:
     remote = with_tail([("t", 300_000)] * 20, ("nack", 0x95))
     connect(remote.b, "last").put("t", b"60", 1)
     drain(remote)
@@ -110,7 +110,9 @@ def test_a_run_of_oversized_messages_beyond_the_look_ahead() -> None:
     ],
     ids=["permission revoked", "revoked with a close", "a backlog", "throttled", "link unproven"],
 )
-def test_the_end_of_the_queue_is_kept_without_proof(tail: list[tuple[str, int]], how: Verdict, beat_topic: str) -> None:
+def test_last_queued_messages_are_kept_unless_proven_to_be_poison(
+    tail: list[tuple[str, int]], how: Verdict, beat_topic: str
+) -> None:
     remote = with_tail(tail, how, beat_topic)
     remote.run(120)
     assert (row(remote.b)["dead_letters"], row(remote.b)["rejecting"]) == (0, True)
@@ -118,7 +120,7 @@ def test_the_end_of_the_queue_is_kept_without_proof(tail: list[tuple[str, int]],
 
 @pytest.mark.parametrize("how", KINDS, ids=str)
 @pytest.mark.parametrize("count", [5, 100])
-def test_a_remote_that_rejects_everything_costs_no_message(how: Verdict, count: int) -> None:
+def test_no_message_is_lost_if_the_remote_rejects_everything(how: Verdict, count: int) -> None:
     b = backlog(count)
     remote = rejecting(b, range(2, count), how)
     remote.run(120)
@@ -138,7 +140,7 @@ def test_a_remote_that_rejects_everything_costs_no_message(how: Verdict, count: 
 @pytest.mark.parametrize("how", [CLOSE, ("nack", 0x80), ("nack", 0x97)], ids=str)
 @pytest.mark.parametrize("share", [0.1, 0.5])
 @pytest.mark.parametrize("seed", range(3))
-def test_random_failures_condemn_nothing(how: Verdict, share: float, seed: int) -> None:
+def test_random_failures_cause_no_dead_letters(how: Verdict, share: float, seed: int) -> None:
     rng = random.Random(seed)
     remote = ScriptedRemote(backlog(100), lambda _: how if rng.random() < share else None)
     drain(remote, 3000)
@@ -166,7 +168,7 @@ def test_the_rate_backs_off_when_the_remote_throttles(how: Verdict) -> None:
     assert row(b)["throttled_rate"] is None
 
 
-def test_a_slow_link_is_stalled_but_not_timed_out() -> None:
+def test_slow_link_is_reported_as_stalled_but_not_timed_out() -> None:
     b = backlog(1)
     peer = dial(b)
     peer.accept()
@@ -181,7 +183,7 @@ def test_a_slow_link_is_stalled_but_not_timed_out() -> None:
 
 @pytest.mark.parametrize("culprit", [STATUS, HEARTBEAT])
 @pytest.mark.parametrize("count", [0, 20])
-def test_no_message_is_blamed_for_the_status_or_heartbeat(culprit: str, count: int) -> None:
+def test_rejected_status_or_heartbeat_causes_no_dead_letters(culprit: str, count: int) -> None:
     made = login()
     made.beat_topic, made.status_topic = HEARTBEAT, STATUS
     remote = ScriptedRemote(backlog(count), lambda p: CLOSE if p.topic.decode() == culprit else None, made)
@@ -190,7 +192,7 @@ def test_no_message_is_blamed_for_the_status_or_heartbeat(culprit: str, count: i
     assert (remote.numbers(), row(remote.b)["dead_letters"]) == (list(range(count)), 0)
 
 
-def test_known_limits_are_applied_without_asking_the_remote() -> None:
+def test_known_remote_limits_are_enforced_before_sending() -> None:
     b = backlog(0, max_payload=10, max_qos=1, topic_limits=TopicLimits(3, 12))
     publisher = connect(b, "p")
     for topic, size in (("t/a/b/c", 1), ("t/" + "x" * 11, 1), ("t/big", 11), ("t/a/b", 10)):
@@ -208,7 +210,7 @@ def test_a_dead_letter_topic_gets_a_few_refused_messages_but_no_backlog(count: i
     assert (row(remote.b)["dead_letters"], row(remote.b)["refused"]) == (dead, {"0x87": count})
 
 
-def test_an_isolated_large_message_may_outlast_the_keep_alive() -> None:
+def test_isolated_large_message_may_take_longer_than_the_keep_alive() -> None:
     b = backlog(0)
     connect(b, "p").put("t", bytes(100_000), 1)
     lasted = []
@@ -245,7 +247,7 @@ def test_a_close_that_follows_a_refusal_does_not_block_the_last_message() -> Non
 @pytest.mark.parametrize("how", [("nack", 0x95), ("disconnect", 0x95), CLOSE], ids=str)
 @pytest.mark.parametrize("closes_late", [False, True])
 @pytest.mark.parametrize("qos", [1, 2])
-def test_a_link_cut_during_an_isolation_keeps_the_order(how: Verdict, closes_late: bool, qos: int) -> None:
+def test_link_cut_during_poison_message_isolation_keeps_the_order(how: Verdict, closes_late: bool, qos: int) -> None:
     """``closes_late``: as mosquitto, the remote closes after a refusal, and the first two are lost with the link."""
 
     def run(cut_at: int) -> list[int]:
@@ -268,7 +270,7 @@ def test_a_link_cut_during_an_isolation_keeps_the_order(how: Verdict, closes_lat
 
 
 @pytest.mark.parametrize("how", [CLOSE, IGNORE], ids=str)
-def test_a_heartbeat_condemns_nothing_but_later_messages_do(how: Verdict) -> None:
+def test_later_accepted_messages_prove_a_message_poison_but_heartbeats_do_not(how: Verdict) -> None:
     made = login()
     made.beat_topic = "beat"
     remote = rejecting(backlog(3), {2}, how, made=made)
@@ -279,7 +281,7 @@ def test_a_heartbeat_condemns_nothing_but_later_messages_do(how: Verdict) -> Non
     assert (len(remote.numbers()), row(remote.b)["dead_letters"]) == (22, 1)
 
 
-def test_silence_that_blocks_everything_behind_it_condemns_nothing() -> None:
+def test_unacknowledged_message_that_blocks_all_others_is_not_dead_lettered() -> None:
     """Under backpressure, a broker may still take a message that it need not store, if that one comes first."""
     blocked_on = set()
 

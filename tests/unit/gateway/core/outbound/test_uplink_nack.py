@@ -40,7 +40,7 @@ def test_a_temporary_refusal_is_retried_without_holding_up_the_others(code: int,
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {}
 
 
-def test_pauses_grow_to_a_limit() -> None:
+def test_retry_delays_grow_up_to_a_limit() -> None:
     b = gateway(uplink(Rule(OUT, "t")))
     fill(b, "t", 1)
     times: list[int] = []
@@ -51,7 +51,7 @@ def test_pauses_grow_to_a_limit() -> None:
     assert session_of(b, SESSION).owed() == 1
 
 
-def test_a_new_connection_does_not_wait() -> None:
+def test_new_connection_retries_a_refused_message_immediately() -> None:
     b = gateway(uplink(Rule(OUT, "t")))
     peer = dial(b)
     peer.accept()
@@ -63,7 +63,7 @@ def test_a_new_connection_does_not_wait() -> None:
     assert [(p.payload, p.dup) for p in peer.publishes()] == [(b"0", False)]
 
 
-def test_0x10_is_success() -> None:
+def test_reason_code_0x10_counts_as_success() -> None:
     b = gateway(uplink(Rule(OUT, "t")))
     peer = dial(b)
     peer.accept()
@@ -73,7 +73,7 @@ def test_0x10_is_success() -> None:
     assert (s.owed(), s.settled) == (0, 1)
 
 
-def test_a_server_that_leaves_for_another_reason_blames_no_message() -> None:
+def test_remote_disconnect_for_an_unrelated_reason_drops_no_message() -> None:
     b = gateway(uplink(Rule(OUT, "t")))
     fill(b, "t", 1)
     peer = dial(b)
@@ -84,7 +84,7 @@ def test_a_server_that_leaves_for_another_reason_blames_no_message() -> None:
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {}
 
 
-def test_refusal_of_a_deferred_message() -> None:
+def test_refused_message_with_a_deferred_write_is_stored_and_retried() -> None:
     """Its publisher is answered when the disk has it, and it is sent again."""
     b = gateway(uplink(Rule(OUT, "t")), commit_window_ms=20)
     peer = dial(b)

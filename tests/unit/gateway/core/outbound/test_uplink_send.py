@@ -18,7 +18,7 @@ def connected(*rules: Rule, version: int = 5, **allowed: int) -> tuple[MemoryBro
     return b, peer
 
 
-def test_topic_payload_and_mark() -> None:
+def test_publish_has_the_mapped_topic_payload_and_loop_marker() -> None:
     b, peer = connected(Rule(OUT, "a/#", "l/", "r/"))
     publisher = connect(b, "p")
     publisher.put("l/a/1", b"one", 1)
@@ -56,7 +56,7 @@ def test_publisher_properties_and_remaining_expiry_are_forwarded() -> None:
     assert peer.take().expiry == 60
 
 
-def test_3_1_1_gets_the_bare_message() -> None:
+def test_mqtt_311_remote_gets_the_message_without_properties() -> None:
     b, peer = connected(Rule(OUT, "t", "", "r/"), version=4)
     connect(b, "p").put("t", b"x", 1, content_type="text", user_property=("k", "v"))
     p = peer.expect(Publish)
@@ -88,7 +88,7 @@ def test_existing_retained_messages_are_sent_once() -> None:
         b.router.uplinks.configure([uplink(Rule(OUT, "t"))], "g1", 8, b.now)
 
 
-def test_too_large_for_the_remote_by_a_byte() -> None:
+def test_message_one_byte_over_the_remote_limit_is_dropped() -> None:
     for version, props in ((5, len(MARK) + 1), (4, 0)):
         frame = 2 + 2 + 3 + 2 + props  # header, topic, id, properties
         up = uplink(Rule(OUT, "t", "", "r/"))
@@ -124,7 +124,7 @@ def test_message_at_the_hop_limit_is_not_forwarded() -> None:
     assert b.router.core.ledger.drops(session_of(b, "$uplink/up").sid) == {"loop": 4}
 
 
-def test_a_topic_that_no_rule_covers_any_more() -> None:
+def test_queued_message_that_no_longer_matches_a_rule_is_dropped() -> None:
     b = gateway(uplink(Rule(OUT, "a"), Rule(OUT, "b")))
     publisher = connect(b, "p")
     publisher.put("a", b"1", 1)

@@ -23,7 +23,7 @@ def test_backpressure_is_applied_once_and_not_again_after_a_restart():
     assert collect(b, "laptop") == list(range(drops(b, "laptop")["evicted"], 400))
 
 
-def test_block_never_evicts():
+def test_block_policy_never_evicts():
     b = small(when_full="block")
     offline(b, "collector", "#")
     taken = len(send(b, "t", range(300), wait_ms=100_000))
@@ -33,7 +33,7 @@ def test_block_never_evicts():
     assert len(send(b, "t", range(5), wait_ms=2000)) == 5
 
 
-def test_an_undeclared_session_loses_before_a_larger_collector_and_a_small_one_never():
+def test_non_collectors_are_evicted_first_and_small_queues_never():
     b = small(collectors=["hist*"])
     for name in ("alarms", "historian", "laptop"):
         offline(b, name, name)
@@ -62,7 +62,7 @@ def test_log_and_status_name_the_session_and_the_time_left():
 
 
 @pytest.mark.parametrize("policy", ["drop_oldest", "block"])
-def test_a_sparse_session_does_not_pin_the_log(policy):
+def test_session_with_few_messages_does_not_pin_the_log(policy):
     b = small(when_full=policy)
     offline(b, "alarms", "alarm")
     offline(b, "historian", "plant")
@@ -95,7 +95,7 @@ def test_unacknowledged_deliveries_do_not_pin_a_full_store(connected):
     assert len(collect(b, "stalled")) + drops(b, "stalled")["evicted"] >= 70
 
 
-def test_eviction_goes_on_while_reads_fail():
+def test_eviction_continues_while_reads_fail():
     b = small()
     offline(b, "laptop", "#")
     bad = break_reads(b)
@@ -105,7 +105,7 @@ def test_eviction_goes_on_while_reads_fail():
     assert collect(b, "laptop") == list(range(drops(b, "laptop")["evicted"], 200))
 
 
-def test_deletes_and_due_delayed_messages_enter_a_full_store():
+def test_full_store_accepts_deletes_and_due_delayed_messages():
     b = small(when_full="block")
     offline(b, "collector", "#")
     display = connect(b, "display", clean=True, expiry=0)

@@ -5,7 +5,7 @@ from tests.support.core.core_rig import broker, core_of
 from tests.support.core.pressure_rig import MIB, offline, send
 
 
-def test_the_largest_queue_is_first_and_equal_ones_stay_equal():
+def test_largest_queue_is_evicted_first_and_equal_queues_stay_equal():
     b = broker(store_bytes_max=8 * MIB, collectors=["historian"])
     for number in range(SAMPLED_MAX + 20):
         offline(b, f"device-{number}", "all")

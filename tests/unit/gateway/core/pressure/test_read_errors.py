@@ -21,7 +21,7 @@ def over(b, client, seconds):
     return found
 
 
-def test_a_disk_that_fails_for_a_minute_costs_nothing_and_keeps_the_order():
+def test_a_minute_of_read_errors_loses_nothing_and_keeps_the_order():
     b, bad = queued()
     bad.update(b.store.segments)
     client = connect(b, "collector")
@@ -35,7 +35,7 @@ def test_a_disk_that_fails_for_a_minute_costs_nothing_and_keeps_the_order():
 @pytest.mark.parametrize("filter", ["t", "$share/g/t"])
 @pytest.mark.parametrize("size", [10, 20_000])
 @pytest.mark.parametrize("corrupt", [False, True])
-def test_a_bad_sector_is_passed_over_kept_and_retried(filter, size, corrupt):
+def test_row_on_a_bad_sector_is_skipped_kept_and_retried(filter, size, corrupt):
     b, bad = queued(filter, size)
     bad.add(5)
     assert over(b, connect(b, "collector"), 12) == [n for n in range(20) if n != 4]
@@ -51,7 +51,7 @@ def test_a_bad_sector_is_passed_over_kept_and_retried(filter, size, corrupt):
     assert not b.store.segments
 
 
-def test_a_half_delivered_row_that_cannot_be_read_at_the_start():
+def test_partly_delivered_row_unreadable_at_startup_is_delivered_later():
     b = broker(max_inflight=1)
     offline(b, "collector", "t")
     publisher = connect(b, "p", clean=True, expiry=0)

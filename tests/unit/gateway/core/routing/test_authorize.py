@@ -47,7 +47,7 @@ def test_wills_and_delayed_messages_follow_the_current_acl(change: str, expiry: 
     assert (topics, core_of(b).ledger.drops(0)) == ((["will", "later"], {}) if change == "none" else ([], {"acl": 2}))
 
 
-def test_message_stored_without_its_publisher_needs_a_rule_for_someone() -> None:
+def test_message_without_a_stored_publisher_needs_a_rule_allowing_some_user() -> None:
     core = core_of(broker(acl=Acl([Rule(True, WRITE, "a/%u/#", "anna"), Rule(False, WRITE, "a/+/no")], [], {})))
     assert [may_publish_now(core, "gone", None, topic) for topic in ("a/anna/x", "a/anna/no", "b")] == [
         True,
@@ -102,7 +102,7 @@ def test_stored_user_is_a_plain_field_for_older_versions(proof: int, length: int
 
 @pytest.mark.parametrize("name", ["a/b", "+", "#", "$a"])
 @pytest.mark.parametrize("placeholder", ["%c", "%u"])
-def test_deny_rule_holds_for_a_name_that_fits_no_level(name: str, placeholder: str) -> None:
+def test_deny_rule_applies_to_a_name_that_is_not_a_valid_topic_level(name: str, placeholder: str) -> None:
     rights = Rights(name, name, [ALL, Rule(False, READ | WRITE, f"plant/{placeholder}/config")])
     assert not rights.may_write(f"plant/{name}/config")
     assert rights.withholds("plant/any/config")
@@ -168,7 +168,7 @@ def test_repeated_sparkplug_will_is_delivered_each_time() -> None:
     assert len(connect(b, "reader").take_all()) == 3
 
 
-def test_repeated_will_stored_by_an_older_version_is_readable() -> None:
+def test_obsolete_flag_in_a_will_stored_by_an_older_version_is_ignored() -> None:
     m = Message(b"t", b"x", 2, False)
     m.received, m.tail = 5, 13
     assert read_message(Reader(pack_message(m))).tail == 9

@@ -50,7 +50,7 @@ def test_durable_and_other_subscribers_are_served_separately() -> None:
     }  # fmt: skip
 
 
-def test_waiting_message_is_sent_after_its_commit() -> None:
+def test_uncommitted_message_is_sent_after_its_commit() -> None:
     b, clients, route = crowd()
     b.hold()
     m = Message(TOPIC.encode(), b"x", 1, False)
@@ -79,7 +79,7 @@ def test_postponed_message_is_sent_after_the_commit_that_stores_it() -> None:
     clients["kept"].take(payload=b"x")
 
 
-def test_waiting_message_is_read_back_for_a_later_connection() -> None:
+def test_uncommitted_message_is_read_back_for_a_later_connection() -> None:
     b, clients, route = crowd()
     clients["kept"].drop()
     b.hold()

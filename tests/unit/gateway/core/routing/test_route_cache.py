@@ -43,7 +43,9 @@ def test_no_local_only_when_every_subscription_asks_for_it() -> None:
     ("qos", "raised", "store0", "kept"),
     [(1, False, False, True), (0, False, False, False), (0, True, False, True), (0, False, True, True)],
 )
-def test_qos_levels_stored_for_a_durable_session(qos: int, raised: bool, store0: bool, kept: bool) -> None:
+def test_route_is_durable_depending_on_qos_and_the_qos_0_storage_setting(
+    qos: int, raised: bool, store0: bool, kept: bool
+) -> None:
     core = core_with(Subscription(1, "a", qos, False, False, 0, 0))
     core.by_sid[1].backlog = Backlog(1, 0)
     core.limits.upgrade_qos, core.limits.mqueue_store_qos0_persistent = raised, store0
@@ -52,7 +54,7 @@ def test_qos_levels_stored_for_a_durable_session(qos: int, raised: bool, store0:
     assert bool(route.key) is kept
 
 
-def test_a_route_holds_until_a_subscription_changes() -> None:
+def test_route_is_cached_until_a_subscription_changes() -> None:
     core = core_with(Subscription(1, "a", 1, False, False, 0, 0))
     c, other = Channel(None, "", 100, 0), Channel(None, "", 100, 0)
     route = resolve(core, c, b"a")
@@ -82,14 +84,14 @@ def test_topics_with_the_same_subscribers_share_their_targets():
 
 
 @pytest.mark.parametrize("topic", [b"a/#", b"a/+", b"\xff", b"a\x00"])
-def test_bad_topics_are_refused_once_and_for_all(topic: bytes) -> None:
+def test_invalid_topics_are_refused_every_time(topic: bytes) -> None:
     core = core_with()
     for _ in range(2):
         with pytest.raises(PacketError):
             resolve(core, Channel(None, "", 100, 0), topic)
 
 
-def test_too_many_levels() -> None:
+def test_topic_with_too_many_levels_is_refused() -> None:
     core = core_with()
     core.limits.max_topic_levels = 3
     resolve(core, Channel(None, "", 100, 0), b"a/b/c")
@@ -100,7 +102,7 @@ def test_too_many_levels() -> None:
         resolve(core, Channel(None, "", 100, 0), b"$delayed/5/a/b/c/d")
 
 
-def test_a_group_that_becomes_durable_is_seen_by_known_routes() -> None:
+def test_cached_routes_update_when_a_group_becomes_durable() -> None:
     b = broker()
     connect(b, "memory", clean=True, expiry=0).subscribe("$share/g/t", qos=1)
     fill(b, "t", 1)

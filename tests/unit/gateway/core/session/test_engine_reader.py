@@ -78,7 +78,7 @@ def test_qos_is_at_most_1_and_unwanted_messages_are_acknowledged() -> None:
     assert port_of(broker).take_settled() == [("app-1", 1), ("app-1", 2)]
 
 
-def test_expired_ones_are_dropped_counted_and_settled() -> None:
+def test_expired_messages_are_dropped_counted_and_acknowledged() -> None:
     broker = with_engine()
     client = application(broker)
     old = Arrived(1, b"plant/x", b"old", 1, False, b"", broker.now - 1)
@@ -135,7 +135,7 @@ def test_shared_subscription_is_served_locally() -> None:
     assert [one.payload for one in taken(broker)] == [b"1"]
 
 
-def test_large_messages_are_few_at_a_time() -> None:
+def test_few_large_messages_are_fetched_at_a_time() -> None:
     broker = with_engine({"mqtt.max_inflight": 1})
     application(broker)
     large = [Arrived(n, b"plant/x", bytes(400_000), 1, False, b"", 0) for n in range(1, 5)]

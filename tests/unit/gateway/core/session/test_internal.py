@@ -12,7 +12,7 @@ def filters(b: MemoryBroker) -> list[tuple[str, int]]:
     return sorted((sub.filter, sub.qos) for sub in session_of(b, "$own").subscriptions.values())
 
 
-def test_survives_a_crash_and_never_expires() -> None:
+def test_internal_session_survives_a_crash_and_never_expires() -> None:
     b = broker()
     s = ensure_session(core_of(b), "$own")
     assert ensure_session(core_of(b), "$own") is s
@@ -37,7 +37,7 @@ def test_subscriptions_follow_the_configuration() -> None:
         b.crash()
 
 
-def test_invalid_filter_is_named() -> None:
+def test_invalid_filter_raises_an_alarm() -> None:
     b = broker()
     set_subscriptions(
         core_of(b), ensure_session(core_of(b), "$own"), [Filter("#/x", 1), Filter("$share/g/t", 1)], b.now
@@ -45,7 +45,7 @@ def test_invalid_filter_is_named() -> None:
     assert len([line for line in b.router.take_alarms() if "is not a valid topic filter" in line]) == 2
 
 
-def test_retained_messages_come_for_a_new_filter_once() -> None:
+def test_retained_messages_are_queued_once_for_a_new_filter() -> None:
     b = broker()
     connect(b, "p").put("t", b"x", 1, retain=True)
     s = ensure_session(core_of(b), "$own")
@@ -55,7 +55,7 @@ def test_retained_messages_come_for_a_new_filter_once() -> None:
         assert s.owed() == 1
 
 
-def test_dead_letter_session_takes_messages_below_its_topic() -> None:
+def test_dead_letter_session_queues_messages_under_its_topic() -> None:
     b = broker()
     up = Uplink("up", [])
     up.dead_topic = "dead"

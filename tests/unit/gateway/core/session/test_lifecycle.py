@@ -32,7 +32,7 @@ def asked(version: int, clean: bool, seconds: int | None) -> Connect:
         (asked(5, False, 0), NEVER, [("x*", 1), ("plc-?", 60), ("*", 600)], (60, 60)),
     ],
 )
-def test_the_expiry_that_is_granted(
+def test_granted_session_expiry_follows_the_request_and_the_limits(
     connect: Connect, most: int, rule: list[tuple[str, int]], expected: tuple[int, int]
 ) -> None:
     core = Core(Limits(), 0, 1)
@@ -43,7 +43,9 @@ def test_the_expiry_that_is_granted(
 
 
 @pytest.mark.parametrize(("granted", "wanted", "left"), [(0, 0, 0), (0, 50, 50), (600, 0, 600), (600, 700, 700)])
-def test_a_disconnect_changes_the_expiry_but_not_below_the_rule(granted: int, wanted: int, left: int) -> None:
+def test_disconnect_changes_the_expiry_but_not_below_the_configured_minimum(
+    granted: int, wanted: int, left: int
+) -> None:
     b = broker(min_session_expiry=[("s", granted)] if granted else [])
     connect(b, "s", expiry=100).disconnect(expiry=wanted)
     if left == 0:
@@ -52,7 +54,7 @@ def test_a_disconnect_changes_the_expiry_but_not_below_the_rule(granted: int, wa
         assert session_of(b, "s").deadline == b.now + left * 1000
 
 
-def test_a_session_ends_at_its_deadline_also_over_a_crash() -> None:
+def test_session_expires_at_its_deadline_even_across_a_crash() -> None:
     b = broker()
     client = connect(b, "s", expiry=10)
     client.subscribe("t", qos=1)
@@ -70,7 +72,7 @@ def test_a_session_ends_at_its_deadline_also_over_a_crash() -> None:
     assert core_of(b).ledger.drops(0) == {"session_end": 2}
 
 
-def test_the_end_of_a_memory_session_counts_each_message_once() -> None:
+def test_ending_a_non_persistent_session_counts_each_dropped_message_once() -> None:
     """This excludes messages that already have a PUBREC, and those that go to another group member."""
     b = broker()
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=2)
@@ -102,7 +104,7 @@ def test_assigned_ids_are_announced_and_unique() -> None:
     assert len(names) == 20
 
 
-def test_two_clients_with_one_id_are_named_with_both_addresses() -> None:
+def test_duplicate_client_id_alarm_names_both_addresses() -> None:
     b = broker()
     for _ in range(60):
         connect(b, "twin")

@@ -26,7 +26,7 @@ def kinds(w: Watch) -> list[int]:
     return [seen.kind for seen in w.take()]
 
 
-def test_captures_from_the_current_connection_on(broker: MemoryBroker) -> None:
+def test_probe_captures_packets_starting_with_the_current_connection(broker: MemoryBroker) -> None:
     press, other = TimedClient(broker, "press"), TimedClient(broker, "other")
     press.publish("before")
     w = watch(broker)
@@ -46,7 +46,7 @@ def test_captures_from_the_current_connection_on(broker: MemoryBroker) -> None:
     ]
 
 
-def test_a_device_with_a_new_id_each_time_is_known_by_its_will(broker: MemoryBroker) -> None:
+def test_device_with_a_random_client_id_is_identified_by_its_will(broker: MemoryBroker) -> None:
     w = watch(broker, "")
     for name in ("random-1", "random-2"):
         link = broker.open()
@@ -82,7 +82,7 @@ def test_acknowledgements_are_withheld_and_released_in_order(broker: MemoryBroke
     assert c.unacked == 0
 
 
-def test_the_next_connection_is_acknowledged_again(broker: MemoryBroker) -> None:
+def test_withholding_acknowledgements_ends_with_the_connection(broker: MemoryBroker) -> None:
     press = TimedClient(broker, "press")
     w = watch(broker)
     assert w.client is not None
@@ -95,7 +95,7 @@ def test_the_next_connection_is_acknowledged_again(broker: MemoryBroker) -> None
     assert press.pids(mqtt.PUBACK) == [pid]
 
 
-def test_a_refused_client_gets_no_answer_and_others_do(broker: MemoryBroker) -> None:
+def test_refused_client_gets_no_connack_and_others_are_unaffected(broker: MemoryBroker) -> None:
     w = watch(broker)
     w.refuse = True
     link = broker.open()
@@ -128,7 +128,7 @@ def test_unwatch_undoes_all_actions(broker: MemoryBroker) -> None:
     assert broker.router.core.watches == []
 
 
-def test_a_takeover_moves_the_watch(broker: MemoryBroker) -> None:
+def test_probe_follows_the_client_across_a_takeover(broker: MemoryBroker) -> None:
     first = TimedClient(broker, "press")
     w = watch(broker)
     second = TimedClient(broker, "press")

@@ -24,7 +24,7 @@ def payloads(b: MemoryBroker, name: str) -> list[int]:
 
 @pytest.mark.parametrize("crash", [False, True])
 @pytest.mark.parametrize("priorities", [{}, {"mqueue_priorities": [("t", 9)]}])
-def test_drops_the_backlog_and_keeps_later_messages(crash: bool, priorities: dict[str, object]) -> None:
+def test_purge_drops_the_backlog_and_keeps_later_messages(crash: bool, priorities: dict[str, object]) -> None:
     b = broker(sys_interval_ms=0, **priorities)
     away(b, "full")
     away(b, "other")
@@ -46,7 +46,7 @@ def test_drops_the_backlog_and_keeps_later_messages(crash: bool, priorities: dic
 
 
 @pytest.mark.parametrize("crash", [False, True])
-def test_drops_inflight_messages_too(crash: bool) -> None:
+def test_purge_drops_inflight_messages_too(crash: bool) -> None:
     b = broker(sys_interval_ms=0)
     away(b, "full", 2)
     fill(b, "t", 3)
@@ -63,7 +63,7 @@ def test_drops_inflight_messages_too(crash: bool) -> None:
     audit(core_of(b), b.store)
 
 
-def test_purge_during_a_commit() -> None:
+def test_purge_drops_messages_whose_commit_is_in_progress() -> None:
     b = broker(sys_interval_ms=0)
     away(b, "full")
     b.hold()
@@ -80,7 +80,7 @@ def test_purge_during_a_commit() -> None:
     audit(core_of(b), b.store)
 
 
-def test_rejects_connected_and_unknown_sessions() -> None:
+def test_purge_rejects_connected_and_unknown_sessions() -> None:
     b = broker(sys_interval_ms=0)
     away(b, "full")
     fill(b, "t", 2)

@@ -19,7 +19,7 @@ def test_suback_waits_for_the_disk_and_retained_messages_follow_it() -> None:
     client.take(payload=b"kept", retain=True)
 
 
-def test_retained_messages_for_a_session_that_has_ended_leave_nothing_behind() -> None:
+def test_retained_messages_are_not_stored_for_an_ended_session() -> None:
     b = broker()
     connect(b, "p").put("t", b"kept", 1, retain=True)
     client = connect(b, "s")
@@ -33,7 +33,7 @@ def test_retained_messages_for_a_session_that_has_ended_leave_nothing_behind() -
     assert not b.store.segments
 
 
-def test_a_retained_qos_0_message_for_a_session_that_has_gone_is_counted() -> None:
+def test_retained_qos_0_message_for_a_disconnected_client_is_accounted_for() -> None:
     b = broker()
     connect(b, "p").put("t", b"kept", 0, retain=True)
     client = connect(b, "s")
@@ -45,7 +45,7 @@ def test_a_retained_qos_0_message_for_a_session_that_has_gone_is_counted() -> No
     assert unaccounted(core_of(b).ledger, s.sid, int(s.matched), int(s.settled), 0) == 0
 
 
-def test_a_raised_retained_message_goes_through_the_log() -> None:
+def test_retained_message_upgraded_to_qos_1_is_stored_in_the_log() -> None:
     b = broker(upgrade_qos=True)
     connect(b, "p").put("t", b"kept", 0, retain=True)
     client = connect(b, "s")
@@ -61,7 +61,7 @@ def test_a_raised_retained_message_goes_through_the_log() -> None:
     ("version", "filter", "reason"),
     [(5, "a/#/b", 0x8F), (4, "a/b/c/d", 0x80), (5, "$share//t", 0x8F), (5, "$share/g", 0x8F), (5, "a/b/c/d", 0x8F)],
 )
-def test_bad_filters_are_refused_one_by_one(version: int, filter: str, reason: int) -> None:
+def test_invalid_filters_are_refused_individually(version: int, filter: str, reason: int) -> None:
     b = broker(max_topic_levels=3)
     client = connect(b, "s", version)
     assert client.subscribe(filter, "good", qos=1) == [reason, 1]
@@ -75,7 +75,7 @@ def test_no_local_on_a_shared_subscription_is_a_protocol_error() -> None:
     client.expect_closed(0x82)
 
 
-def test_subscribe_and_unsubscribe_in_one_commit_leave_the_last_word() -> None:
+def test_last_of_subscribe_and_unsubscribe_in_one_commit_wins() -> None:
     b = broker()
     client = connect(b, "s")
     b.hold()
@@ -104,7 +104,7 @@ def test_queued_messages_are_delivered_after_unsubscribe() -> None:
     assert backlog_of(b, "s").count == 3
 
 
-def test_asking_again_before_the_answer_brings_retained_messages_once() -> None:
+def test_repeated_subscribes_before_the_suback_send_retained_messages_once() -> None:
     """A thousand SUBSCRIBEs in one read must not copy all of them a thousand times."""
     b = broker()
     publisher = connect(b, "p", clean=True, expiry=0)
@@ -156,7 +156,7 @@ def test_retained_messages_are_resent_on_the_next_subscribe() -> None:
         client.take(payload=b"kept", retain=True)
 
 
-def test_a_newer_retained_message_comes_beside_the_one_that_waits() -> None:
+def test_newer_retained_message_is_queued_after_the_pending_older_one() -> None:
     b = broker()
     publisher = connect(b, "p")
     publisher.put("q", b"first", 1, retain=True)
@@ -169,7 +169,7 @@ def test_a_newer_retained_message_comes_beside_the_one_that_waits() -> None:
     assert [got.payload for got in client.take_all()] == [b"first", b"old", b"new"]
 
 
-def test_a_copy_that_was_dropped_is_made_again() -> None:
+def test_dropped_copy_of_a_retained_message_is_queued_again_on_subscribe() -> None:
     b = broker()
     publisher = connect(b, "p")
     publisher.put("q", b"first", 1, retain=True)

@@ -20,7 +20,7 @@ def got(b: MemoryBroker) -> list[bytes]:
 
 
 @pytest.mark.parametrize("delay", [0, 5])
-def test_a_crash_is_a_lost_connection(delay: int) -> None:
+def test_will_is_published_once_after_a_broker_crash(delay: int) -> None:
     b = watcher()
     connect(b, "s", will=("will", b"gone", 1, False, {"will_delay_interval": delay}))
     b.crash()
@@ -33,7 +33,7 @@ def test_a_crash_is_a_lost_connection(delay: int) -> None:
     assert got(b) == []
 
 
-def test_the_will_of_a_crash_stands_behind_what_was_on_disk() -> None:
+def test_will_after_a_crash_is_queued_behind_the_stored_messages() -> None:
     """A will that is published during start-up must not hide the stored messages."""
     b = watcher()
     connect(b, "s", will=("will", b"gone", 1, False))
@@ -42,7 +42,7 @@ def test_the_will_of_a_crash_stands_behind_what_was_on_disk() -> None:
     assert got(b) == [b"0", b"1", b"2", b"gone"]
 
 
-def test_publication_and_removal_are_one_commit() -> None:
+def test_will_is_published_and_removed_in_one_commit() -> None:
     b = watcher()
     client = connect(b, "s", will=("will", b"gone", 1, False))
     assert b.store.wills
@@ -63,7 +63,7 @@ def test_disconnect_removes_the_stored_will() -> None:
     assert got(b) == []
 
 
-def test_a_new_connection_within_the_delay_takes_the_pending_will_back() -> None:
+def test_reconnect_within_the_will_delay_cancels_the_will() -> None:
     b = watcher()
     connect(b, "s", will=("will", b"gone", 1, False, {"will_delay_interval": 5})).drop()
     b.advance(3_000)
@@ -73,14 +73,14 @@ def test_a_new_connection_within_the_delay_takes_the_pending_will_back() -> None
     assert not b.store.wills
 
 
-def test_the_end_of_the_session_comes_before_the_delay() -> None:
+def test_session_expiry_publishes_the_will_before_its_delay_ends() -> None:
     b = watcher()
     connect(b, "s", expiry=2, will=("will", b"gone", 1, False, {"will_delay_interval": 500})).drop()
     b.advance(3_000)
     assert got(b) == [b"gone"]
 
 
-def test_without_room_a_retained_will_and_its_removal_wait_together() -> None:
+def test_on_a_full_disk_a_retained_will_and_its_removal_are_deferred_together() -> None:
     b = broker(error_hold_ms=60_000)
     client = connect(b, "s", will=("t", b"gone", 1, True))
     b.hold()

@@ -56,7 +56,7 @@ def test_certificate_subscribers_get_each_new_birth() -> None:
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_clients_write_no_certificates(qos: int) -> None:
+def test_clients_cannot_publish_to_certificate_topics(qos: int) -> None:
     b = broker()
     writer = connect(b, "w", clean=True)
     topic = "$sparkplug/certificates/" + NBIRTH
@@ -67,7 +67,7 @@ def test_clients_write_no_certificates(qos: int) -> None:
     assert core_of(b).ledger.drops(0)["acl"] == 1
 
 
-def test_no_will_writes_certificates() -> None:
+def test_will_on_a_certificate_topic_is_refused() -> None:
     b = broker()
     client = Client(b.open(), 5)
     client.send_connect("x", will=("$sparkplug/certificates/" + NBIRTH, b"forged", 1, True))
@@ -88,7 +88,7 @@ def test_births_and_certificates_outlive_a_crash() -> None:
     late.expect("PUBLISH", payload=nbirth(3), retain=True)
 
 
-def test_an_old_birth_stays_while_a_queue_has_data_of_it() -> None:
+def test_old_birth_is_kept_while_queued_data_refers_to_it() -> None:
     b = broker()
     connect(b, "c").subscribe("spBv1.0/#", qos=1)
     connect(b, "c").drop()
@@ -127,7 +127,7 @@ def test_with_nothing_queued_only_the_last_birth_stays() -> None:
     assert list(b.store.bridge) == [row_key(source(b), source(b).births[0])]
 
 
-def test_ids_go_on_behind_the_births_that_are_kept() -> None:
+def test_ingest_ids_after_a_restart_are_above_those_of_stored_births() -> None:
     """Otherwise a birth from before the start would precede unrelated messages."""
     b = broker()
     connect(b, "c").subscribe("spBv1.0/#", qos=1)
@@ -158,7 +158,7 @@ def test_other_messages_are_not_stored_as_births() -> None:
     assert b.store.bridge == {"node g/e": b"{}"}
 
 
-def test_a_disk_without_room_keeps_the_birth_in_memory_only() -> None:
+def test_birth_is_kept_only_in_memory_if_the_disk_is_full() -> None:
     b = broker(error_hold_ms=600_000)
     client = edge(b)
     other = connect(b, "other", clean=False)

@@ -59,7 +59,9 @@ def test_promptly_acknowledged_data_is_not_written() -> None:
         ({"bridge_elide": True, "log_keep_bytes": 100_000}, 1, False),
     ],
 )
-def test_which_subscribers_get_data_before_its_commit(limits: dict[str, Any], collectors: int, early: bool) -> None:
+def test_early_delivery_before_the_commit_depends_on_settings_and_collectors(
+    limits: dict[str, Any], collectors: int, early: bool
+) -> None:
     plant = settled(**limits)
     if collectors == 2:
         second_collector(plant)
@@ -89,7 +91,7 @@ def test_commits_are_batched_while_the_collector_is_offline() -> None:
     assert core_of(plant.broker).sessions["collector"].owed() == 71  # with the will
 
 
-def test_a_large_batch_does_not_wait() -> None:
+def test_large_batch_is_committed_immediately() -> None:
     plant = settled()
     plant.collector.disconnect()
     before = commits(plant)

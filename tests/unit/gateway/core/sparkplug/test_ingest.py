@@ -12,7 +12,7 @@ from tests.support.sparkplug.memory_plant import TOPIC, Plant, T, envelope, late
 from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath, payload
 
 
-def test_ingest_properties() -> None:
+def test_messages_get_the_ingest_user_properties() -> None:
     plant = Plant()
     plant.broker.router.bridge.set_utc(T + 5, True, plant.broker.now)
     plant.born()
@@ -50,7 +50,7 @@ def test_removing_ingest_properties_keeps_the_others() -> None:
     assert without_prefix(b"\x26\x00\x08forebay-\x00\x00" + pair, b"forebay-") == pair
 
 
-def test_a_message_leaves_when_it_is_on_disk_and_not_before() -> None:
+def test_message_is_delivered_only_after_its_commit() -> None:
     plant = Plant()
     plant.born()
     plant.broker.hold()
@@ -73,7 +73,7 @@ def test_uncommitted_message_blocks_no_others_and_keeps_its_order() -> None:
     assert [got.payload for got in plant.collector.take_all()] == [data(1), b"behind"]
 
 
-def test_a_crash_before_the_commit_shows_nobody_an_id() -> None:
+def test_crash_before_the_commit_exposes_no_ingest_id() -> None:
     plant = Plant()
     plant.born()
     seen = int(envelope(plant.say("NDATA", data(1)))["forebay-id"])
@@ -104,7 +104,7 @@ def test_writes_are_skipped_only_with_reserved_ids() -> None:
     assert int(envelope(plant.say("NBIRTH", nbirth(1)))["forebay-id"]) > seen
 
 
-def test_without_the_bridge_qos_0_is_qos_0() -> None:
+def test_qos_0_data_is_not_ingested_if_the_sparkplug_bridge_is_off() -> None:
     plant = Plant(bridge=False)
     plant.edge.publish(TOPIC.format("NDATA"), data(1))
     got = plant.collector.expect("PUBLISH", qos=0, payload=data(1))
@@ -121,7 +121,7 @@ def test_in_order_data_causes_only_the_birth_event() -> None:
     assert plant.node.expected == 300 % 256
 
 
-def test_missing_seq_is_a_gap_and_its_filler_is_late() -> None:
+def test_missing_seq_is_a_gap_and_the_message_that_fills_it_is_late() -> None:
     plant = Plant()
     plant.born()
     plant.say("NDATA", data(1, time=T + 1))
@@ -135,7 +135,7 @@ def test_missing_seq_is_a_gap_and_its_filler_is_late() -> None:
     assert late(plant.say("NDATA", data(5, time=T + 5))) == "0"
 
 
-def test_a_gap_over_the_end_of_the_counter() -> None:
+def test_gap_is_detected_across_the_seq_wraparound() -> None:
     plant = Plant()
     plant.born()
     plant.node.expected = 255
@@ -144,7 +144,7 @@ def test_a_gap_over_the_end_of_the_counter() -> None:
     assert plant.node.missing == {255, 0}
 
 
-def test_an_old_seq_after_a_new_birth_is_late_and_no_gap() -> None:
+def test_old_seq_after_a_new_birth_is_late_and_not_a_gap() -> None:
     """What was in flight comes again after the birth, as paho sends it."""
     plant = Plant()
     plant.born(0, T)
@@ -158,7 +158,7 @@ def test_an_old_seq_after_a_new_birth_is_late_and_no_gap() -> None:
     assert late(plant.say("NDATA", data(1, time=T + 101))) == "0"
 
 
-def test_old_seq_before_the_birth_as_mqtt_js_sends_it() -> None:
+def test_old_seq_sent_before_the_birth_as_by_mqtt_js_is_late() -> None:
     plant = Plant()
     plant.born(0, T)
     plant.edge.drop()
@@ -172,7 +172,7 @@ def test_old_seq_before_the_birth_as_mqtt_js_sends_it() -> None:
     assert late(plant.say("NDATA", data(1, time=T + 101))) == "0"
 
 
-def test_historical_is_late_in_its_order_and_out_of_it() -> None:
+def test_historical_data_is_late_whether_in_or_out_of_order() -> None:
     plant = Plant()
     plant.born()
     assert late(plant.say("NDATA", data(1, time=T + 5, historical=True))) == "1"
@@ -193,7 +193,7 @@ def test_duplicate_is_acknowledged_but_not_delivered(qos: int) -> None:
     assert plant.events() == []
 
 
-def test_the_same_seq_with_other_bytes_is_another_message() -> None:
+def test_same_seq_with_a_different_payload_is_not_a_duplicate() -> None:
     """It may be a wrapped counter or a fault, so it is never dropped."""
     plant = Plant()
     plant.born()
@@ -211,7 +211,7 @@ def test_same_bytes_in_order_are_not_a_duplicate() -> None:
     assert plant.events() == []
 
 
-def test_duplicate_across_a_reconnect_with_the_next_seq() -> None:
+def test_duplicate_after_a_reconnect_is_detected_even_with_the_expected_seq() -> None:
     """The PUBACK was lost: seq 1 of the old session comes again where seq 1 of the new one is expected."""
     plant = Plant()
     plant.born(0, T)
@@ -321,7 +321,7 @@ def test_repeated_death_counts_once() -> None:
     assert [kind for kind, *_ in plant.events()] == [sparkplug_nodes.DIED]
 
 
-def test_a_birth_with_the_bd_seq_of_the_death_is_in_doubt() -> None:
+def test_birth_with_the_bdseq_of_the_last_death_is_flagged_as_ambiguous() -> None:
     plant = Plant()
     plant.born(0)
     plant.say("NDEATH", ndeath(0), 1)
@@ -344,7 +344,7 @@ def test_an_old_birth_never_takes_the_place_of_a_newer_one() -> None:
     assert [birth.payload for birth in core_of(plant.broker).nodes.sources[topic].births] == [nbirth(1, 0, T + 100)]
 
 
-def test_a_birth_after_a_clock_was_set_back_counts() -> None:
+def test_birth_is_accepted_after_the_node_clock_was_set_back() -> None:
     plant = Plant()
     plant.broker.router.bridge.set_utc(T, True, plant.broker.now)
     plant.born(1, T + 3_600_000)
@@ -356,7 +356,7 @@ def test_a_birth_after_a_clock_was_set_back_counts() -> None:
     assert late(plant.say("NBIRTH", nbirth(1, 0, T + 3), 1)) == "0"
 
 
-def test_an_old_device_birth_is_late_and_names_nothing() -> None:
+def test_old_device_birth_is_late_and_defines_no_aliases() -> None:
     plant = Plant()
     topic = "spBv1.0/g/DBIRTH/e/d"
     plant.born(1, T + 100)
@@ -367,7 +367,7 @@ def test_an_old_device_birth_is_late_and_names_nothing() -> None:
     assert [birth.payload for birth in births] == [payload(metric("new", 1, 7), time=T + 101, seq=1)]
 
 
-def test_on_a_new_connection_a_birth_counts_whatever_its_time() -> None:
+def test_birth_on_a_new_connection_is_accepted_regardless_of_timestamp() -> None:
     """A device without a clock of its own starts in the past."""
     plant = Plant()
     plant.born(1, T + 100)
@@ -387,7 +387,7 @@ def test_an_unreadable_payload_is_kept_and_counted() -> None:
 @pytest.mark.parametrize("damaged", [b"", b"\xff\xff", b'{"json":1}', nbirth(2)[:-3]])
 @pytest.mark.parametrize("topic", [TOPIC.format("NBIRTH"), "spBv1.0/g/DBIRTH/e/d"])
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_a_birth_that_cannot_be_read_is_late_and_the_one_in_force_stays(topic: str, damaged: bytes, qos: int) -> None:
+def test_unreadable_birth_is_late_and_the_current_birth_is_kept(topic: str, damaged: bytes, qos: int) -> None:
     plant = Plant()
     plant.collector.subscribe("spBv1.0/g/DBIRTH/e/d", qos=1)
     plant.born(1)
@@ -429,7 +429,7 @@ def test_slow_disk_pauses_the_node() -> None:
     assert [got.payload for got in plant.collector.take_all()] == [data(1), data(2)]
 
 
-def test_qos_0_that_a_failing_disk_does_not_take_in_time_is_a_counted_drop() -> None:
+def test_qos_0_not_stored_in_time_on_a_failing_disk_is_dropped_and_counted() -> None:
     plant = Plant(error_hold_ms=1000)
     plant.born()
     plant.broker.hold()
@@ -452,7 +452,7 @@ def test_qos_0_that_a_failing_disk_does_not_take_in_time_is_a_counted_drop() -> 
     plant.collector.expect_nothing()
 
 
-def test_a_memory_session_gets_the_message_as_it_was() -> None:
+def test_non_persistent_session_gets_the_message_at_its_original_qos() -> None:
     plant = Plant()
     viewer = connect(plant.broker, "viewer", version=4, clean=True)
     viewer.subscribe("spBv1.0/#", qos=1)

@@ -29,7 +29,7 @@ def topics(client: Client) -> list[str]:
     return [got.topic for got in client.take_all()]
 
 
-def test_which_topics_are_commands() -> None:
+def test_only_ncmd_and_dcmd_topics_are_commands() -> None:
     assert all(map(is_command, [b"spBv1.0/g/NCMD/e", DCMD.encode()]))
     assert not any(map(is_command, [b"spBv1.0/NCMD/NDATA/e", b"x/g/NCMD/e", b"spBv1.0/g", b""]))
 
@@ -116,7 +116,7 @@ def test_commands_from_a_remote_backlog_need_a_fresh_timestamp(qos: int, version
     assert (expired(b), len(remote.packets())) == (3, 4 * qos)
 
 
-def test_the_hosts_clock_does_not_matter_on_a_live_link_but_a_stall_does() -> None:
+def test_live_commands_ignore_the_host_clock_but_expire_after_a_link_stall() -> None:
     b = gateway(uplink(Rule(IN, "spBv1.0/#")))
     node, remote = device(b), resumed(b)
     answer_pings(b, remote, 70)
@@ -127,7 +127,7 @@ def test_the_hosts_clock_does_not_matter_on_a_live_link_but_a_stall_does() -> No
     assert (topics(node), expired(b)) == ([], 1)
 
 
-def test_a_retained_command_crosses_an_uplink_in_neither_direction() -> None:
+def test_retained_commands_are_not_forwarded_as_retained_over_an_uplink() -> None:
     b = gateway(uplink(Rule(IN, "spBv1.0/+/DCMD/#"), Rule(OUT, "spBv1.0/+/NCMD/#")))
     node, remote = device(b), resumed(b, False)
     remote.publish(DCMD, payload(time=b.now + UTC_OFFSET_MS), retain=True)
@@ -176,7 +176,7 @@ def recipe(out: str) -> Sources:
     return Sources(sets=(f"uplink=[{{{row}}}]",))
 
 
-def test_on_mqtt_311_commands_and_state_only_come_in() -> None:
+def test_mqtt_311_uplink_forwards_commands_and_state_inbound_only() -> None:
     inbound_only = load(recipe("spBv1.0/#"), {}).limits().inbound_only
     b = gateway(uplink(Rule(OUT, "spBv1.0/#")), inbound_only=inbound_only)
     remote = dial(b, version=4)

@@ -22,7 +22,7 @@ def reconnected(time=T + 60_000):
 
 
 @pytest.mark.parametrize("qos", [0, 1])
-def test_a_clock_step_changes_nothing_with_or_without_a_birth(qos):
+def test_data_stays_live_after_a_clock_step_with_or_without_a_birth(qos):
     plant = reconnected()
     assert late(plant.say("NDATA", data(1, time=T + 60_001), qos)) == "0"
     assert late(plant.say("NBIRTH", nbirth(1, 0, T - HOUR), qos)) == "0"
@@ -33,20 +33,20 @@ def test_a_clock_step_changes_nothing_with_or_without_a_birth(qos):
 
 @pytest.mark.parametrize("first", [1, 2, 200])
 @pytest.mark.parametrize("born", [T + 60_000, T - HOUR])
-def test_a_backlog_is_late_and_no_gap_whatever_its_seq_and_the_clock(first, born):
+def test_backlog_is_late_and_not_a_gap_regardless_of_seq_and_clock(first, born):
     plant = reconnected(born)
     flags = {late(plant.say("NDATA", data((first + n) % 256, n, T + 10 + n), 1)) for n in range(300)}
     assert (flags, late(plant.say("NDATA", data(1, time=born + 1), 1))) == ({"1"}, "0")
     assert sparkplug_nodes.GAP not in [kind for kind, *_ in plant.events()]
 
 
-def test_the_dup_flag_outranks_seq_and_timestamp():
+def test_dup_flag_takes_precedence_over_seq_and_timestamp():
     plant = reconnected()
     plant.edge.publish(TOPIC.format("NDATA"), data(1, 5, T + 60_001), qos=1, pid=9, dup=True)
     assert late(plant.collector.take()) == "1"
 
 
-def test_what_looked_like_a_backlog_is_live_once_it_keeps_pace_with_real_time():
+def test_suspected_backlog_becomes_live_once_it_advances_in_real_time():
     plant, flags = reconnected(), []
     for n in range(PACE_MS // 1000 + 2):
         flags.append(late(plant.say("NDATA", data(1 + n, time=T - HOUR + 1000 * n), 1)))
@@ -54,7 +54,7 @@ def test_what_looked_like_a_backlog_is_live_once_it_keeps_pace_with_real_time():
     assert "".join(flags) == "1111100"
 
 
-def test_a_birth_that_may_be_either_blocks_commands_until_the_requested_one():
+def test_ambiguous_birth_blocks_commands_until_the_requested_rebirth():
     plant = reconnected()
     plant.edge.subscribe(TOPIC.format("NCMD"))
     port = plant.broker.router.bridge

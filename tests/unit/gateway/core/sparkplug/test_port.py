@@ -19,7 +19,7 @@ def test_events_wake_the_driver() -> None:
     assert b.router.busy(b.now)
 
 
-def test_nodes_by_name() -> None:
+def test_nodes_are_looked_up_by_name() -> None:
     b = broker()
     connect(b, "e", version=4, clean=True).publish(TOPIC.format("NBIRTH"), nbirth(3))
     port = b.router.bridge
@@ -28,7 +28,7 @@ def test_nodes_by_name() -> None:
     assert port.node("g/f") is None
 
 
-def test_rows_go_with_the_next_commit_and_come_back() -> None:
+def test_bridge_rows_are_stored_with_the_next_commit_and_reloaded() -> None:
     b = broker()
     b.router.bridge.keep("node g/e", b"{}", b.now)
     b.advance(2000)
@@ -38,7 +38,7 @@ def test_rows_go_with_the_next_commit_and_come_back() -> None:
     assert b.store.bridge == {}
 
 
-def test_a_row_waits_for_a_disk_that_fails() -> None:
+def test_bridge_row_is_retried_after_a_failed_commit() -> None:
     b = broker()
     b.hold()
     b.router.bridge.keep("node g/e", b"{}", b.now)
@@ -49,7 +49,7 @@ def test_a_row_waits_for_a_disk_that_fails() -> None:
     assert b.store.bridge == {"node g/e": b"{}"}
 
 
-def test_messages_of_the_gateway_itself() -> None:
+def test_bridge_can_publish_live_and_retained_messages() -> None:
     b = broker()
     client = connect(b, "c", clean=True)
     client.subscribe("x", qos=1)
@@ -66,7 +66,7 @@ def test_messages_of_the_gateway_itself() -> None:
     late.expect("PUBLISH", payload=b"2", retain=True)
 
 
-def test_a_command_of_the_gateway_does_not_wait_longer_than_others() -> None:
+def test_commands_published_by_the_gateway_expire_like_others() -> None:
     b = broker(command_expiry_ms=1000)
     connect(b, "e").subscribe(TOPIC.format("NCMD"), qos=1)
     connect(b, "e").drop()
@@ -75,13 +75,13 @@ def test_a_command_of_the_gateway_does_not_wait_longer_than_others() -> None:
     connect(b, "e").expect_nothing()
 
 
-def test_utc() -> None:
+def test_utc_time_advances_with_the_monotonic_clock() -> None:
     b = broker()
     b.router.bridge.set_utc(T, True, b.now)
     assert b.router.bridge.utc_ms(b.now + 5) == T + 5
 
 
-def test_health_follows_the_disk() -> None:
+def test_bridge_is_unhealthy_while_commits_fail() -> None:
     b = broker()
     assert b.router.bridge.healthy()
     b.hold()

@@ -12,7 +12,7 @@ def rows(b: Any, name: str) -> dict[str, dict[str, Any]]:
     return {row["client_id"]: row for row in found}
 
 
-def test_a_session_with_messages_in_flight() -> None:
+def test_diagnostics_describe_a_session_with_inflight_messages() -> None:
     b = broker()
     client = connect(b, "s", 5, receive_maximum=1, expiry=60)
     client.subscribe("t", qos=1)
@@ -29,7 +29,7 @@ def test_a_session_with_messages_in_flight() -> None:
     assert (row["connected"], row["unacked_ms"], row["rate"]) == (False, 0, None)
 
 
-def test_without_a_connect_since_the_start_no_rate_is_known() -> None:
+def test_rate_is_unknown_for_a_session_that_has_not_connected_since_startup() -> None:
     b = broker()
     connect(b, "s").subscribe("t", qos=1)
     b.crash()
@@ -51,7 +51,7 @@ def test_routes_are_current_and_include_departed_publishers() -> None:
     assert (group["kind"], group["members"], group["persistent"]) == ("group", ["g"], True)
 
 
-def test_each_publisher_has_its_share_of_the_topics() -> None:
+def test_each_publisher_gets_a_fair_share_of_the_reported_topics() -> None:
     b = broker()
     wide = connect(b, "wide", 4)
     for number in range(100):
@@ -84,6 +84,6 @@ def test_client_that_leaves_during_the_report_is_skipped() -> None:
     assert {row["client_id"]: row["connected"] for row in clients} == {"b": False, "c": True}
 
 
-def test_connections_that_the_flush_cache_had_no_room_for() -> None:
+def test_flush_cache_eviction_count_starts_at_zero() -> None:
     b = broker()
     assert facts(core_of(b), b.now)["flush_evicted"] == 0

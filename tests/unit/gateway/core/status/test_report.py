@@ -26,7 +26,7 @@ def test_status_counts_current_state() -> None:
     assert status["subscriptions"] == 1
 
 
-def test_a_session_by_its_name() -> None:
+def test_session_is_looked_up_by_client_id() -> None:
     b = broker()
     client = connect(b, "s", 5, receive_maximum=1, expiry=60, will=("w", b"", 0, False, {"will_delay_interval": 9}))
     client.subscribe("t", qos=1, identifier=7)
@@ -53,12 +53,18 @@ def test_a_session_by_its_name() -> None:
     for name, want in expected.items():
         assert row[name] == want, name
     assert row["subscriptions"] == [
-        {"filter": "t", "qos": 1, "no_local": False, "retain_as_published": False, "identifier": 7}
+        {
+            "filter": "t",
+            "qos": 1,
+            "no_local": False,
+            "retain_as_published": False,
+            "identifier": 7,
+        }
     ]
     assert b.router.session("nobody", b.now) is None
 
 
-def test_a_group_is_listed_beside_the_sessions() -> None:
+def test_shared_subscription_group_is_listed_with_the_sessions() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("$share/g/t", qos=1)
@@ -112,7 +118,7 @@ def test_sys_topics_are_sent_only_when_they_change() -> None:
     assert client.take().payload == b"2"
 
 
-def test_drops_of_a_session_have_a_topic_of_one_level() -> None:
+def test_client_id_is_escaped_to_one_level_in_sys_drop_topics() -> None:
     b = broker()
     connect(b, "a/b+#").subscribe("t", qos=0)
     connect(b, "a/b+#").drop()
@@ -123,7 +129,7 @@ def test_drops_of_a_session_have_a_topic_of_one_level() -> None:
     assert kept.payload == b"1"
 
 
-def test_the_longest_queues_come_first_and_in_brief() -> None:
+def test_session_summary_lists_the_longest_queues_first() -> None:
     b = broker()
     for name, count in (("b", 2), ("c", 5), ("a", 0)):
         connect(b, name, receive_maximum=1).subscribe(name, qos=1)
@@ -140,7 +146,7 @@ def test_the_longest_queues_come_first_and_in_brief() -> None:
     assert b.router.longest(0, b.now) == []
 
 
-def test_a_client_that_bears_the_name_of_a_group_is_not_taken_for_it() -> None:
+def test_client_named_like_a_shared_group_is_listed_separately() -> None:
     b = broker()
     connect(b, "member").subscribe("$share/g/x", qos=1)
     connect(b, "$share/g/x")
@@ -148,7 +154,7 @@ def test_a_client_that_bears_the_name_of_a_group_is_not_taken_for_it() -> None:
     assert kinds == ["group", "session"]
 
 
-def test_sys_topics_of_a_session_fit_into_a_packet_and_end_with_it():
+def test_per_session_sys_topics_are_length_limited_and_cleared_on_removal():
     b = broker()
     for name in ("panel", "/" * 30_000):
         offline(b, name, "t")
@@ -174,7 +180,7 @@ def test_every_sent_packet_is_counted():
     assert status(b)["counters"]["packets_sent"] == 8
 
 
-def test_sys_topics_mean_what_they_do_in_mosquitto() -> None:
+def test_sys_topics_have_the_same_meaning_as_in_mosquitto() -> None:
     b = broker()
     connect(b, "brief", expiry=1).disconnect()
     connect(b, "p").put("t", b"1", 1, retain=True)

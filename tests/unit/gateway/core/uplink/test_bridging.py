@@ -13,7 +13,7 @@ from tests.support.uplink.uplink_rig import dial, gateway, uplink
 
 
 @pytest.mark.parametrize("present", [False, True])
-def test_only_outbound_state_is_resent_to_a_remote_without_a_session(present: bool) -> None:
+def test_only_outbound_retained_messages_are_resent_after_session_loss(present: bool) -> None:
     b = gateway(uplink(Rule(OUT, "t/#"), Rule(IN, "t/cmd/#"), Rule(BOTH, "shared/#"), Rule(OUT, "spBv1.0/#")))
     publisher = connect(b, "p")
     for topic in ("t/state", "t/cmd/start", "shared/x", "spBv1.0/g/NCMD/n", "other"):
@@ -44,7 +44,7 @@ def test_a_subscribe_has_at_most_eight_filters() -> None:
 
 
 @pytest.mark.parametrize("version", [3, 4])
-def test_the_bridge_bit_is_no_other_version(version: int) -> None:
+def test_bridge_bit_does_not_change_the_decoded_protocol_version(version: int) -> None:
     sent = Connect(version, "cell", False, 60)
     sent.bridge = True
     decoder = Decoder(0)
@@ -54,7 +54,7 @@ def test_the_bridge_bit_is_no_other_version(version: int) -> None:
     assert (got.version, got.bridge, decoder.version) == (version, True, version)
 
 
-def test_only_a_clients_own_state_needs_no_permission() -> None:
+def test_only_a_clients_own_bridge_state_topic_bypasses_the_acl() -> None:
     core, topic = gateway().router.core, b"$SYS/broker/connection/cell/state"
     assert is_bridge_state(core, "cell", topic, b"0", b"")
     assert not is_bridge_state(core, "other", topic, b"0", b"")

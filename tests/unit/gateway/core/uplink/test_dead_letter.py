@@ -84,7 +84,7 @@ def test_oversized_and_unmatched_messages_are_dead_lettered() -> None:
     assert ("uplink-refused", "too_large") in got.props["user_property"]
 
 
-def test_a_full_store_takes_the_dead_letter() -> None:
+def test_dead_letter_is_stored_even_when_the_store_is_full() -> None:
     b = gateway(with_dead_letter())
     fill(b, "t/1", 3)
     b.router.core.limits.store_bytes_max = 1
@@ -94,7 +94,7 @@ def test_a_full_store_takes_the_dead_letter() -> None:
     assert b.router.core.ledger.drops(s.sid) == {"refused": 1}
 
 
-def test_a_session_that_ends_meanwhile_counts_once() -> None:
+def test_drop_is_counted_once_if_the_session_ends_while_dead_lettering() -> None:
     b = gateway(with_dead_letter())
     peer = dial(b)
     peer.accept()
@@ -111,7 +111,7 @@ def test_a_session_that_ends_meanwhile_counts_once() -> None:
     assert not b.router.core.uplinks.copying
 
 
-def test_a_publisher_that_waits_is_answered_when_the_copy_is_kept() -> None:
+def test_waiting_publisher_is_acknowledged_once_the_dead_letter_is_stored() -> None:
     """Its write was deferred, so it is not on disk when the remote refuses it."""
     b = gateway(with_dead_letter(), commit_window_ms=20)
     peer = dial(b)
@@ -125,7 +125,7 @@ def test_a_publisher_that_waits_is_answered_when_the_copy_is_kept() -> None:
     assert backlog_of(b, "$dead/up").count == 1
 
 
-def test_a_reader_that_ends_the_session_does_not_end_the_dead_letter() -> None:
+def test_dead_letter_session_is_recreated_after_a_reader_ends_it() -> None:
     b = gateway(with_dead_letter())
     peer = dial(b)
     peer.accept(maximum_packet_size=100)
@@ -141,7 +141,7 @@ def test_a_reader_that_ends_the_session_does_not_end_the_dead_letter() -> None:
         connect(b, "$dead/up").take()
 
 
-def test_the_name_of_a_copy_may_become_too_long() -> None:
+def test_message_is_dropped_if_its_dead_letter_topic_is_too_long() -> None:
     b = gateway(with_dead_letter())
     peer = dial(b)
     peer.accept()
@@ -151,13 +151,13 @@ def test_the_name_of_a_copy_may_become_too_long() -> None:
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {"refused": 1}
 
 
-def test_pairs_are_user_properties() -> None:
+def test_key_value_pairs_are_encoded_as_user_properties() -> None:
     assert encode_pair(b"k", b"v") == b"\x26\x00\x01k\x00\x01v"
     assert broker().router.core.uplinks.dead == []
 
 
 @pytest.mark.parametrize("others", [False, True])
-def test_a_copy_that_is_refused_as_well_is_counted_and_copied_no_more(others: bool) -> None:
+def test_refused_dead_letter_is_counted_and_not_dead_lettered_again(others: bool) -> None:
     """The rules lead the dead letters to the remote too; with two uplinks each sends the other's."""
     ups = [uplink(Rule(OUT, "#"), name=name) for name in (("up", "second") if others else ("up",))]
     for up in ups:
@@ -171,7 +171,7 @@ def test_a_copy_that_is_refused_as_well_is_counted_and_copied_no_more(others: bo
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {"too_large": 5 if others else 2}
 
 
-def test_the_default_queue_is_private_and_durable() -> None:
+def test_default_dead_letter_queue_is_private_and_durable() -> None:
     b = gateway(uplink(Rule(OUT, "t/#")))
     connect(b, "p").put("t/big", b"x" * 500, 1)
     watcher = connect(b, "watcher")
@@ -186,7 +186,7 @@ def test_the_default_queue_is_private_and_durable() -> None:
 
 
 @pytest.mark.parametrize("expiry", [0, 100])
-def test_a_client_that_took_the_id_first_gets_no_dead_letter(expiry: int) -> None:
+def test_client_already_using_the_dead_letter_id_gets_no_dead_letter(expiry: int) -> None:
     b = gateway(uplink(Rule(OUT, "t/#")))
     connect(b, "$dead/up", expiry=expiry).subscribe("other", qos=1)
     connect(b, "p").put("t/big", b"x" * 500, 1)
@@ -196,7 +196,7 @@ def test_a_client_that_took_the_id_first_gets_no_dead_letter(expiry: int) -> Non
     assert (s.client, s.subscriptions, s.owed(), len(s.inflight)) == (None, {}, 1, 0)
 
 
-def test_without_a_queue_or_topic_it_is_only_counted() -> None:
+def test_refused_message_is_only_counted_if_dead_lettering_is_off() -> None:
     up = uplink(Rule(OUT, "t/#"))
     up.dead_queue = False
     b = gateway(up)
@@ -218,7 +218,7 @@ def test_a_driver_rejects_an_inflight_message() -> None:
     assert (session_of(b, SESSION).owed(), b.router.dead_letters.count(SESSION)) == (0, 1)
 
 
-def test_a_topic_that_is_set_later_hands_the_private_letters_only_to_the_queue_s_reader() -> None:
+def test_adding_a_dead_letter_topic_does_not_publish_earlier_dead_letters() -> None:
     b = gateway(uplink(Rule(OUT, "t/#")))
     connect(b, "p").put("t/big", b"x" * 500, 1)
     dial(b).accept(maximum_packet_size=300)

@@ -25,7 +25,7 @@ SESSION = "$uplink/up"
 ALL = Rule(OUT, "#", "", "site/")
 
 
-def test_connect_asks_for_a_session_that_stays() -> None:
+def test_connect_requests_a_persistent_session() -> None:
     b = gateway(uplink(ALL), receive_maximum=77, max_packet_bytes=9999)
     peer = Peer(b.dial(login(keep_alive_s=60)))
     connect = peer.expect(Connect)
@@ -38,7 +38,7 @@ def test_connect_asks_for_a_session_that_stays() -> None:
     assert properties.user_properties == [("uplink-origin", "g1")]
 
 
-def test_connect_of_3_1_1_with_user_and_will() -> None:
+def test_mqtt_311_connect_carries_credentials_and_will() -> None:
     b = gateway(uplink(ALL))
     made = login(version=4)
     made.username, made.password, made.status_topic, made.keep_alive_s = "u", b"\xff\x00", "status", 7
@@ -59,7 +59,7 @@ def test_connect_of_3_1_1_with_user_and_will() -> None:
 
 
 @pytest.mark.parametrize("present", [False, True])
-def test_accepted(present: bool) -> None:
+def test_accepted_connect_is_reported_in_the_uplink_status(present: bool) -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.accept(False)
@@ -77,7 +77,7 @@ def test_accepted(present: bool) -> None:
 
 
 @pytest.mark.parametrize(("version", "code", "text"), [(5, 0x87, "not authorized"), (4, 5, "not authorized")])
-def test_refused(version: int, code: int, text: str) -> None:
+def test_refused_connect_closes_the_connection(version: int, code: int, text: str) -> None:
     b = gateway(uplink(ALL))
     peer = dial(b, version=version)
     peer.expect(Connect)
@@ -89,7 +89,7 @@ def test_refused(version: int, code: int, text: str) -> None:
     assert b.router.core.clients == {}
 
 
-def test_remote_that_cannot_keep_a_session_is_refused() -> None:
+def test_qos_0_only_remote_is_refused_unless_all_rules_use_qos_0() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.accept(maximum_qos=0)
@@ -110,7 +110,7 @@ def test_first_packet_must_be_connack() -> None:
     assert peer.packets() == []
 
 
-def test_no_answer() -> None:
+def test_missing_connack_times_out() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.expect(Connect)
@@ -133,7 +133,7 @@ def test_forbidden_packets_end_the_connection(packet: Pingreq) -> None:
 
 
 @pytest.mark.parametrize("packet", [Subscribe(1, [Filter("#", 1)]), Unsubscribe(1, ["#"])])
-def test_a_server_cannot_subscribe(packet: Subscribe) -> None:
+def test_subscribe_from_the_remote_closes_the_connection(packet: Subscribe) -> None:
     b = gateway(uplink(ALL._replace(filter="a/#")))
     peer = dial(b)
     peer.accept()
@@ -142,7 +142,7 @@ def test_a_server_cannot_subscribe(packet: Subscribe) -> None:
     assert list(session_of(b, SESSION).subscriptions) == ["a/#"]
 
 
-def test_the_window_is_the_smaller_one() -> None:
+def test_inflight_window_is_the_lower_of_local_and_remote_limits() -> None:
     for asked, own, window in ((5, 0, 5), (100, 0, 32), (100, 7, 7), (1, 7, 1)):
         up = uplink(ALL)
         up.window = own
@@ -171,7 +171,7 @@ def test_subscribes_to_the_inbound_rules() -> None:
     assert [f.retain_handling for f in peer.grant().filters] == [1, 1]
 
 
-def test_subscribes_in_3_1_1() -> None:
+def test_refused_mqtt_311_subscription_is_reported() -> None:
     b = gateway(uplink(Rule(IN, "i")))
     peer = dial(b, version=4)
     peer.accept()
@@ -179,7 +179,7 @@ def test_subscribes_in_3_1_1() -> None:
     assert kinds(b) == [CONNECTED, DENIED]
 
 
-def test_the_id_of_the_subscribe_is_none_that_is_in_flight() -> None:
+def test_subscribe_does_not_reuse_an_inflight_packet_id() -> None:
     b = gateway(uplink(ALL, Rule(IN, "i")))
     s = session_of(b, SESSION)
     peer = dial(b)
@@ -197,7 +197,7 @@ def test_the_id_of_the_subscribe_is_none_that_is_in_flight() -> None:
     assert first != d.packet_id
 
 
-def test_a_suback_that_answers_nothing_is_an_error() -> None:
+def test_mismatched_suback_closes_the_connection() -> None:
     b = gateway(uplink(Rule(IN, "i")))
     peer = dial(b)
     peer.accept()
@@ -205,7 +205,7 @@ def test_a_suback_that_answers_nothing_is_an_error() -> None:
     assert peer.link.closed
 
 
-def test_pings_and_notices_when_none_is_answered() -> None:
+def test_unanswered_pingreq_closes_the_connection() -> None:
     b = gateway(uplink(ALL))
     made = login()
     made.keep_alive_s = 10
@@ -222,7 +222,7 @@ def test_pings_and_notices_when_none_is_answered() -> None:
     assert (found[-1].kind, found[-1].text) == (LOST, "keep alive timeout")
 
 
-def test_the_keep_alive_of_the_server_wins() -> None:
+def test_server_keep_alive_overrides_the_requested_one() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.accept(server_keep_alive=4)
@@ -230,7 +230,7 @@ def test_the_keep_alive_of_the_server_wins() -> None:
     peer.expect(Pingreq)
 
 
-def test_heartbeats_come_back_as_events_and_go_nowhere_else() -> None:
+def test_returned_heartbeats_become_events_and_are_not_routed() -> None:
     b = gateway(uplink(ALL))
     made = login()
     made.beat_topic = "hb"
@@ -263,7 +263,7 @@ def test_remote_disconnect_reason_is_reported() -> None:
     assert [(event.kind, event.code, event.text) for event in found[1:]] == [(LOST, 0x8B, "server shutting down")]
 
 
-def test_closing_leaves_the_will_to_the_remote() -> None:
+def test_closing_the_uplink_makes_the_remote_publish_the_will() -> None:
     """MQTT 5.0 sends a reason code; 3.1.1 only closes the connection."""
     for version, said in ((5, [0x04]), (4, [])):
         b = gateway(uplink(ALL))
@@ -311,7 +311,7 @@ def test_inflight_messages_are_resent_with_their_ids() -> None:
     assert session_of(b, SESSION).owed() == 0
 
 
-def test_acknowledgements_for_inbound_messages() -> None:
+def test_inbound_message_without_subscribers_is_acknowledged_with_success() -> None:
     """Nobody subscribes: a client has no reason code for that."""
     b = gateway(uplink(Rule(IN, "#", "l/")))
     peer = dial(b)
@@ -336,7 +336,7 @@ def test_topic_with_too_many_levels_does_not_end_the_connection(version: int) ->
     assert b.router.core.ledger.drops(0) == {"too_large": 2}
 
 
-def test_311_uplink_to_itself_is_refused() -> None:
+def test_mqtt_311_uplink_to_the_same_gateway_is_refused() -> None:
     b = gateway(uplink(Rule(OUT, "a/#")))
     joined = Joined(b, b, login(version=4))
     settle(joined)
@@ -347,7 +347,7 @@ def test_311_uplink_to_itself_is_refused() -> None:
     connect(b, "gateway-up", version=4)  # as which nobody dials any more
 
 
-def test_subscriptions_come_in_packets_that_the_remote_takes() -> None:
+def test_subscribe_packets_are_split_to_fit_the_remote_packet_limit() -> None:
     rules = [Rule(IN, f"topic/{number:02}/#") for number in range(20)] + [Rule(IN, "x" * 80)]
     b = gateway(uplink(*rules))
     peer = dial(b)
@@ -378,7 +378,7 @@ def test_subscriptions_come_in_packets_that_the_remote_takes() -> None:
 
 
 @pytest.mark.parametrize(("version", "qos", "window"), [(4, 2, 20), (4, 1, 100), (5, 2, 100)])
-def test_qos2_over_311_stays_within_what_mosquitto_stores(version: int, qos: int, window: int) -> None:
+def test_qos_2_window_over_mqtt_311_stays_within_the_mosquitto_limit(version: int, qos: int, window: int) -> None:
     up = uplink(Rule(OUT, "t", qos=qos))
     up.window = 100
     b = gateway(up)

@@ -52,7 +52,7 @@ def test_inflight_messages_are_resent_as_new(qos: int, elsewhere: bool, crash: b
     assert s.matched == s.settled == 6
 
 
-def test_each_state_of_a_qos_2_delivery() -> None:
+def test_qos_2_deliveries_are_resent_as_new_in_every_handshake_state() -> None:
     """Without a PUBCOMP, each is sent again in its place."""
     b = gateway(uplink(Rule(OUT, "t", qos=2)))
     peer = dial(b)
@@ -72,7 +72,7 @@ def test_each_state_of_a_qos_2_delivery() -> None:
     assert (s.settled, s.matched) == (0, 2)
 
 
-def test_delivery_staged_at_the_disconnect() -> None:
+def test_uncommitted_delivery_gets_a_new_packet_id_after_session_loss() -> None:
     b = gateway(uplink(Rule(OUT, "t", qos=2)))
     peer = dial(b)
     peer.accept()
@@ -94,7 +94,7 @@ def test_delivery_staged_at_the_disconnect() -> None:
 
 
 @pytest.mark.parametrize("window", [1, 2, 5])
-def test_nothing_overtakes_a_delivery_that_was_staged_on_the_last_connection(window: int) -> None:
+def test_uncommitted_delivery_keeps_its_order_across_a_reconnect(window: int) -> None:
     b = gateway(uplink(Rule(OUT, "t", qos=2)))
     peer = dial(b)
     peer.accept(receive_maximum=1)

@@ -17,7 +17,7 @@ def subscribed(b: MemoryBroker) -> list[tuple[str, int, bool, bool]]:
     return sorted((sub.filter, sub.qos, sub.no_local, sub.retain_as_published) for sub in found)
 
 
-def test_a_session_queues_from_the_first_moment_and_over_a_crash() -> None:
+def test_uplink_queues_before_its_first_connection_and_across_a_crash() -> None:
     b = gateway(uplink(Rule(OUT, "t", "l/", "r/")))
     fill(b, "l/t", 2)
     b.crash()
@@ -39,13 +39,13 @@ def test_rules_become_subscriptions_and_change_with_them() -> None:
     assert subscribed(b) == [("c", 1, False, True), ("l/a", 0, False, True)]
 
 
-def test_a_rule_that_is_no_filter_is_named_and_the_others_hold() -> None:
+def test_rule_with_an_invalid_filter_is_reported_and_others_apply() -> None:
     b = gateway(uplink(Rule(OUT, "a/#/b"), Rule(OUT, "c")))
     assert subscribed(b) == [("c", 1, False, True)]
     assert [line for line in b.router.take_alarms() if "a/#/b" in line]
 
 
-def test_limits_are_those_of_the_session() -> None:
+def test_uplink_limits_are_applied_to_its_session() -> None:
     up = uplink(Rule(OUT, "t"))
     up.max_bytes, up.max_age_s, up.max_rate, up.max_bytes_s = 1000, 60, 5, 700
     b = gateway(up)
@@ -57,7 +57,7 @@ def test_limits_are_those_of_the_session() -> None:
     assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_limit) == (0, 0, 0, None)
 
 
-def test_crash_repeats_recent_acknowledgements_and_the_window() -> None:
+def test_crash_resends_only_inflight_and_recently_acknowledged_messages() -> None:
     """A reconfiguration must not refill the rate limit."""
     up = uplink(Rule(OUT, "t"))
     b = gateway(up)
@@ -93,7 +93,7 @@ def test_old_messages_expire_and_are_counted() -> None:
 
 
 @pytest.mark.parametrize("online", [False, True])
-def test_drop_newest_policy(online: bool) -> None:
+def test_drop_newest_policy_rejects_messages_while_the_queue_is_full(online: bool) -> None:
     up = uplink(Rule(OUT, "t"))
     up.max_bytes, up.drop_newest = 1000, True
     b = gateway(up)
@@ -120,7 +120,7 @@ def test_drop_newest_policy(online: bool) -> None:
     assert peer.take().payload == b"99"
 
 
-def test_bytes_per_second_of_the_queue() -> None:
+def test_queue_drain_obeys_the_bytes_per_second_limit() -> None:
     up = uplink(Rule(OUT, "t"))
     up.max_bytes_s = 1000
     b = gateway(up)
@@ -162,7 +162,7 @@ def test_live_messages_overtake_the_backlog_if_configured() -> None:
     assert session_of(b, SESSION).owed() == 0
 
 
-def test_a_changed_rule_ends_the_connection_a_changed_limit_does_not() -> None:
+def test_rule_change_closes_the_connection_but_a_limit_change_does_not() -> None:
     b = gateway(uplink(Rule(OUT, "t")))
     peer = dial(b)
     peer.accept()
@@ -175,7 +175,7 @@ def test_a_changed_rule_ends_the_connection_a_changed_limit_does_not() -> None:
     assert kinds(b) == [CONNECTED, LOST]
 
 
-def test_uplink_removed_from_the_settings() -> None:
+def test_removed_uplink_keeps_its_backlog_but_gets_no_new_messages() -> None:
     b = gateway(uplink(Rule(OUT, "t")), uplink(Rule(OUT, "t"), name="idle"))
     fill(b, "t", 1)
     peer = dial(b, "idle")
@@ -336,7 +336,7 @@ def test_ring_of_gateways_does_not_loop(count: int, qos: int) -> None:
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.parametrize("count", [2, 3])
-def test_a_ring_of_both_ways_uplinks_ends(count: int, qos: int) -> None:
+def test_ring_of_bidirectional_uplinks_does_not_loop(count: int, qos: int) -> None:
     """With two routes some gateways get a duplicate, but the message does not circulate."""
     gateways, joined = ring(count, Rule(BOTH, "t/#", qos=2))
     readers = [ends(b, "t/#") for b in gateways]
@@ -361,7 +361,7 @@ def test_uplinks_share_stored_messages() -> None:
     assert sizes[1] <= sizes[0] * 1.1
 
 
-def test_names_of_sessions() -> None:
+def test_uplink_session_id_is_derived_from_the_uplink_name() -> None:
     assert Uplink("a", []).client_id == "$uplink/a"
 
 
@@ -396,7 +396,7 @@ def test_oversized_311_message_is_skipped_and_reported(qos: int) -> None:
     assert "mqtt.max_packet_size (1000): dropped (1 so far on this uplink)" in alarms[0]
 
 
-def test_by_5_0_the_remote_knows_the_limit_and_is_closed() -> None:
+def test_oversized_message_from_an_mqtt_5_remote_closes_the_connection() -> None:
     b = gateway(uplink(Rule(IN, "c/#")), max_packet_bytes=1000)
     peer = dial(b)
     peer.accept()
@@ -406,7 +406,7 @@ def test_by_5_0_the_remote_knows_the_limit_and_is_closed() -> None:
     assert peer.link.closed
 
 
-def test_subscriptions_that_no_rule_asks_for_are_ended() -> None:
+def test_remote_subscriptions_without_a_rule_are_unsubscribed() -> None:
     b = gateway(uplink(Rule(IN, "c/#")))
     b.router.uplinks.unsubscribe("up", ["gone"], b.now)
     peer = dial(b)

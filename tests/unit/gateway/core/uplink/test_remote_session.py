@@ -48,7 +48,7 @@ def restart(b):
 
 @pytest.mark.parametrize("crash", [False, True])
 @pytest.mark.parametrize("doubt", ["none", "address", "takeover", "no CONNACK", "second session"])
-def test_session_present_is_trusted_only_without_a_doubt(doubt: str, crash: bool) -> None:
+def test_qos_2_is_resent_if_the_remote_session_may_be_a_different_one(doubt: str, crash: bool) -> None:
     b = gateway(UP)
     if doubt == "second session":
         dial(b).accept(False)
@@ -87,7 +87,7 @@ def repeats_after_a_cut(b, peer, **how):
 
 @pytest.mark.parametrize("crash", [False, True])
 @pytest.mark.parametrize("earlier", ["cut", "refusal", "no CONNACK", "other IP address"])
-def test_a_session_that_was_never_announced_is_not_trusted_later(earlier: str, crash: bool) -> None:
+def test_session_present_is_distrusted_after_an_ip_change_or_lost_connack(earlier: str, crash: bool) -> None:
     b = gateway(UP)
     peer = reconnect(b)
     peer.accept(False)
@@ -111,7 +111,7 @@ def test_a_session_that_was_never_announced_is_not_trusted_later(earlier: str, c
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("lasts_s", [50, 70])
-def test_the_doubt_ends_when_a_connection_outlasts_the_other_sessions(version: int, lasts_s: int) -> None:
+def test_remote_is_trusted_again_once_other_sessions_must_have_expired(version: int, lasts_s: int) -> None:
     b = gateway(UP)
     reconnect(b, version=version).accept(False)
     peer = reconnect(b, version=version)
@@ -162,7 +162,7 @@ def test_a_heartbeat_shows_whether_an_unanswered_connect_has_left_a_session(
     assert finish(b, peer)[1] == ([b"0"] if session == "empty" else [])
 
 
-def test_a_broker_that_disconnects_for_the_probe_is_doubted_instead() -> None:
+def test_qos_2_is_resent_if_the_session_probe_keeps_causing_disconnects() -> None:
     b, peer, _ = released()
     peer.link.close()
     reconnect(b).link.close()
@@ -174,7 +174,7 @@ def test_a_broker_that_disconnects_for_the_probe_is_doubted_instead() -> None:
     assert finish(b, peer)[1] == [b"0"]
 
 
-def test_a_repeat_of_a_message_that_was_sent_at_qos_1_as_a_precaution_is_counted() -> None:
+def test_resend_of_a_qos_2_message_downgraded_to_qos_1_is_counted() -> None:
     b, made = gateway(UP), login()
     made.contested = True
     peer = Peer(b.dial(made))
@@ -188,7 +188,7 @@ def test_a_repeat_of_a_message_that_was_sent_at_qos_1_as_a_precaution_is_counted
     assert b.router.uplinks.row("up", b.now)["possible_duplicates"] == 1
 
 
-def test_a_doubt_is_committed_without_other_traffic() -> None:
+def test_distrust_of_the_remote_session_is_committed_without_traffic() -> None:
     b, peer, _ = released()
     b.advance(10_000)
     peer.send(Disconnect(0x8E))
@@ -198,7 +198,7 @@ def test_a_doubt_is_committed_without_other_traffic() -> None:
     assert finish(b, peer)[1] == [b"0"]
 
 
-def test_a_connect_is_on_record_before_it_is_sent() -> None:
+def test_connection_attempt_is_committed_before_connect_is_sent() -> None:
     b, made = gateway(UP), login()
     made.records_first = True
     b.hold()
@@ -209,7 +209,7 @@ def test_a_connect_is_on_record_before_it_is_sent() -> None:
     peer.expect(Connect)
 
 
-def test_ids_left_at_another_broker_are_released_on_return() -> None:
+def test_packet_ids_open_at_another_broker_are_released_on_reconnecting() -> None:
     b, peer, packet_id = released()
     peer.link.close()
     peer = dial(b, remote="other:1883")
@@ -222,14 +222,14 @@ def test_ids_left_at_another_broker_are_released_on_return() -> None:
     assert finish(b, peer) == ([packet_id], [])
 
 
-def test_a_pubcomp_that_denies_the_pubrec_repeats_the_message() -> None:
+def test_pubcomp_with_packet_id_not_found_resends_the_message() -> None:
     b, peer, packet_id = released()
     peer.send(Ack(PUBCOMP, packet_id, 0x92))
     b.advance(3000)
     assert finish(b, peer)[1] == [b"0"]
 
 
-def test_a_purge_leaves_only_the_pubrel() -> None:
+def test_purge_keeps_only_the_pending_pubrel() -> None:
     b, peer, packet_id = released()
     peer.link.close()
     assert b.router.discard("$uplink/up", b.now) == 1
@@ -238,7 +238,7 @@ def test_a_purge_leaves_only_the_pubrel() -> None:
     assert finish(b, peer) == ([packet_id], [])
 
 
-def test_damaged_state_is_a_doubt() -> None:
+def test_damaged_remote_session_state_causes_a_resend() -> None:
     b, _, _ = released()
     b.store.meta[META_KEY] = "[[1"
     restart(b)

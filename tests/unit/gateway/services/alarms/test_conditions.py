@@ -59,12 +59,12 @@ def run(conditions: Conditions, *minutes: Observed, start: int = 0) -> list[tupl
         (seen(certificates=[{"name": "tls.cert", "expires_in_s": 86_400}]), ("certificate_expiry", "tls.cert"), 1),
     ],
 )
-def test_one_alarm_and_one_recovery(bad: Observed, key: tuple[str, str], raised_at: int) -> None:
+def test_each_condition_gives_one_alarm_and_one_recovery(bad: Observed, key: tuple[str, str], raised_at: int) -> None:
     changes = run(Conditions({}, None, 0), seen(), *[bad] * 20, *[seen()] * 10)
     assert changes == [(raised_at, key, True), (21, key, False)]
 
 
-def test_conditions_that_raise_no_alarm() -> None:
+def test_harmless_conditions_raise_no_alarm() -> None:
     calm = [
         seen({"used_bytes": 900, "kept_bytes": 500}), seen(uplinks=[UPLINK | {"state": "paused"}]),
         seen(certificates=[{"name": "tls.cert", "expires_in_s": 31 * 86_400}]),
@@ -79,7 +79,7 @@ def test_a_level_near_the_threshold_does_not_flap() -> None:
     assert [(minute, active) for minute, _, active in changes] == [(0, True), (4, False)]
 
 
-def test_drops_count_from_the_last_run_and_recover_after_five_quiet_minutes() -> None:
+def test_new_drops_raise_an_alarm_that_clears_after_five_quiet_minutes() -> None:
     old = {"evicted": 5, "qos0_offline": 1}
     assert run(Conditions({}, None, 0), seen(drops=old), seen(drops=old | {"qos0_offline": 9})) == []
     changes = run(Conditions({}, {"evicted": 5}, 0), *[seen(drops=old | {"damaged": 1})] * 8)
@@ -92,6 +92,6 @@ def test_neither_a_pause_nor_a_restart_is_a_recovery() -> None:
     assert run(Conditions({key: "offline"}, {}, 0), paused, paused, seen()) == [(2, key, False)]
 
 
-def test_an_offline_alarm_outlives_a_restart() -> None:
+def test_offline_alarm_survives_a_restart() -> None:
     key = Key("collector_offline", "historian")
     assert run(Conditions({key: "offline"}, {}, 0), seen(connected=False), seen()) == [(1, key, False)]

@@ -84,7 +84,7 @@ def test_nested_templates_are_flattened_with_the_units_of_their_definitions() ->
     assert (row["value"], row["unit"]) == (-9, "1/min")
 
 
-def test_per_message_there_is_one_document_and_deaths_are_included() -> None:
+def test_per_message_mode_publishes_one_document_and_includes_deaths() -> None:
     d = decoder(per_metric=False)
     birth = rows(feed(d, "NBIRTH", *(Metric(name, None, None, Type.Int8, 1) for name in "ab")))["uns/g/e/_"]
     assert (birth["type"], [row["name"] for row in birth["metrics"]]) == ("NBIRTH", ["a", "b"])
@@ -95,7 +95,7 @@ def test_per_message_there_is_one_document_and_deaths_are_included() -> None:
     ("name", "levels"),
     [("a/+/#", "a/%2B/%23"), ("%2B\0\n", "%252B%00%0A"), ("../x", "../x"), ("a/b/c/d/e", "a/b/c%2Fd%2Fe")],
 )
-def test_a_name_stays_below_its_source(name: str, levels: str) -> None:
+def test_metric_name_cannot_escape_the_topic_prefix_of_its_source(name: str, levels: str) -> None:
     found = rows(feed(decoder(levels_max=7), "NBIRTH", Metric(name, None, None, Type.Int8, 1)))
     assert found[f"uns/g/e/_/{levels}"]["name"] == name
 
@@ -110,7 +110,7 @@ def test_the_good_metrics_of_a_faulty_message_are_published() -> None:
 
 
 @pytest.mark.parametrize("device", [None, "d", "_", "%5F", "50%"])
-def test_a_reader_needs_the_right_to_read_the_source(device: str | None) -> None:
+def test_subscriber_needs_read_permission_for_the_source_topic(device: str | None) -> None:
     secret = "spBv1.0/g/NDATA/e" if device is None else f"spBv1.0/g/DDATA/e/{device}"
     b = broker(acl=Acl([Rule(True, READ | WRITE, "#"), Rule(False, READ, secret)], [], {}), decoded_prefix="site/uns")
     topics = {one: source_topic("site/uns", "g", "e", one) + "/x" for one in (None, "d", "_", "%5F", "50%")}
@@ -128,12 +128,12 @@ def test_a_reader_needs_the_right_to_read_the_source(device: str | None) -> None
 
 
 @pytest.mark.parametrize("prefix", ["", "a/#", "+", "a//b", "a/", "$SYS", "spBv1.0/x"])
-def test_invalid_prefixes(prefix: str) -> None:
+def test_invalid_prefixes_are_refused(prefix: str) -> None:
     with pytest.raises(SettingsError, match=r"decoded\.prefix"):
         load(Sources(sets=(f"decoded.prefix={prefix}",)), {})
 
 
-def test_a_long_name_cannot_multiply_a_small_message() -> None:
+def test_long_metric_name_cannot_inflate_the_output_without_limit() -> None:
     d = decoder(per_metric=False)
     feed(d, "NBIRTH", Metric("n" * 60_000, 1, None, Type.Int16, 0))
     result = feed(d, "NDATA", *[Metric(None, 1, None, Type.Int16, 1)] * 500)

@@ -52,7 +52,9 @@ async def test_delivers_engine_messages_and_returns_acknowledgements(gateway: En
     assert cursor.settled == {1, 2, 3}
 
 
-async def test_reading_is_bounded_by_the_window(gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reading_pauses_at_the_limit_of_unacknowledged_messages(
+    gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(application, "UNSETTLED_MAX", 5)
     client = await reader(gateway, "plant/#")
     put(gateway, 12)
@@ -83,7 +85,7 @@ async def test_waits_for_resubscription_before_skipping_messages(gateway: Engine
     assert await come(gateway, client, 1) == [b"0"]
 
 
-async def test_unrestored_filters_are_dropped_after_a_while(gateway: EngineGateway) -> None:
+async def test_filters_that_are_not_resubscribed_are_dropped_after_a_timeout(gateway: EngineGateway) -> None:
     await gateway.engine.open("app-1", ["plant/a", "plant/b"], False, False)
     client = connect(gateway.broker, "app-1")
     client.subscribe("plant/a", qos=1)
@@ -166,7 +168,7 @@ async def test_session_end_and_clean_start_reach_the_engine(gateway: EngineGatew
     await gateway.until(lambda: ("open", "app-1", ("plant/#",), True) in gateway.engine.calls)
 
 
-async def test_no_consumer_without_a_filter(gateway: EngineGateway) -> None:
+async def test_no_consumer_is_opened_without_a_subscription(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     client.unsubscribe("plant/#")
     await gateway.until(lambda: ("forget", "app-1", True) in gateway.engine.calls)
@@ -174,13 +176,13 @@ async def test_no_consumer_without_a_filter(gateway: EngineGateway) -> None:
     await gateway.until(lambda: ("open", "app-1", ("plant/b",), False) in gateway.engine.calls)
 
 
-async def test_offline_application_is_declared_at_start(gateway: EngineGateway) -> None:
+async def test_consumer_of_an_offline_application_is_declared_at_startup(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     client.drop()
     await gateway.until(lambda: ("declare", "app-1", ("plant/#",)) in gateway.engine.calls)
 
 
-async def test_expired_ones_are_settled_unread(gateway: EngineGateway) -> None:
+async def test_expired_messages_are_acknowledged_without_delivery(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     put(gateway, 1, expires_ms=1)
     put(gateway, 1)
@@ -188,7 +190,7 @@ async def test_expired_ones_are_settled_unread(gateway: EngineGateway) -> None:
     await gateway.until(lambda: gateway.engine.cursors["app-1"].settled == {1, 2})
 
 
-async def test_subscription_during_another_open_misses_nothing(
+async def test_subscribing_while_another_consumer_opens_loses_no_message(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     calls = gateway.engine.calls

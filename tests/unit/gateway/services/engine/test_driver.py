@@ -65,7 +65,7 @@ async def test_messages_queue_locally_during_an_outage_and_drain_in_order(gatewa
     assert "engine memory: down: it is full" in gateway.text.getvalue()
 
 
-async def test_a_lost_connection_is_noticed_though_nothing_is_appended(gateway: EngineGateway) -> None:
+async def test_lost_connection_is_detected_while_idle(gateway: EngineGateway) -> None:
     await gateway.until(lambda: gateway.state == "up")
     gateway.engine.fall()
     await gateway.until(lambda: gateway.state == "down")
@@ -74,7 +74,7 @@ async def test_a_lost_connection_is_noticed_though_nothing_is_appended(gateway: 
     await gateway.until(lambda: gateway.state == "up")
 
 
-async def test_refusal_is_shown_and_retried(gateway: EngineGateway) -> None:
+async def test_engine_refusal_is_shown_in_the_status_and_connecting_is_retried(gateway: EngineGateway) -> None:
     gateway.engine.refusal = "version 1 is too old"
     gateway.engine.fall()
     await gateway.until(lambda: gateway.state == "refused")
@@ -104,7 +104,7 @@ async def test_engine_exception_is_logged_and_not_fatal(
     gateway.text.truncate(0)
 
 
-async def test_qos_0_needs_no_answer(gateway: EngineGateway) -> None:
+async def test_qos_0_message_is_appended_to_the_engine(gateway: EngineGateway) -> None:
     await gateway.until(lambda: gateway.state == "up")
     publisher(gateway).publish("plant/a", b"0", qos=0)
     await gateway.until(lambda: gateway.engine.log)
@@ -123,7 +123,7 @@ async def test_unappended_messages_stay_local_at_shutdown(gateway: EngineGateway
     assert gateway.broker.store.segments
 
 
-async def test_append_waits_until_subscribers_are_declared(
+async def test_append_waits_until_the_consumers_of_all_subscribers_are_open(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A client subscribes and gets a message while the engine is still busy with another."""
@@ -154,7 +154,7 @@ async def test_append_waits_until_subscribers_are_declared(
     assert known == ["app-1", "app-2"]
 
 
-async def test_reused_packet_id_is_a_new_record(gateway: EngineGateway) -> None:
+async def test_message_with_a_reused_packet_id_is_appended_as_a_new_record(gateway: EngineGateway) -> None:
     """An engine that deduplicates by number must not take it for a stored record."""
     await gateway.until(lambda: gateway.state == "up")
     p = publisher(gateway)

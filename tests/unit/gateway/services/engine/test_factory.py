@@ -15,7 +15,7 @@ def settings(folder: Path, *more: str, engine: str = "nats") -> Settings:
     return load(Sources(sets=(*given, *(f"application_log.{one}" for one in more))), {})
 
 
-def test_a_gateway_keeps_its_identity(tmp_path: Path) -> None:
+def test_gateway_identity_is_persisted_and_replaced_if_corrupt(tmp_path: Path) -> None:
     made = identity(tmp_path)
     assert identity(tmp_path) == made
     (tmp_path / "engine-identity").write_bytes(b"\xff")
@@ -32,7 +32,7 @@ def test_engine_is_created_despite_unreadable_files(tmp_path: Path, engine: str)
 
 
 @pytest.mark.parametrize(("engine", "package"), [("nats", "nats"), ("kafka", "aiokafka")])
-def test_a_package_that_is_missing_is_named(
+def test_missing_package_error_gives_the_pip_install_command(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, engine: str, package: str
 ) -> None:
     for name in [name for name in sys.modules if name.partition(".")[0] == package]:
@@ -44,7 +44,7 @@ def test_a_package_that_is_missing_is_named(
         make(settings(tmp_path, engine=engine), lambda: None)
 
 
-def test_a_folder_that_takes_no_identity_is_named(tmp_path: Path) -> None:
+def test_error_names_the_folder_if_the_identity_file_cannot_be_written(tmp_path: Path) -> None:
     pytest.importorskip("nats")
     (tmp_path / "file").touch()
     with pytest.raises(EngineRefused, match=f"application_log: .*{tmp_path}/file"):

@@ -55,7 +55,7 @@ async def until(gateway: EngineGateway, true: Callable[[], object]) -> None:
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=IDS)
-async def test_only_poison_is_dead_lettered_and_the_rest_stays_in_order(
+async def test_only_poison_messages_are_dead_lettered_and_the_rest_keep_their_order(
     gateway: EngineGateway, fault: Exception
 ) -> None:
     poison = {0, 7, 8, 9, 40}
@@ -66,7 +66,7 @@ async def test_only_poison_is_dead_lettered_and_the_rest_stays_in_order(
 
 
 @pytest.mark.parametrize("fault", [*FAULTS, EngineDown("throttled")], ids=[*IDS, "throttled"])
-async def test_an_engine_that_rejects_everything_keeps_the_backlog(
+async def test_backlog_is_kept_if_the_engine_rejects_every_message(
     gateway: EngineGateway, fault: Exception, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     attempts: list[Record] = []
@@ -89,7 +89,7 @@ async def test_an_engine_that_rejects_everything_keeps_the_backlog(
     assert dead(gateway) == 0
 
 
-async def test_a_bad_link_condemns_nothing(gateway: EngineGateway) -> None:
+async def test_unreliable_connection_causes_no_dead_letters(gateway: EngineGateway) -> None:
     chance = random.Random(1)
     gateway.engine.fault = lambda record: Unconfirmed("closed") if chance.random() < 0.4 else None
     publish(gateway, range(300))
@@ -97,7 +97,7 @@ async def test_a_bad_link_condemns_nothing(gateway: EngineGateway) -> None:
     assert sorted(stored(gateway)) == list(range(300))
 
 
-async def test_a_lone_suspect_is_acknowledged_and_waits_for_a_witness(gateway: EngineGateway) -> None:
+async def test_rejected_message_is_dead_lettered_only_after_another_one_succeeds(gateway: EngineGateway) -> None:
     gateway.engine.fault = lambda record: Rejected("denied") if record.payload == b"0" else None
     publisher = publish(gateway, [0])
     await until(gateway, lambda: gateway.state == "stalled" and publisher.pids(mqtt.PUBACK))
@@ -114,7 +114,7 @@ async def test_rejected_qos_0_is_dropped_and_logged(gateway: EngineGateway) -> N
     assert "with QoS 0 was dropped: denied" in gateway.text.getvalue()
 
 
-async def test_an_engine_that_rejects_all_qos_0_is_not_up(gateway: EngineGateway) -> None:
+async def test_engine_that_rejects_all_qos_0_messages_is_reported_as_stalled(gateway: EngineGateway) -> None:
     gateway.engine.fault = lambda record: Rejected("denied")
     publish(gateway, range(5), qos=0)
     await until(gateway, lambda: gateway.text.getvalue().count("was dropped") == 5)
@@ -122,7 +122,7 @@ async def test_an_engine_that_rejects_all_qos_0_is_not_up(gateway: EngineGateway
 
 
 @pytest.mark.parametrize(("error", "cause"), [(EngineDown("no lz4 codec"), "no lz4 codec"), (None, "delivers none")])
-async def test_a_reader_that_gets_nothing_is_reported(
+async def test_consumer_that_cannot_read_is_reported_as_an_engine_error(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch, error: Exception | None, cause: str
 ) -> None:
     monkeypatch.setattr(application, "READ_S", 0.01)

@@ -24,7 +24,7 @@ def start(turn, log, held):
     return services
 
 
-async def test_held_engine_does_not_connect_and_messages_queue(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_suspended_engine_does_not_connect_and_messages_queue_locally(monkeypatch: pytest.MonkeyPatch) -> None:
     """In safe mode, or on a disk that cannot be written."""
     engine = MemoryEngine()
     monkeypatch.setattr(driver, "make", lambda settings, lost: engine)
@@ -65,7 +65,7 @@ async def test_failed_engine_creation_is_reported_and_messages_queue(
     await services.finish()
 
 
-async def test_state_published_at_the_start_is_queued_for_the_engine_only() -> None:
+async def test_state_message_published_at_startup_is_queued_only_for_the_engine() -> None:
     """The replay is configured before the engine. An APPLICATION with a local copy would get the STATE twice."""
     broker = MemoryBroker({"client_type": "app-*=application"})
     TimedClient(broker, "app-1").subscribe("spBv1.0/STATE/#")

@@ -46,7 +46,7 @@ class Bridged(Plant):
         return sorted(key for key in self.broker.store.bridge if key.startswith("node "))
 
 
-def test_node_facts_are_stored_soon_after_a_change() -> None:
+def test_node_information_is_stored_soon_after_a_change() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     plant.pass_on(3)
@@ -56,7 +56,7 @@ def test_node_facts_are_stored_soon_after_a_change() -> None:
     assert (row["node"], row["client_id"], row["connects"]) == ("g/e", "edge", 1)
 
 
-def test_counters_are_stored_from_time_to_time_and_at_the_end() -> None:
+def test_counters_are_stored_periodically_and_at_shutdown() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     plant.pass_on(2)
@@ -73,7 +73,7 @@ def test_counters_are_stored_from_time_to_time_and_at_the_end() -> None:
     assert next(plant.bridge.nodes())["qos"]["NDATA"] == [2, 0, 0]
 
 
-def test_nothing_new_writes_nothing() -> None:
+def test_idle_bridge_writes_nothing_to_the_store() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     plant.pass_on(3)
@@ -82,7 +82,7 @@ def test_nothing_new_writes_nothing() -> None:
     assert core_of(plant.broker).commit.number <= number + 1  # the counters of the broker itself
 
 
-def test_alias_only_data_after_a_restart_is_named_by_the_birth_that_was_kept_or_asked_for_once() -> None:
+def test_stored_birth_survives_a_restart_and_a_rebirth_is_requested_once() -> None:
     plant = Bridged()
     plant.edge.subscribe(TOPIC.format("NCMD"), qos=0)
     plant.say("NBIRTH", nbirth(0, 0, T, REBIRTH, metric("speed", 1, 1)))
@@ -106,7 +106,7 @@ def test_alias_only_data_after_a_restart_is_named_by_the_birth_that_was_kept_or_
     assert late(plant.say("NDATA", data(1, time=T + 30), client=edge)) == "0"
 
 
-def test_the_report_lists_all_by_name_also_those_that_are_silent() -> None:
+def test_report_lists_all_nodes_by_name_including_silent_ones() -> None:
     plant = Bridged()
     for name in ("z", "a"):  # both on the connection of e
         plant.edge.publish(f"spBv1.0/g/NBIRTH/{name}", nbirth(0))
@@ -119,7 +119,7 @@ def test_the_report_lists_all_by_name_also_those_that_are_silent() -> None:
     assert {"node g/a", "node g/z"} <= set(plant.rows())
 
 
-def test_invalid_row_gives_a_warning() -> None:
+def test_invalid_stored_node_row_gives_a_warning() -> None:
     plant = Bridged()
     plant.broker.store.bridge["node g/e"] = b"{"
     plant.restart()
@@ -127,7 +127,7 @@ def test_invalid_row_gives_a_warning() -> None:
     assert "g/e" in note
 
 
-def test_rebirth_on_request() -> None:
+def test_manual_rebirth_request_is_sent_to_the_node_and_counted() -> None:
     plant = Bridged()
     plant.edge.subscribe(TOPIC.format("NCMD"), qos=0)
     plant.say("NBIRTH", nbirth(0, 0, T, REBIRTH))
@@ -145,7 +145,9 @@ def test_rebirth_on_request() -> None:
         ("g/e", [nbirth(0, 0, T, REBIRTH)], False, "not subscribed to commands"),
     ],
 )
-def test_a_rebirth_that_cannot_be_asked_for_says_why(node: str, births: list[bytes], listens: bool, why: str) -> None:
+def test_impossible_rebirth_request_fails_with_the_reason(
+    node: str, births: list[bytes], listens: bool, why: str
+) -> None:
     plant = Bridged()
     if listens:
         plant.edge.subscribe(TOPIC.format("NCMD"), qos=0)
@@ -155,7 +157,7 @@ def test_a_rebirth_that_cannot_be_asked_for_says_why(node: str, births: list[byt
         plant.bridge.rebirth(node, plant.broker.now)
 
 
-def test_settings_reach_the_timer() -> None:
+def test_reorder_timeout_setting_delays_the_rebirth_request() -> None:
     plant = Bridged()
     settings = Settings()
     settings.bridge_reorder_timeout, settings.bridge_rebirths_per_minute = 10_000, 60
@@ -169,7 +171,7 @@ def test_settings_reach_the_timer() -> None:
     assert len(plant.edge.take_all()) == 1
 
 
-def test_totals_of_all_nodes() -> None:
+def test_totals_count_known_and_online_nodes() -> None:
     plant = Bridged()
     assert plant.bridge.totals()["nodes"] == 0
     plant.say("NBIRTH", nbirth(0))
@@ -180,7 +182,7 @@ def test_totals_of_all_nodes() -> None:
     assert (plant.bridge.totals()["nodes"], plant.bridge.totals()["online"]) == (1, 0)
 
 
-def test_values_start_with_the_births_then_follow_data() -> None:
+def test_live_values_start_with_the_births_and_continue_with_data() -> None:
     plant = Bridged()
     bridge = plant.bridge
     birth = nbirth(0)
@@ -227,7 +229,7 @@ def test_values_are_not_buffered_without_viewers() -> None:
         plant.bridge.values("g/nobody", 0, plant.broker.now)
 
 
-def test_unlimited_names_do_not_crowd_out_nodes() -> None:
+def test_nodes_without_a_birth_are_evicted_first_at_the_node_limit() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     stranger = connect(plant.broker, "stranger", clean=True, expiry=0)

@@ -23,14 +23,14 @@ def written(payload: bytes) -> Metric:
     return one
 
 
-def test_by_name_or_by_alias() -> None:
+def test_command_addresses_a_metric_by_alias_if_it_has_one_or_else_by_name() -> None:
     found = written(write(node(metric("QoS", 0)), "QoS", "Int32", 1, 9))
     assert (found.name, found.alias, found.value, found.datatype) == ("QoS", None, 1, DataType.Int32)
     found = written(write(node(metric("QoS", 0, alias=7)), "QoS", "Boolean", True, 9))
     assert (found.name, found.alias, found.value, found.timestamp) == (None, 7, True, 9)
 
 
-def test_without_a_birth_by_name() -> None:
+def test_command_uses_the_metric_name_if_no_birth_is_known() -> None:
     assert written(write(Node("g", "e"), "QoS", "String", "1", 9)).name == "QoS"
 
 
@@ -47,7 +47,7 @@ def test_without_a_birth_by_name() -> None:
         ("QoS", "Int32", [1], "expected the name of a metric"),
     ],
 )
-def test_invalid_write_gives_one_line(name: object, datatype: object, value: object, said: str) -> None:
+def test_invalid_write_gives_a_one_line_error(name: object, datatype: object, value: object, said: str) -> None:
     with pytest.raises(WriteError, match=said) as caught:
         write(node(metric("QoS", 0)), name, datatype, value, 9)
     assert "\n" not in str(caught.value)

@@ -19,7 +19,7 @@ def compressed(name: str) -> bytes:
     return encode(Payload(1, [], 0, "SPBV1.0_COMPRESSED", zlib.compress(inner)))
 
 
-def test_watch_shows_the_wrapped_metrics() -> None:
+def test_watch_shows_the_metrics_of_a_compressed_payload() -> None:
     found = Names().read(NBIRTH, compressed("Valve"))
     assert found is not None
     assert [metric.name for metric in found[3].metrics] == ["Valve"]

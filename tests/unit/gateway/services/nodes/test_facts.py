@@ -9,7 +9,7 @@ def saw(facts: NodeFacts, message_type: str, qos: int) -> None:
     facts.qos.setdefault(message_type, [0, 0, 0])[qos] += 1
 
 
-def test_the_data_qos_is_the_lowest_that_came() -> None:
+def test_data_qos_is_the_lowest_qos_received() -> None:
     facts = NodeFacts("plant/press")
     assert facts.data_qos() is None
     saw(facts, "NBIRTH", 0)
@@ -21,7 +21,7 @@ def test_the_data_qos_is_the_lowest_that_came() -> None:
     assert facts.qos == {"NBIRTH": [1, 0, 0], "DDATA": [0, 1, 0], "NDATA": [1, 0, 0]}
 
 
-def test_a_mark_forgets_the_qos_of_before_as_soon_as_data_comes() -> None:
+def test_data_qos_restarts_with_the_first_data_message_after_a_mark() -> None:
     facts = NodeFacts("plant/press")
     saw(facts, "NDATA", 0)
     facts.mark()
@@ -33,14 +33,14 @@ def test_a_mark_forgets_the_qos_of_before_as_soon_as_data_comes() -> None:
     assert NodeFacts.from_dict(json.loads(json.dumps(facts.as_dict()))).data_qos() == 0
 
 
-def test_the_oldest_loss_windows_go() -> None:
+def test_oldest_loss_windows_are_dropped_at_the_limit() -> None:
     facts = NodeFacts("plant/press")
     for number in range(LOSS_WINDOWS_MAX + 3):
         facts.lost(LossWindow(number, number + 1, "seq_gap", 1))
     assert [window.from_ms for window in facts.loss_windows] == list(range(3, LOSS_WINDOWS_MAX + 3))
 
 
-def test_facts_survive_json() -> None:
+def test_node_statistics_survive_a_json_round_trip() -> None:
     facts = NodeFacts("plant/press", "press-1", 4, clean=True, keep_alive_s=30, will_qos=1, connects=2, client_ids=1)
     saw(facts, "DDATA", 0)
     facts.lost(LossWindow(5, 9, "keep_alive"))

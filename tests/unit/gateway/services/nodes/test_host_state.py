@@ -46,7 +46,7 @@ def said(got: list[Got]) -> dict[str, Any]:
     return {one.topic: json.loads(one.payload) if one.topic == NEW else one.payload for one in got}
 
 
-def test_online_as_soon_as_it_serves_retained_and_in_both_forms() -> None:
+def test_online_state_is_published_retained_in_both_formats_at_startup() -> None:
     station = Station()
     station.tick()
     at = station.broker.now + UTC_OFFSET_MS
@@ -64,7 +64,7 @@ def test_state_is_published_once() -> None:
     device.expect_nothing()
 
 
-def test_offline_while_the_disk_fails_so_that_the_device_stores_by_itself() -> None:
+def test_state_is_offline_while_the_disk_fails_so_that_devices_buffer_data() -> None:
     station = Station()
     station.tick()
     device = station.device()
@@ -92,7 +92,7 @@ def test_stale_state_from_before_a_crash_is_replaced() -> None:
     assert state["timestamp"] > before
 
 
-def test_legacy_state_has_no_timestamp() -> None:
+def test_legacy_state_goes_offline_at_shutdown() -> None:
     """It goes offline before the connections close, so that no stale online STATE stays retained."""
     station = Station()
     station.tick()
@@ -118,7 +118,7 @@ def test_clients_cannot_publish_the_state() -> None:
     other.put("spBv1.0/STATE/another", b"{}", 1)
 
 
-def test_another_id_takes_the_place_of_the_last_one() -> None:
+def test_changing_the_host_id_sets_the_previous_id_offline() -> None:
     station = Station()
     station.tick()
     station.restart("renamed")
@@ -143,5 +143,5 @@ def test_no_state_without_a_host_id() -> None:
 
 
 @pytest.mark.parametrize(("id", "topics"), [("", []), ("forebay", [NEW, OLD])])
-def test_state_topics(id: str, topics: list[str]) -> None:
+def test_state_topics_are_derived_from_the_host_id(id: str, topics: list[str]) -> None:
     assert state_topics(id) == topics

@@ -24,7 +24,7 @@ def test_aliases_get_the_names_and_datatypes_of_the_birth() -> None:
     assert said(names, NDATA, chunk(2, number(2, 7) + number(11, 9)) + short) == [("speed", 9), ("depth", -1)]
 
 
-def test_a_certificate_names_as_the_birth_does() -> None:
+def test_aliases_are_also_resolved_from_a_birth_on_the_certificates_topic() -> None:
     names = Names()
     said(names, CERTIFICATES + DBIRTH, payload(metric("x", 1, 7), seq=1))
     found = names.read(DDATA, payload(metric("", 5, 7), seq=2))
@@ -50,7 +50,7 @@ def test_unknown_alias_is_kept() -> None:
     assert said(names, NDATA, payload(metric("", 5, 7), metric("own", 6))) == [(None, 5), ("own", 6)]
 
 
-def test_after_a_death_the_names_are_gone_with_those_of_the_devices() -> None:
+def test_node_death_clears_the_aliases_of_the_node_and_its_devices() -> None:
     names = Names()
     said(names, NBIRTH, nbirth(0, 0, 5, metric("a", 1, 7)))
     said(names, DBIRTH, payload(metric("b", 1, 8), seq=1))
@@ -60,7 +60,7 @@ def test_after_a_death_the_names_are_gone_with_those_of_the_devices() -> None:
     assert said(names, DDATA, payload(metric("", 5, 8))) == [(None, 5)]
 
 
-def test_state_is_no_message_of_a_node_and_bad_ones_say_so() -> None:
+def test_state_message_is_skipped_and_invalid_topic_or_payload_raises() -> None:
     names = Names()
     assert names.read("spBv1.0/STATE/host", b"{}") is None
     with pytest.raises(TopicError):

@@ -48,7 +48,7 @@ class Watched(Plant):
         self.collector.take_all()
 
 
-def test_connection_facts() -> None:
+def test_connection_details_of_a_node_are_recorded() -> None:
     plant = Watched()
     will = (TOPIC.format("NDEATH"), ndeath(7), 1, False)
     edge = connect(plant.broker, "press-4", version=4, clean=True, keep_alive=30, will=will)
@@ -62,14 +62,14 @@ def test_connection_facts() -> None:
 
 
 @pytest.mark.parametrize(("clean", "expiry", "is_clean"), [(True, 0, True), (True, 60, False), (False, 60, False)])
-def test_a_session_is_clean_when_nothing_of_it_is_kept(clean: bool, expiry: int, is_clean: bool) -> None:
+def test_session_is_reported_as_clean_if_it_is_not_persistent(clean: bool, expiry: int, is_clean: bool) -> None:
     plant = Watched()
     edge = connect(plant.broker, "e", version=5, clean=clean, expiry=expiry)
     edge.publish(TOPIC.format("NBIRTH"), nbirth(7))
     assert plant.tell()["clean"] is is_clean
 
 
-def test_a_will_on_another_topic_or_with_another_bd_seq() -> None:
+def test_will_on_another_topic_is_ignored_and_a_bd_seq_mismatch_is_counted() -> None:
     plant = Watched()
     edge = connect(plant.broker, "e", version=4, clean=True, will=("other", b"", 1, False))
     edge.publish(TOPIC.format("NBIRTH"), nbirth(7))
@@ -88,7 +88,7 @@ def test_client_ids_are_counted_once_each() -> None:
     assert (found["connects"], found["client_ids"]) == (4, 2)
 
 
-def test_make_model_and_firmware_of_the_birth() -> None:
+def test_make_model_and_firmware_are_read_from_the_birth() -> None:
     plant = Watched()
     texts = {"Properties/Hardware Make": "Acme", "Properties/Hardware Model": "P4", "Properties/FW": "1.2"}
     parts = [chunk(1, name.encode()) + number(4, 12) + chunk(15, text.encode()) for name, text in texts.items()]
@@ -97,7 +97,7 @@ def test_make_model_and_firmware_of_the_birth() -> None:
     assert (found["make"], found["model"], found["firmware"]) == ("Acme", "P4", "1.2")
 
 
-def test_qos_by_message_type_and_device() -> None:
+def test_qos_is_counted_by_message_type_and_device() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1), 0)
@@ -108,7 +108,7 @@ def test_qos_by_message_type_and_device() -> None:
     assert found["devices"] == {"axis": {"DDATA": [0, 1, 0]}}
 
 
-def test_counts_go_on_over_a_restart() -> None:
+def test_counts_continue_after_a_restart() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1))
@@ -123,7 +123,7 @@ def test_counts_go_on_over_a_restart() -> None:
     assert plant.observer.report(plant.node)["qos"]["NBIRTH"] == [2, 0, 0]
 
 
-def test_a_loss_window_from_the_last_message_to_the_new_birth() -> None:
+def test_loss_window_spans_from_the_last_message_to_the_new_birth() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.broker.advance(1000)
@@ -145,7 +145,7 @@ def test_a_loss_window_from_the_last_message_to_the_new_birth() -> None:
     ]
 
 
-def test_before_any_data_is_counted_the_birth_tells_its_qos() -> None:
+def test_birth_qos_is_used_as_the_data_qos_until_data_is_counted() -> None:
     """Counters are stored from time to time, births at once."""
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
@@ -178,7 +178,7 @@ def test_clean_disconnect_has_no_loss_window() -> None:
     assert plant.tell()["loss_windows"] == []
 
 
-def test_half_open_link_replaced_by_a_new_one() -> None:
+def test_replacing_a_half_open_connection_records_a_loss_window() -> None:
     """Another client id, so the old connection still stands when the new birth comes."""
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
@@ -206,7 +206,7 @@ def test_a_window_that_is_open_at_a_restart_is_closed_after_it() -> None:
     assert (window["from_ms"], window["why"]) == (last, "connection")
 
 
-def test_a_restart_of_the_gateway_is_a_window_of_its_own() -> None:
+def test_gateway_restart_is_recorded_as_a_separate_loss_window() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1))
@@ -220,7 +220,7 @@ def test_a_restart_of_the_gateway_is_a_window_of_its_own() -> None:
     ]
 
 
-def test_resent_on_a_later_connection_by_topic_and_hash_not_by_dup() -> None:
+def test_resends_are_detected_by_topic_and_hash_rather_than_the_dup_flag() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0), 1)
     plant.say("NDATA", data(1, time=T + 1), 1)
@@ -236,7 +236,7 @@ def test_resent_on_a_later_connection_by_topic_and_hash_not_by_dup() -> None:
     assert (found["resends"], found["repeated"]) == (2, 3)
 
 
-def test_historical_and_late_are_counted() -> None:
+def test_historical_and_late_messages_are_counted() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1, historical=True))
@@ -244,7 +244,7 @@ def test_historical_and_late_are_counted() -> None:
     assert (found["historical"], found["late"]) == (1, 1)
 
 
-def test_sequence_gap_is_a_window_with_a_count() -> None:
+def test_sequence_gap_is_recorded_as_a_loss_window_with_a_message_count() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.observer.hole(plant.node, 5, 9, 3)
@@ -253,7 +253,7 @@ def test_sequence_gap_is_a_window_with_a_count() -> None:
     assert found["loss_windows"] == [{"from_ms": 5, "to_ms": 9, "why": "seq_gap", "messages": 3}]
 
 
-def test_a_gap_that_may_be_filled_is_a_window_when_the_gateway_is_killed_before() -> None:
+def test_pending_sequence_gap_becomes_a_loss_window_after_a_gateway_crash() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.tell()
@@ -281,7 +281,7 @@ def test_filled_or_recorded_gap_adds_no_window_after_a_kill() -> None:
     assert plant.tell()["seq_gaps"] == 1
 
 
-def test_rebirths_asked_and_answered() -> None:
+def test_requested_and_answered_rebirths_are_counted() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.tell()
@@ -302,7 +302,7 @@ def test_invalid_row_is_reported(row: bytes) -> None:
     assert observer.nodes == {}
 
 
-def test_a_row_is_json() -> None:
+def test_node_row_is_stored_as_json() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.tell()
@@ -314,7 +314,7 @@ def test_a_row_is_json() -> None:
     assert plant.observer.counted(plant.node)
 
 
-def test_a_new_connection_may_have_another_qos() -> None:
+def test_data_qos_is_determined_again_for_a_new_connection() -> None:
     """Otherwise a device that was switched to QoS 1 would count as lossy for ever."""
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))

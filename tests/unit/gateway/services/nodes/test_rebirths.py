@@ -106,7 +106,7 @@ def test_rest_of_a_partly_filled_gap_is_recorded() -> None:
     assert plant.facts()["loss_windows"][0]["messages"] == 3
 
 
-def test_a_gap_longer_than_the_counter_is_told_by_time() -> None:
+def test_loss_window_of_a_sequence_gap_includes_its_duration() -> None:
     """seq cannot show multiples of 256, so the window gives the period and the count is a minimum."""
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
@@ -117,7 +117,7 @@ def test_a_gap_longer_than_the_counter_is_told_by_time() -> None:
     assert (window["messages"], window["to_ms"] - window["from_ms"]) == (2, 60_000)
 
 
-def test_a_new_birth_ends_the_wait_but_not_the_record() -> None:
+def test_new_birth_cancels_the_rebirth_request_but_the_gap_is_recorded() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(3, time=T + 3))
@@ -128,7 +128,7 @@ def test_a_new_birth_ends_the_wait_but_not_the_record() -> None:
     assert plant.facts()["loss_windows"][0]["messages"] == 2
 
 
-def test_data_before_a_birth_waits_a_moment_for_it() -> None:
+def test_no_rebirth_is_requested_if_the_birth_follows_the_data_shortly() -> None:
     plant = Asked()
     plant.say("NDATA", data(1))
     plant.pass_on(1)
@@ -137,7 +137,7 @@ def test_data_before_a_birth_waits_a_moment_for_it() -> None:
     assert plant.commands() == 0
 
 
-def test_data_without_a_birth_is_asked_for_one_with_growing_pauses() -> None:
+def test_data_without_a_birth_triggers_rebirth_requests_with_backoff() -> None:
     """The same happens to a gateway that starts in mid-stream."""
     plant = Asked()
     plant.say("NDATA", data(1))
@@ -150,7 +150,7 @@ def test_data_without_a_birth_is_asked_for_one_with_growing_pauses() -> None:
     assert plant.commands() <= 6
 
 
-def test_a_birth_in_doubt_is_asked_for_again() -> None:
+def test_ambiguous_birth_triggers_a_rebirth_request() -> None:
     """NBIRTH after NDEATH with the same bdSeq."""
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
@@ -164,7 +164,7 @@ def test_a_birth_in_doubt_is_asked_for_again() -> None:
     assert plant.commands() == 0
 
 
-def test_a_stale_death_asks_for_nothing_but_a_birth_in_doubt_does() -> None:
+def test_stale_death_triggers_no_rebirth_but_an_ambiguous_birth_does() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(1, 0, T + 9))
     plant.say("NDEATH", ndeath(0), 1)
@@ -175,7 +175,7 @@ def test_a_stale_death_asks_for_nothing_but_a_birth_in_doubt_does() -> None:
     assert plant.commands() == 1
 
 
-def test_node_with_endless_gaps_is_backed_off() -> None:
+def test_rebirth_requests_back_off_for_a_node_with_constant_gaps() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     asked = 0
@@ -191,7 +191,7 @@ def test_node_with_endless_gaps_is_backed_off() -> None:
     assert 2 <= asked <= 9
 
 
-def test_the_budget_of_all_nodes_bounds_a_storm() -> None:
+def test_global_rate_limit_bounds_the_rebirth_requests_of_all_nodes() -> None:
     plant = Asked(per_minute=6)
     clients = []
     for number in range(40):
@@ -205,7 +205,7 @@ def test_the_budget_of_all_nodes_bounds_a_storm() -> None:
     assert sum(plant.commands(client) for client in clients) == 6
 
 
-def test_gaps_are_recorded_without_a_rebirth_budget() -> None:
+def test_gaps_are_recorded_even_if_the_rebirth_rate_limit_is_zero() -> None:
     plant = Asked(per_minute=0)
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(4, time=T + 4))
@@ -214,7 +214,7 @@ def test_gaps_are_recorded_without_a_rebirth_budget() -> None:
     assert plant.facts()["seq_gaps"] == 1
 
 
-def test_a_node_that_listens_to_no_command_is_not_asked_again_and_again() -> None:
+def test_no_rebirth_is_requested_from_a_node_without_an_ncmd_subscription() -> None:
     plant = Asked()
     plant.edge.unsubscribe(TOPIC.format("NCMD"))
     plant.say("NDATA", data(1))
@@ -223,7 +223,7 @@ def test_a_node_that_listens_to_no_command_is_not_asked_again_and_again() -> Non
 
 
 @pytest.mark.parametrize(("more", "can"), [((), False), ((REBIRTH,), True)])
-def test_whether_a_node_can_be_asked(more: tuple[bytes, ...], can: bool) -> None:
+def test_rebirth_is_requested_only_from_nodes_that_support_it(more: tuple[bytes, ...], can: bool) -> None:
     plant = Asked()
     plant.say("NDATA", data(1))
     assert can_rebirth(plant.node)  # nothing says that it cannot

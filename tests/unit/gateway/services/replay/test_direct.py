@@ -31,7 +31,7 @@ def rig():
 
 
 @pytest.mark.parametrize("qos", [0, 1])
-def test_a_state_counts_without_the_retain_flag(rig, qos):
+def test_host_state_takes_effect_without_the_retain_flag(rig, qos):
     host = Peer(rig.broker, "host", "spBv1.0/#", will=WILL)
     for payload in (ONLINE, OFFLINE):
         host.publish(STATE, payload, qos)
@@ -40,7 +40,7 @@ def test_a_state_counts_without_the_retain_flag(rig, qos):
 
 
 @pytest.mark.parametrize("retain", [False, True])
-def test_the_state_of_a_client_without_that_will_is_reported(rig, retain):
+def test_state_from_a_client_without_a_state_will_is_ignored_and_reported(rig, retain):
     Peer(rig.broker, "other", "spBv1.0/#").publish(STATE, ONLINE, 1, retain=retain)
     rig.direct.look()
     assert (rig.direct.available, rig.direct.view()["ignored_state"]) == (False, NO_WILL)
@@ -60,7 +60,7 @@ def test_a_new_bd_seq_is_stored_at_once(rig):
 
 
 @pytest.mark.parametrize("qos", [0, 1])
-def test_the_origin_of_a_late_message_is_stored_beside_it(rig, qos):
+def test_late_message_is_stored_with_a_reference_to_its_birth(rig, qos):
     broker, topic = rig.broker, "spBv1.0/g/{}/e".format
     broker.router.core.log.skip_to(2**40)
     for bd_seq in (0, 1):

@@ -10,7 +10,7 @@ ONLINE, OFFLINE = b'{"online":true,"timestamp":%d}', b'{"online":false,"timestam
     ("payload", "reason"),
     [(OFFLINE % 60, "40 ms older"), (ONLINE % 60, "40 ms older"), (b"gone", "neither JSON"), (b"", "empty")],
 )
-def test_an_ignored_state_puts_the_host_in_doubt_until_a_valid_one_repeats_the_window(payload, reason):
+def test_ignored_state_makes_host_status_uncertain_until_a_valid_one_arrives(payload, reason):
     host = HostView("topic")
     assert not host.update(ONLINE % 100)
     assert not host.update(payload)
@@ -19,7 +19,7 @@ def test_an_ignored_state_puts_the_host_in_doubt_until_a_valid_one_repeats_the_w
     assert (host.online, host.in_doubt, host.ignored) == (True, False, "")
 
 
-def test_the_words_count_on_any_topic():
+def test_plain_online_and_offline_payloads_are_accepted_on_any_state_topic():
     host = HostView("spBv1.0/STATE/scada")
     assert not host.offline
     host.update(b"ONLINE")
@@ -27,7 +27,7 @@ def test_the_words_count_on_any_topic():
     assert host.update(b"OFFLINE") and host.offline
 
 
-def test_the_time_left_follows_the_net_rate():
+def test_remaining_time_is_estimated_from_the_net_drain_rate():
     forecast = Forecast()
     for second, (backlog, left) in enumerate([(1000, None), (900, 9), (1000, None), (0, None)]):
         forecast.note(backlog, 1000 * second)

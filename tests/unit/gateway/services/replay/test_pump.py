@@ -52,13 +52,13 @@ async def rig() -> AsyncIterator[Rig]:
     made.pump.stop()
 
 
-async def test_a_deselected_node_dies(rig: Rig) -> None:
+async def test_deselected_node_goes_offline_at_the_host(rig: Rig) -> None:
     assert rig.cache.alive
     rig.pump.configure(Options(True, 0, ("other",)))
     await rig.until(lambda: not rig.cache.alive)
 
 
-async def test_a_replay_that_is_enabled_again_takes_the_births_that_it_missed(rig: Rig) -> None:
+async def test_re_enabled_replay_picks_up_the_births_that_it_missed(rig: Rig) -> None:
     assert not rig.router.streams.retire("host", rig.broker.now)
     rig.source.layout["plc"] = {"b": 2, "a": 3}
     rig.source.births()
@@ -67,19 +67,19 @@ async def test_a_replay_that_is_enabled_again_takes_the_births_that_it_missed(ri
     assert [(one.name, one.alias, one.is_historical) for one in metrics] == [("b", 2, True), ("a", 3, True)]
 
 
-async def test_a_stream_has_missed_nothing_after_a_restart(rig: Rig) -> None:
+async def test_replay_stream_still_captures_births_after_a_restart(rig: Rig) -> None:
     rig.broker.crash()
     assert rig.broker.router is not rig.router
     assert rig.broker.router.streams.takes("host", "spBv1.0/g/NBIRTH/n")
 
 
-async def test_a_release_empties_the_stream(rig: Rig) -> None:
+async def test_releasing_all_messages_empties_the_stream(rig: Rig) -> None:
     streams = rig.router.streams
     streams.release("host", streams.end(), rig.broker.now)
     assert streams.retire("host", rig.broker.now)
 
 
-async def test_a_node_that_raises_is_aborted_and_the_others_are_served(rig: Rig) -> None:
+async def test_exception_aborts_one_node_while_the_others_are_still_served(rig: Rig) -> None:
     Source("m", connect(rig.broker, "m", clean=True, expiry=0).publish, lambda: T0).births()
     await rig.until(lambda: len(rig.pump.replay.nodes) == 2)
     destination = rig.pump.destination = Mock(**{"room.return_value": 0, "serve.side_effect": KeyError})
@@ -89,14 +89,14 @@ async def test_a_node_that_raises_is_aborted_and_the_others_are_served(rig: Rig)
     assert (rig.log.defect.called, rig.pump.error) == (True, "")
 
 
-async def test_unrepeated_messages_are_counted_and_logged(rig: Rig) -> None:
+async def test_messages_that_cannot_be_resent_to_the_host_are_counted_and_logged(rig: Rig) -> None:
     rig.pump.replay.nodes[NodeId("g", "n")].unrepeated = 4
     await rig.until(lambda: rig.log.noise.called)
     assert "node g/n; it may have missed up to 4 messages" in rig.log.noise.call_args.args[1]
     assert rig.pump.view()["unrepeated"] == 4
 
 
-async def test_a_direct_host_gets_the_output_of_an_aborted_session_later(rig: Rig) -> None:
+async def test_directly_connected_host_gets_the_data_after_an_aborted_session(rig: Rig) -> None:
     rig.pump.configure(Options(True, 60_000))
     host = Mock(congested=False, unsent=0, max_packet=0, keep_alive_ms=0, **{"out.size": 0})
     port = Mock(**{"client.return_value": host, "take_requests.return_value": [], "store_fails.return_value": False})
@@ -113,7 +113,7 @@ async def test_a_direct_host_gets_the_output_of_an_aborted_session_later(rig: Ri
     assert ("/NBIRTH/" in port.send.call_args_list[0].args[0], direct.view()["nodes_failing"]) == (True, 0)
 
 
-async def test_a_birth_that_was_dropped_unread_still_names_the_data(rig: Rig) -> None:
+async def test_birth_that_was_dropped_unread_still_resolves_aliases_in_data(rig: Rig) -> None:
     rig.source.layout["plc"] = {"b": 2, "a": 3}
     rig.source.births()
     rig.broker.advance(1000)

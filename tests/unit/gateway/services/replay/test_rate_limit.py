@@ -7,7 +7,7 @@ def sent(pace: Pace, count: int, now: int) -> Pace:
     return pace
 
 
-def test_a_rebirth_request_during_much_history_lowers_the_rate_until_the_host_keeps_up() -> None:
+def test_rebirth_request_during_a_large_replay_lowers_the_rate_temporarily() -> None:
     pace = sent(Pace(0, 0), 8000, 1000)
     rates = []
     for now in (2000, 3000, 8000):
@@ -20,14 +20,14 @@ def test_a_rebirth_request_during_much_history_lowers_the_rate_until_the_host_ke
     assert rates[3:] == [1000, 2000, 4000, 0]
 
 
-def test_other_requests_change_nothing() -> None:
+def test_rebirth_request_after_a_small_or_old_replay_leaves_the_rate_unchanged() -> None:
     little, long_ago = sent(Pace(0, 0), 500, 1000), sent(Pace(0, 0), 8000, 1000)
     little.host_missed(2000)
     long_ago.host_missed(60_000)
     assert (little.rate, long_ago.rate) == (0, 0)
 
 
-def test_the_configured_rate_holds() -> None:
+def test_configured_rate_is_enforced() -> None:
     pace, count = Pace(100, 0), 0
     for now in range(1000, 11_000):
         if not pace.wait_ms(now):
@@ -47,7 +47,7 @@ def drained(pace: Pace, size: int, arriving: int = 0) -> int:
     return count
 
 
-def test_the_default_rate_is_on_top_of_the_live_traffic_and_bounded_in_bytes() -> None:
+def test_default_rate_is_added_to_the_live_traffic_and_limited_in_bytes() -> None:
     assert 9900 <= drained(Pace(0, 0, True), 100) <= 10_200
     assert 39_900 <= drained(Pace(0, 0, True), 100, 30) <= 40_200
     assert 100 <= drained(Pace(0, 0, True), 100_000) <= 110

@@ -70,14 +70,14 @@ async def exchanged(held: OpenConnection) -> None:
     await asyncio.wait_for(user.ended.wait(), 60)
 
 
-async def test_tcp(start: Start) -> None:
+async def test_tcp_connection_reports_its_dns_and_tcp_steps(start: Start) -> None:
     port = await start(echo)
     held, steps = await opened(f"mqtt://127.0.0.1:{port}")
     assert steps == [("DNS", "127.0.0.1"), ("TCP", f"127.0.0.1 port {port}")]
     await exchanged(held)
 
 
-async def test_early_input_is_not_lost(start: Start) -> None:
+async def test_data_received_before_the_protocol_is_attached_is_not_lost(start: Start) -> None:
     async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"early")
 
@@ -91,20 +91,20 @@ async def test_early_input_is_not_lost(start: Start) -> None:
     assert user.ended.is_set()
 
 
-async def test_connection_refused() -> None:
+async def test_refused_connection_fails_at_the_tcp_step() -> None:
     port = free_port()
     error = await failure(f"mqtt://127.0.0.1:{port}")
     assert str(error) == f"TCP: 127.0.0.1 port {port}: Connection refused"
     assert not error.refused
 
 
-async def test_unresolvable_name() -> None:
+async def test_unresolvable_name_fails_at_the_dns_step() -> None:
     error = await failure("mqtt://no-such-host.invalid")
     assert error.step == "DNS"
     assert not error.refused, "the name server may be what is missing"
 
 
-async def test_tls_tells_version_and_name(start: Start, ca: trustme.CA, tmp_path: Path) -> None:
+async def test_tls_step_reports_the_protocol_version(start: Start, ca: trustme.CA, tmp_path: Path) -> None:
     port = await start(echo, server_tls(ca))
     held, steps = await opened(f"mqtts://localhost:{port}", ca=str(tmp_path / "ca.pem"))
     assert steps[2][0] == "TLS"
@@ -124,7 +124,7 @@ async def test_untrusted_certificate_is_refused(start: Start, ca: trustme.CA, tm
     await exchanged(held)
 
 
-async def test_a_client_certificate_is_shown(start: Start, ca: trustme.CA, tmp_path: Path) -> None:
+async def test_client_certificate_is_presented_to_the_server(start: Start, ca: trustme.CA, tmp_path: Path) -> None:
     context = server_tls(ca)
     context.verify_mode = ssl.CERT_REQUIRED
     ca.configure_trust(context)
@@ -137,7 +137,7 @@ async def test_a_client_certificate_is_shown(start: Start, ca: trustme.CA, tmp_p
 
 
 @pytest.mark.parametrize("broken", ["ca", "cert", "key"])
-async def test_a_broken_file_is_named(ca: trustme.CA, tmp_path: Path, broken: str) -> None:
+async def test_error_names_the_invalid_tls_file(ca: trustme.CA, tmp_path: Path, broken: str) -> None:
     mine = ca.issue_cert("gateway")
     mine.cert_chain_pems[0].write_to_path(str(tmp_path / "cert.pem"))
     mine.private_key_pem.write_to_path(str(tmp_path / "key.pem"))
@@ -153,7 +153,7 @@ async def test_a_broken_file_is_named(ca: trustme.CA, tmp_path: Path, broken: st
         assert f"{broken}.pem" in error.why
 
 
-async def test_no_tls_at_the_other_end(start: Start) -> None:
+async def test_server_without_tls_fails_at_the_tls_step(start: Start) -> None:
     async def rude(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(10)
         writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")

@@ -26,7 +26,7 @@ async def tried(remote: FakeRemote, **keys: object) -> list[str]:
 
 
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
-async def test_all_steps_succeed(version: str) -> None:
+async def test_all_steps_succeed_against_a_working_broker(version: str) -> None:
     async with FakeRemote() as remote:
         steps = await tried(remote, version=version, user="u", password="p")
         assert steps == ["DNS", "TCP", "CONNECT", "SUBSCRIBE", "PUBLISH", "heartbeat", "status"]
@@ -35,13 +35,13 @@ async def test_all_steps_succeed(version: str) -> None:
         assert connect.clean_start
 
 
-async def test_a_websocket_is_a_step_of_its_own() -> None:
+async def test_websocket_handshake_is_reported_as_a_separate_step() -> None:
     async with FakeRemote(websocket=True) as remote:
         steps = await tried(remote, addresses=[f"ws://127.0.0.1:{remote.port}"])
         assert steps == ["DNS", "TCP", "WebSocket", "CONNECT", "SUBSCRIBE", "PUBLISH", "heartbeat", "status"]
 
 
-async def test_each_failure_has_its_step() -> None:
+async def test_each_failure_is_reported_at_its_step() -> None:
     async with FakeRemote() as remote:
         remote.connack = 0x86
         assert (await tried(remote))[-1] == "CONNECT failed: bad user name or password (0x86)"
@@ -55,7 +55,7 @@ async def test_each_failure_has_its_step() -> None:
     assert (await tried(remote))[-1] == f"TCP failed: 127.0.0.1 port {remote.port}: Connection refused"
 
 
-async def test_the_connect_is_the_uplinks_and_the_rules_are_tried() -> None:
+async def test_connection_test_uses_the_uplink_connect_and_checks_each_rule() -> None:
     rules = [{"direction": "in", "filter": f"command/{number}"} for number in range(9)]
     async with FakeRemote() as remote:
         remote.denies = {"command/8"}
@@ -74,7 +74,7 @@ async def test_a_rule_that_the_preset_forbids_fails_at_once() -> None:
 
 
 @pytest.mark.parametrize(("password", "last"), [("right", "status"), ("wrong", "proxy failed")])
-async def test_through_a_proxy(tmp_path: Path, password: str, last: str) -> None:
+async def test_connection_test_works_through_a_proxy(tmp_path: Path, password: str, last: str) -> None:
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while data := await reader.read(65_536):
             writer.write(data)

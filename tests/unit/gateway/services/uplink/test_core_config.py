@@ -37,12 +37,12 @@ def test_rules_and_limits_reach_the_core() -> None:
     assert not uplink_of(row()).drop_newest
 
 
-def test_the_client_id_is_made_from_the_gateways_unless_one_is_given() -> None:
+def test_client_id_defaults_to_one_derived_from_the_gateway_id() -> None:
     assert client_id_of(row(), "abc") == "forebay-abc-plant"
     assert client_id_of(row(client_id="x"), "abc") == "x"
 
 
-def test_a_login_has_the_topics_that_are_asked_for() -> None:
+def test_login_uses_the_configured_status_and_heartbeat_topics() -> None:
     made = row(keep_alive="20s", session_expiry="1h", user="u", password="p")
     login = login_of(made, made.addresses[0], "me")
     assert (login.uplink, login.remote, login.client_id, login.version) == ("plant", "h:1", "me", 5)
@@ -83,7 +83,7 @@ def login_with(**keys: object):  # type: ignore[no-untyped-def]
     return login_of(made, made.addresses[0], "gw1")
 
 
-def test_iot_hub_gets_its_user_name_unless_one_is_set() -> None:
+def test_azure_iot_hub_preset_supplies_a_default_user_name() -> None:
     assert login_with(preset="azure-iot-hub", client_id="gw1").username == "hub.example/gw1/?api-version=2021-04-12"
     assert login_with(preset="azure-iot-hub", client_id="gw1", user="mine").username == "mine"
 

@@ -32,14 +32,14 @@ WAITING = Activity(waiting=True, pongs=1)
         "black hole", "large incoming message",
     ],
 )  # fmt: skip
-def test_time_without_progress_over_a_minute(sample, most_s: int) -> None:
+def test_stall_time_is_measured_correctly_over_one_minute(sample, most_s: int) -> None:
     health = Health(0)
     for second in range(61):
         health.observe(1000 * second, *sample(second))
     assert most_s - 1 <= health.stuck_ms // 1000 <= most_s
 
 
-def test_reconnects_do_not_restart_the_time() -> None:
+def test_reconnects_do_not_reset_the_stall_time() -> None:
     health = Health(0)
     for second in range(61):
         if second % 10 == 5:
@@ -59,7 +59,7 @@ def test_repeated_takeovers_name_the_client_id_and_slow_the_reconnects(named: bo
     assert not takeovers.warning("gw", count + CALM_MS) and not takeovers.contested(count + CALM_MS)
 
 
-def test_closes_on_a_link_that_also_fails_otherwise_raise_no_alarm() -> None:
+def test_disconnects_on_an_unstable_link_raise_no_takeover_alarm() -> None:
     takeovers = Takeovers()
     for at in range(30):
         takeovers.note(False, at)

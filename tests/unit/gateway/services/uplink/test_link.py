@@ -27,7 +27,7 @@ def turn() -> Turn:
     return Turn(router, lambda: 2000, loop.call_soon, lambda now: None, lambda peer, error: faults.append(error))
 
 
-async def test_connect_leaves_when_the_transport_is_there() -> None:
+async def test_connect_packet_is_sent_once_the_transport_is_attached() -> None:
     made = turn()
     port = made.router.uplinks
     port.configure([Uplink("up", [Rule(OUT, "#")])], "g1", 8, 2000)
@@ -58,6 +58,6 @@ async def test_connect_leaves_when_the_transport_is_there() -> None:
     server.close()
 
 
-async def test_an_uplink_that_is_not_configured() -> None:
+async def test_attaching_an_unconfigured_uplink_raises_key_error() -> None:
     with pytest.raises(KeyError):
         attach(turn(), login(), "there").connection_made(Transport())

@@ -19,5 +19,5 @@ async def test_an_address_that_has_failed_is_tried_last(monkeypatch: pytest.Monk
     assert "".join(tried) == "1231231"
 
 
-def test_a_failed_lookup_has_the_resolvers_words() -> None:
+def test_failed_lookup_reports_the_resolver_error_message() -> None:
     assert why(socket.gaierror(-3, "Temporary failure in name resolution")) == "Temporary failure in name resolution"

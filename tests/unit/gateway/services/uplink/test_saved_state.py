@@ -7,7 +7,7 @@ import pytest
 from gateway.services.uplink.saved_state import FILE, SavedState, UsedSession
 
 
-async def test_the_id_stays_and_so_does_a_pause(tmp_path: Path) -> None:
+async def test_gateway_id_and_paused_uplinks_survive_a_restart(tmp_path: Path) -> None:
     first = SavedState(tmp_path)
     assert first.gateway_id.isalnum()
     first.pause("plant", True)
@@ -18,7 +18,7 @@ async def test_the_id_stays_and_so_does_a_pause(tmp_path: Path) -> None:
     assert (again.gateway_id, again.paused, again.note) == (first.gateway_id, {"plant"}, "")
 
 
-def test_two_gateways_differ(tmp_path: Path) -> None:
+def test_two_gateways_get_different_ids(tmp_path: Path) -> None:
     for name in "ab":
         (tmp_path / name).mkdir()
     assert SavedState(tmp_path / "a").gateway_id != SavedState(tmp_path / "b").gateway_id
@@ -72,7 +72,7 @@ def test_invalid_filter_list_is_ignored(tmp_path: Path, asked: str) -> None:
     assert found.asked("up", "a") <= {"x"}
 
 
-async def test_subscriptions_stay_with_their_client_id(tmp_path: Path) -> None:
+async def test_remote_subscriptions_are_stored_per_client_id(tmp_path: Path) -> None:
     found = SavedState(tmp_path)
     session = UsedSession("mqtt", "a", 1, "", "first", "abc", ["x"])
     found.set_client_id("up", "first")
@@ -88,7 +88,7 @@ async def test_subscriptions_stay_with_their_client_id(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("used", ["1", '{"up": 1}', '{"up": ["id", [[1]]]}', '{"up": ["id", [[1,1,"x",1,1,1,[],1]]]}'])
-def test_damaged_sessions_cost_nothing_else(tmp_path: Path, used: str) -> None:
+def test_damaged_session_records_do_not_affect_other_saved_state(tmp_path: Path, used: str) -> None:
     (tmp_path / FILE).write_text(f'{{"id": "a", "paused": ["up"], "used": {used}}}')
     found = SavedState(tmp_path)
     assert (found.gateway_id, found.paused, found.used("up")) == ("a", {"up"}, [])

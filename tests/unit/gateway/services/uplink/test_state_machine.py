@@ -46,13 +46,13 @@ def attempts(made: UplinkStateMachine, seconds: int, **state: int) -> list[tuple
 
 
 @pytest.mark.parametrize(("rounds", "most"), [(0, 100), (1, 100), (2, 200), (5, 1600), (9, 25_600), (10, 30_000)])
-def test_the_pause_doubles_from_100_ms_to_30_s_and_has_jitter(rounds: int, most: int) -> None:
+def test_backoff_doubles_from_100_ms_to_30_s_with_jitter(rounds: int, most: int) -> None:
     assert pause_ms(rounds, 1.0) == most
     assert pause_ms(rounds, 0.0) == most // 2
     assert pause_ms(10_000, 1.0) == 30_000
 
 
-def test_one_address_is_dialled_again_and_again() -> None:
+def test_single_address_is_retried_with_growing_backoff() -> None:
     made = begun()
     now, pauses = 0, []
     for _ in range(12):
@@ -63,7 +63,7 @@ def test_one_address_is_dialled_again_and_again() -> None:
     assert made.error == "no"
 
 
-def test_the_next_addresses_come_quickly_and_each_round_waits_longer() -> None:
+def test_other_addresses_are_tried_quickly_and_backoff_grows_per_round() -> None:
     made = begun(3)
     now, seen = 0, []
     for _ in range(7):
@@ -99,13 +99,13 @@ def test_short_connection_counts_as_a_failure_and_a_stable_one_reconnects_at_onc
     assert pauses == [100, 200, 400, 100, 100]
 
 
-def test_an_untried_ip_address_is_dialled_before_a_refusal_counts() -> None:
+def test_untried_ip_address_is_tried_before_the_refusal_backoff_applies() -> None:
     made = begun()
     made.failed("no", 0, 1.0, refused=True, again=True)
     assert (made.state, made.due) == (WAITING, 100)
 
 
-def test_a_stall_tries_each_other_address_at_once_and_then_at_the_pace_of_the_hold_off() -> None:
+def test_stall_tries_other_addresses_at_once_and_then_at_the_hold_off_interval() -> None:
     made = begun(3)
     up(made, 0)
     assert attempts(made, 130, stalled=True) == [(0, 1), (1, 2), (61, 1), (121, 2)]
@@ -120,7 +120,7 @@ def test_a_stall_of_the_only_address_tries_its_other_ip_addresses(spare: int, ex
     assert attempts(made, 100, stalled=True, spare=spare) == expected
 
 
-def test_the_first_address_is_tried_again_after_the_hold_off_and_less_often_each_time() -> None:
+def test_primary_address_is_retried_at_growing_intervals() -> None:
     made = begun(2)
     made.connected(1, 0)
     tries = attempts(made, 3800)
@@ -134,7 +134,7 @@ def test_the_first_address_is_tried_again_after_the_hold_off_and_less_often_each
     assert attempts(made, 61) == [(60, 0)], "it has been good for long: the hold-off begins anew"
 
 
-def test_only_a_session_that_was_left_subscribed_is_visited() -> None:
+def test_other_address_is_contacted_only_if_a_subscribed_session_remains_there() -> None:
     made = begun(3)
     up(made, 0)
     assert attempts(made, 100) == []

@@ -134,7 +134,7 @@ async def test_connects_once_the_remote_is_up() -> None:
             assert here.text.getvalue().count("Connection refused") == 1
 
 
-async def test_the_next_address_and_back_to_the_first() -> None:
+async def test_fails_over_to_the_next_address_and_back_to_the_first() -> None:
     first, port = FakeRemote(), free_port()
     first.port = port
     async with FakeRemote() as second, gateway() as here:
@@ -146,7 +146,7 @@ async def test_the_next_address_and_back_to_the_first() -> None:
             await here.is_in(state_machine.FORWARDING)
 
 
-async def test_refusal_is_named_and_backed_off() -> None:
+async def test_refused_connect_is_logged_with_its_reason_and_backed_off() -> None:
     async with FakeRemote() as remote, gateway() as here:
         remote.connack = 0x87
         here.begin([f"mqtt://127.0.0.1:{remote.port}"])
@@ -180,7 +180,7 @@ async def test_a_stall_of_the_only_address_ends_when_it_forwards_again() -> None
         assert remote.dials == 1
 
 
-async def test_a_heartbeat_that_is_not_allowed_is_no_stall() -> None:
+async def test_denied_heartbeat_is_not_treated_as_a_stall() -> None:
     async with FakeRemote() as remote, gateway() as here:
         remote.denies = {"forebay/heartbeat/forebay-gw-u"}
         supervisor = here.begin([f"mqtt://127.0.0.1:{remote.port}"], heartbeat="100ms")
@@ -192,7 +192,7 @@ async def test_a_heartbeat_that_is_not_allowed_is_no_stall() -> None:
         assert supervisor.denied == {"forebay/heartbeat/forebay-gw-u": 0x87}
 
 
-async def test_paused_and_resumed() -> None:
+async def test_paused_uplink_stays_disconnected_until_resumed() -> None:
     async with FakeRemote() as remote, gateway() as here:
         supervisor = here.begin([f"mqtt://127.0.0.1:{remote.port}"], paused=True)
         await asyncio.sleep(0.2)
@@ -240,7 +240,7 @@ async def test_a_renewed_certificate_is_used_at_once(
         assert (here.state(), remote.dials) == (state_machine.FORWARDING, dials)
 
 
-async def test_connack_timeout() -> None:
+async def test_missing_connack_times_out_and_the_uplink_reconnects() -> None:
     async with FakeRemote() as remote, gateway() as here:
         remote.silent = True
         here.begin([f"mqtt://127.0.0.1:{remote.port}"], connack_timeout=1)
@@ -249,7 +249,7 @@ async def test_connack_timeout() -> None:
         await here.is_in(state_machine.FORWARDING)
 
 
-async def test_messages_go_out() -> None:
+async def test_messages_are_forwarded_to_the_remote_broker() -> None:
     async with FakeRemote() as remote, gateway() as here:
         here.begin([f"mqtt://127.0.0.1:{remote.port}"], heartbeat=0)
         await here.is_in(state_machine.CONNECTED)
@@ -262,7 +262,7 @@ async def test_messages_go_out() -> None:
 
 
 @pytest.mark.parametrize("secure", [False, True])
-async def test_over_a_websocket(ca: trustme.CA, tmp_path: Path, secure: bool) -> None:
+async def test_uplink_connects_and_reconnects_over_a_websocket(ca: trustme.CA, tmp_path: Path, secure: bool) -> None:
     async with FakeRemote(server_tls(ca) if secure else None, websocket=True) as remote, gateway() as here:
         scheme = "wss" if secure else "ws"
         keys: dict[str, Any] = {"ca": str(tmp_path / "ca.pem")} if secure else {}
@@ -276,7 +276,7 @@ async def test_over_a_websocket(ca: trustme.CA, tmp_path: Path, secure: bool) ->
         await here.is_in(state_machine.FORWARDING)
 
 
-async def test_a_server_that_speaks_no_websocket_is_named() -> None:
+async def test_server_without_websocket_support_is_reported() -> None:
     async with FakeRemote() as remote, gateway() as here:
         here.begin([f"ws://127.0.0.1:{remote.port}"])
         await here.until(lambda: "WebSocket: no WebSocket" in here.text.getvalue(), "the reason")

@@ -61,7 +61,7 @@ async def test_unchanged_uplinks_are_not_interrupted(tmp_path: Path) -> None:
         await here.stop()
 
 
-async def test_a_pause_is_remembered(tmp_path: Path) -> None:
+async def test_pause_survives_a_restart(tmp_path: Path) -> None:
     async with FakeRemote() as remote:
         here = Site(tmp_path)
         here.uplinks.apply([row(remote, "one")], here.now())
@@ -78,14 +78,14 @@ async def test_a_pause_is_remembered(tmp_path: Path) -> None:
         await again.stop()
 
 
-async def test_unknown_uplink_name(tmp_path: Path) -> None:
+async def test_command_for_an_unknown_uplink_is_refused(tmp_path: Path) -> None:
     here = Site(tmp_path)
     for name in ("x", None, 5):
         with pytest.raises(CommandError, match="no uplink is configured"):
             here.uplinks.command("uplink_pause", {"name": name})
 
 
-async def test_disabled_certificate_verification_is_warned_of(tmp_path: Path) -> None:
+async def test_disabled_certificate_verification_logs_a_warning(tmp_path: Path) -> None:
     here = Site(tmp_path)
     rules = [{"direction": "out", "filter": "t/#"}]
     here.uplinks.apply(

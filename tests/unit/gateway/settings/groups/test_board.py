@@ -9,13 +9,13 @@ from gateway.settings.table import TABLE, SettingsError, Sources, load
 from gateway.system.boards import board, names
 
 
-def test_every_default_of_a_board_is_a_setting_that_takes_it() -> None:
+def test_every_board_default_is_a_valid_value_of_an_existing_setting() -> None:
     for name in names():
         for _, key, value in defaults_of(name):
             assert TABLE[key].kind.parse(value) is not None, (name, key)
 
 
-def test_the_board_is_the_weakest_source(tmp_path: Path) -> None:
+def test_board_defaults_have_the_lowest_precedence(tmp_path: Path) -> None:
     file = tmp_path / "forebay.toml"
     file.write_text('board = "pi-zero-2w"\n')
     settings = load(Sources(file), {})
@@ -31,20 +31,20 @@ def test_the_board_is_the_weakest_source(tmp_path: Path) -> None:
     assert settings.store_cache_bytes == 8 << 20
 
 
-def test_none_leaves_the_usual_defaults() -> None:
+def test_board_none_keeps_the_standard_defaults() -> None:
     settings = load(Sources(sets=("board=none",)), {})
     assert settings.on_board == "none"
     assert settings.store_max_bytes == 1 << 30
     assert settings.store_commit_interval_ms == 0
 
 
-def test_auto_detects_this_machine(tmp_path: Path) -> None:
+def test_board_auto_detects_the_current_machine(tmp_path: Path) -> None:
     settings = load(Sources(options=(("data_dir", str(tmp_path)),)), {})
     assert settings.on_board == found(tmp_path)
     assert settings.on_board == "none" or board(settings.on_board)
 
 
-def test_unknown_board_gives_one_line() -> None:
+def test_unknown_board_gives_a_one_line_error() -> None:
     with pytest.raises(SettingsError, match=r'^FOREBAY_BOARD: board = "cray": expected one of "auto", "none", "bea'):
         load(Sources(), {"FOREBAY_BOARD": "cray"})
 

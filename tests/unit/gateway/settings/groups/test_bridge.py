@@ -8,13 +8,13 @@ def test_the_bridge_is_on_unless_it_is_switched_off() -> None:
     assert not load(Sources(sets=("bridge.enabled=false",)), {}).limits().bridge
 
 
-def test_each_setting_is_a_limit_of_the_core() -> None:
+def test_each_bridge_setting_is_passed_to_the_core_limits() -> None:
     sets = ("bridge.elide=true", "bridge.death_timestamp=true", "bridge.command_expiry=5s")
     limits = load(Sources(sets=sets), {}).limits()
     assert (limits.bridge_elide, limits.bridge_death_time, limits.command_expiry_ms) == (True, True, 5000)
 
 
-def test_writes_are_deferred_for_a_single_collector_unless_the_owner_decides() -> None:
+def test_writes_are_deferred_for_a_single_collector_unless_set_explicitly() -> None:
     for text, expected in (("auto", (False, True)), ("true", (True, True)), ("false", (False, False))):
         limits = load(Sources(sets=(f"bridge.elide={text}",)), {}).limits()
         assert (limits.bridge_elide, limits.bridge_elide_single) == expected

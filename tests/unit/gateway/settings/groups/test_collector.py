@@ -8,7 +8,7 @@ from gateway.settings.table import SettingsError, Sources, load
 ROW = '[{ name = "h", client_id = "h-*", product = "factry", topics = ["a/#", "$share/g/b"] }]'
 
 
-def test_read_and_shown_alike() -> None:
+def test_collector_rows_survive_formatting_and_parsing() -> None:
     kind = Collectors()
     rules = kind.parse(kind.from_text(ROW))
     assert rules == [CollectorRule("h", "h-*", "factry", ("a/#", "$share/g/b"))]
@@ -25,6 +25,6 @@ def test_read_and_shown_alike() -> None:
         '[{ name = "h", more = 1 }]', '[{ name = "h" }, { name = "h" }]', '[{ name = "h", topics = "a" }]',
     ],
 )  # fmt: skip
-def test_invalid_rows_give_one_line(text: str) -> None:
+def test_invalid_rows_give_a_one_line_error(text: str) -> None:
     with pytest.raises(SettingsError, match=r"--set: collector = .*: expected tables with name"):
         load(Sources(None, (f"collector={text}",)), {})

@@ -15,7 +15,7 @@ def test_default_engine_is_the_local_log() -> None:
     assert settings.application_log_capture == ["#"]
 
 
-def test_lists_come_as_text_too() -> None:
+def test_list_settings_can_be_given_as_text() -> None:
     settings = loaded(
         "application_log.engine=nats", "application_log.capture=plant/#, +/alarm",
         "application_log.nats.servers=nats://10.0.0.1:4222,tls://n2.plant:4222",
@@ -43,7 +43,7 @@ def test_lists_come_as_text_too() -> None:
         ("application_log.engine_user=a b", "expected a user name, or none"),
     ],
 )
-def test_a_wrong_value_is_named(given: str, expected: str) -> None:
+def test_error_names_the_invalid_setting_without_leaking_secrets(given: str, expected: str) -> None:
     with pytest.raises(SettingsError) as e:
         loaded(given)
     assert given.split("=")[0] in str(e.value)

@@ -21,6 +21,6 @@ def test_https_needs_a_certificate(tmp_path: Path) -> None:
         load(Sources(sets=("http.listen_tls=127.0.0.1:8443",)), {})
 
 
-def test_metrics_need_a_login_and_no_cookie_is_for_all() -> None:
+def test_metrics_require_a_login_by_default() -> None:
     settings = load(Sources(), {})
     assert (settings.http_login, settings.http_metrics_open, settings.http_session_metrics) == ("auto", False, 100)

@@ -7,7 +7,7 @@ import pytest
 from gateway.settings.table import SettingsError, Sources, load
 
 
-def test_values_from_a_file(tmp_path: Path) -> None:
+def test_kafka_settings_are_read_from_a_file(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text(
         '[application_log]\nengine = "kafka"\n[application_log.kafka]\nservers = ["k1:9092", "[::1]:9093"]\n'
@@ -20,13 +20,13 @@ def test_values_from_a_file(tmp_path: Path) -> None:
     assert (settings.application_log_kafka_pack, settings.application_log_kafka_replication) == (50, 3)
 
 
-def test_by_default_the_pack_is_as_large_as_with_tbmq() -> None:
+def test_default_kafka_pack_size_matches_tbmq() -> None:
     settings = load(Sources(), {})
     assert settings.application_log_engine == "sqlite"
     assert (settings.application_log_kafka_pack, settings.application_log_kafka_replication) == (200, 0)
 
 
-def test_variables_of_tbmq() -> None:
+def test_tbmq_environment_variables_are_accepted() -> None:
     settings = load(Sources(), {"TB_KAFKA_SERVERS": "k1:9092, k2:9092", "TB_KAFKA_PREFIX": "a_b-c."})
     assert settings.application_log_kafka_servers == ["k1:9092", "k2:9092"]
     assert settings.application_log_kafka_prefix == "a_b-c."
@@ -49,6 +49,6 @@ def test_variables_of_tbmq() -> None:
         ("mechanism", "plane"),
     ],
 )
-def test_invalid_values_are_named(key: str, value: str) -> None:
+def test_error_names_the_invalid_kafka_setting(key: str, value: str) -> None:
     with pytest.raises(SettingsError, match=rf"application_log\.kafka\.{key}"):
         load(Sources(sets=(f"application_log.kafka.{key}={value}",)), {})

@@ -45,7 +45,7 @@ EMQX = {
 }
 
 
-def test_names_variables_and_defaults_are_those_of_tbmq() -> None:
+def test_setting_names_variables_and_defaults_match_tbmq() -> None:
     inherited = {field.name for field in dataclasses.fields(SecuritySettings)}
     of_class = [field for field in dataclasses.fields(OutboundSettings) if field.name not in inherited]
     fields = {field.metadata["entry"].name for field in of_class}
@@ -57,7 +57,7 @@ def test_names_variables_and_defaults_are_those_of_tbmq() -> None:
 
 
 @pytest.mark.parametrize("name", TBMQ)
-def test_each_is_taken_by_key_and_by_both_variables(name: str, tmp_path: Path) -> None:
+def test_each_setting_is_accepted_by_key_and_by_both_environment_variables(name: str, tmp_path: Path) -> None:
     entry = TABLE[name]
     variable, default = TBMQ[name]
     value: object = not default if isinstance(default, bool) else 77
@@ -77,14 +77,14 @@ def test_each_is_taken_by_key_and_by_both_variables(name: str, tmp_path: Path) -
         load(Sources(), {variable: "maybe"})
 
 
-def test_a_yml_of_tables_is_the_same(tmp_path: Path) -> None:
+def test_nested_tbmq_keys_can_be_written_as_toml_tables(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text("[mqtt.persistent-session.device.persisted-messages]\nwrite-and-flush = false\nlimit = 10000\n")
     limits = load(Sources(path), {}).limits()
     assert (limits.device_write_and_flush, limits.device_limit) == (False, 10_000)
 
 
-def test_client_types_by_file_and_by_text(tmp_path: Path) -> None:
+def test_client_types_are_read_from_the_file_and_the_environment(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text(
         '[[client_type]]\nclient_id = "c-*"\ntype = "application"\n[[client_type]]\nusername = "u"\ntype = "DEVICE"\n'
@@ -95,7 +95,7 @@ def test_client_types_by_file_and_by_text(tmp_path: Path) -> None:
     assert load(Sources(), {"FOREBAY_CLIENT_TYPE": text}).limits().client_types == rules
 
 
-def test_priorities_by_file_and_by_text(tmp_path: Path) -> None:
+def test_priorities_are_read_from_the_file_and_the_environment(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text('[mqtt.mqueue_priorities]\n"plant/+/alarm" = 200\n"a.b/c" = 1\n')
     rows = [("plant/+/alarm", 200), ("a.b/c", 1)]
@@ -106,7 +106,7 @@ def test_priorities_by_file_and_by_text(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("value", ["0", "256", "true", "2.5", '"x"'])
-def test_a_wrong_priority_is_named_with_its_topic(tmp_path: Path, value: str) -> None:
+def test_error_for_an_invalid_priority_names_its_topic(tmp_path: Path, value: str) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text(f'[mqtt.mqueue_priorities]\n"fine" = 7\n"a/b" = {value}\n')
     said = (
@@ -117,7 +117,7 @@ def test_a_wrong_priority_is_named_with_its_topic(tmp_path: Path, value: str) ->
 
 
 @pytest.mark.parametrize("filter", ["a/#/b", "a+", "$share/g/t", ""])
-def test_invalid_filter_is_named(filter: str) -> None:
+def test_error_names_the_invalid_priority_filter(filter: str) -> None:
     with pytest.raises(
         SettingsError, match=re.escape(f'--set: mqtt.mqueue_priorities."{filter}" = 3: expected a table')
     ):
@@ -125,7 +125,7 @@ def test_invalid_filter_is_named(filter: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["disabled", "a", "a="])
-def test_other_text_is_no_table(text: str) -> None:
+def test_malformed_priorities_text_is_refused(text: str) -> None:
     with pytest.raises(SettingsError, match=r"^--set: mqtt\.mqueue_priorities"):
         load(Sources(sets=(f"mqtt.mqueue_priorities={text}",)), {})
 

@@ -15,7 +15,7 @@ def loaded(folder: Path, text: str) -> Settings:
 
 
 @pytest.mark.parametrize("keys", ["", 'primary_host = "h"\nhistory = "in_order"\nnodes = ["Plant", "Yard/crane"]'])
-def test_a_sparkplug_uplink_needs_no_rules_and_is_shown_as_it_was_given(tmp_path: Path, keys: str) -> None:
+def test_sparkplug_uplink_needs_no_rules_and_survives_a_toml_round_trip(tmp_path: Path, keys: str) -> None:
     settings = loaded(tmp_path, UPLINK + keys)
     ((row, sparkplug),) = settings.sparkplug_uplinks
     assert (row.rules, sparkplug.replay_window_ms) == ((), 120_000)
@@ -41,7 +41,7 @@ def test_errors_name_their_cause(tmp_path: Path, text: str, error: str) -> None:
         loaded(tmp_path, text)
 
 
-def test_an_unlimited_rate_is_an_explicit_choice() -> None:
+def test_unlimited_rate_must_be_set_explicitly() -> None:
     row = {"name": "wan", "addresses": ["mqtt://127.0.0.1"], "sparkplug": {}}
     unset, chosen = parsed(row, ""), parsed({**row, "max_rate": "unlimited"}, "")
     assert (unset.sparkplug.unlimited, chosen.sparkplug.unlimited) == (False, True)

@@ -10,7 +10,7 @@ from tests.support.process.harness import REPO
 from tests.support.process.security_table import markdown
 
 
-def test_rules_come_from_file_environment_and_set(tmp_path: Path) -> None:
+def test_acl_rules_are_read_from_the_file_environment_and_set_option(tmp_path: Path) -> None:
     path = tmp_path / "f.toml"
     path.write_text('[[acl]]\nallow = "read"\ntopic = "a/#"\n')
     assert load(Sources(path), {}).acl == [Rule(True, READ, "a/#")]
@@ -24,14 +24,14 @@ def test_rules_come_from_file_environment_and_set(tmp_path: Path) -> None:
     assert list(as_toml(settings, ["acl"])) == ['acl = [{ deny = "read", topic = "c", role = "x" }]']
 
 
-def test_a_bad_rule_is_named(tmp_path: Path) -> None:
+def test_error_names_the_invalid_acl_rule(tmp_path: Path) -> None:
     path = tmp_path / "f.toml"
     path.write_text('[[acl]]\npermit = "read"\ntopic = "a/#"\n')
     with pytest.raises(SettingsError, match=r"f\.toml: acl = .*permit.*: expected tables with allow or deny"):
         load(Sources(path), {})
 
 
-def test_tbmq_names_of_rate_limits() -> None:
+def test_tbmq_rate_limit_variables_are_accepted() -> None:
     settings = load(
         Sources(),
         {"MQTT_INCOMING_RATE_LIMITS_ENABLED": "true", "MQTT_INCOMING_RATE_LIMITS_CLIENT_CONFIG": "7:1"},
@@ -55,7 +55,7 @@ def test_tbmq_names_of_rate_limits() -> None:
         (("tls.crl=x.pem",), 'tls.crl = "x.pem": expected tls.client_ca as well'),
     ],
 )
-def test_conflicting_settings(sets: tuple[str, ...], message: str) -> None:
+def test_conflicting_settings_are_refused(sets: tuple[str, ...], message: str) -> None:
     with pytest.raises(SettingsError) as caught:
         load(Sources(sets=sets), {})
     assert message in str(caught.value)

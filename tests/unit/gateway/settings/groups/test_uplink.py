@@ -28,7 +28,7 @@ def error_of(*rows: object) -> str:
     return message.removeprefix("--set: ")
 
 
-def test_the_defaults() -> None:
+def test_omitted_uplink_keys_get_their_defaults() -> None:
     assert load(Sources(), {}).uplink == []
     row = given(ROW)[0]
     assert (row.version, row.keep_alive_s, row.session_expiry_s, row.heartbeat_ms) == (5, 30, 604_800, 30_000)
@@ -44,7 +44,7 @@ def test_every_key_is_a_field_and_has_help() -> None:
         assert field.help.endswith(".")
 
 
-def test_in_the_file(tmp_path: Path) -> None:
+def test_uplinks_are_read_from_the_settings_file(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text(
         """
@@ -106,17 +106,17 @@ def test_in_the_file(tmp_path: Path) -> None:
         ({"dead_letter": "a/#"}, 'uplink.plant.dead_letter = "a/#": expected a topic without wildcards'),
     ],
 )
-def test_invalid_uplink_gives_one_line(keys: dict[str, object], message: str) -> None:
+def test_invalid_uplink_gives_a_one_line_error(keys: dict[str, object], message: str) -> None:
     assert error_of(ROW | keys).startswith(message)
 
 
-def test_names_are_told_apart() -> None:
+def test_uplink_names_must_be_unique() -> None:
     assert error_of(ROW, ROW).startswith('uplink[2].name = "plant": expected a unique name')
     assert error_of("x").startswith('uplink[1] = "x": expected tables with name')
     assert len(given(ROW, ROW | {"name": "other"})) == 2
 
 
-def test_one_way_rules_that_meet_are_refused_on_3_1_1_and_others_are_not() -> None:
+def test_overlapping_in_and_out_rules_are_refused_only_on_mqtt_3_1_1() -> None:
     out, back = {"direction": "out", "filter": "a/#"}, {"direction": "in", "filter": "+/b"}
     assert "out a/# and in +/b" in error_of(ROW | {"version": "3.1.1", "rules": [out, back]})
     apart = {"direction": "in", "filter": "b/#"}
@@ -125,13 +125,13 @@ def test_one_way_rules_that_meet_are_refused_on_3_1_1_and_others_are_not() -> No
 
 
 @pytest.mark.parametrize("text", ["uplink={", 'uplink="geheim"', 'uplinks=[{"password": "geheim"}]'])
-def test_text_that_is_no_list_shows_no_secret(text: str) -> None:
+def test_error_for_malformed_uplink_text_does_not_show_the_password(text: str) -> None:
     with pytest.raises(SettingsError) as caught:
         load(Sources(sets=(text,)), {})
     assert "password" not in text or "geheim" not in str(caught.value)
 
 
-def test_two_uplinks_to_one_broker_are_two_clients() -> None:
+def test_two_uplinks_to_one_broker_need_different_client_ids() -> None:
     error = error_of(ROW | {"client_id": "gw"}, ROW | {"name": "other", "client_id": "gw"})
     assert (
         error == 'uplink.other.client_id = "gw": expected a different client id from plant, which uses the same broker'
@@ -139,7 +139,7 @@ def test_two_uplinks_to_one_broker_are_two_clients() -> None:
     given(ROW | {"client_id": "gw"}, ROW | {"name": "other", "client_id": "gw", "addresses": ["mqtt://b.example"]})
 
 
-def test_rules_of_two_uplinks_to_one_broker_must_not_meet_by_3_1_1() -> None:
+def test_two_3_1_1_uplinks_to_one_broker_must_not_have_looping_rules() -> None:
     back = ROW | {"name": "back", "rules": [RULE | {"direction": "in"}]}
     given(ROW, back)
     for rows in ((ROW | {"version": "3.1.1"}, back), (ROW, back | {"version": "3.1.1"})):
@@ -150,10 +150,10 @@ def test_rules_of_two_uplinks_to_one_broker_must_not_meet_by_3_1_1() -> None:
 
 @pytest.mark.parametrize("key", ["dead_letter", "heartbeat_topic", "status_topic"])
 @pytest.mark.parametrize("topic", ["$share/g/t", "$delayed/5/t", "a/+", "#"])
-def test_invalid_topics(key: str, topic: str) -> None:
+def test_invalid_uplink_topics_are_refused(key: str, topic: str) -> None:
     assert f'uplink.plant.{key} = "{topic}": expected a topic without wildcards' in error_of(ROW | {key: topic})
 
 
 @pytest.mark.parametrize("key", ["local_prefix", "remote_prefix"])
-def test_a_prefix_makes_no_shared_subscription(key: str) -> None:
+def test_rule_prefix_cannot_create_a_shared_subscription(key: str) -> None:
     assert f"rules[1].{key}" in error_of(ROW | {"rules": [RULE | {key: "$share/g/"}]})

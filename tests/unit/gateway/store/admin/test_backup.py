@@ -26,7 +26,7 @@ def test_a_backup_is_private_and_holds_database_and_files(data: Path, tmp_path: 
     assert sorted(path.name for path in tmp_path.iterdir()) == ["backup", "data"], "nothing else is left"
 
 
-def test_consistent_while_the_database_is_written(data: Path, tmp_path: Path) -> None:
+def test_backup_is_consistent_while_the_database_is_written(data: Path, tmp_path: Path) -> None:
     filler = sqlite3.connect(data / DATABASE, isolation_level=None)
     filler.execute("PRAGMA journal_mode = WAL")
     filler.execute("CREATE TABLE filler (n INTEGER, data BLOB)")
@@ -49,7 +49,7 @@ def test_consistent_while_the_database_is_written(data: Path, tmp_path: Path) ->
     found.close()
 
 
-def test_settings_that_change_while_the_database_is_copied(
+def test_backup_is_valid_if_a_file_changes_during_the_database_copy(
     data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     add = tarfile.TarFile.addfile
@@ -63,7 +63,7 @@ def test_settings_that_change_while_the_database_is_copied(
     assert manifest.members["files/0-passwd"].bytes == len("someone:hash\n")
 
 
-def test_a_flipped_byte_is_found(data: Path, tmp_path: Path) -> None:
+def test_backup_check_detects_a_flipped_byte(data: Path, tmp_path: Path) -> None:
     target = tmp_path / "backup"
     taken(data, target)
     content = bytearray(target.read_bytes())
@@ -74,7 +74,7 @@ def test_a_flipped_byte_is_found(data: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("what", ["the database", "the settings", "another tar", "a pipe", "a link to nowhere"])
-def test_overwrites_only_a_backup(data: Path, tmp_path: Path, what: str) -> None:
+def test_backup_refuses_to_overwrite_a_file_that_is_not_a_backup(data: Path, tmp_path: Path, what: str) -> None:
     target = tmp_path / "target"
     if what == "the database":
         target = data / DATABASE
@@ -110,7 +110,7 @@ def test_overwrites_a_truncated_backup_of_another_version(data: Path, tmp_path: 
 
 
 @pytest.mark.parametrize("path", ["../../x", "x", "", "/x\\u0000", "/x\\ud800", "deep", "endless"])
-def test_a_manifest_that_was_tampered_with(data: Path, tmp_path: Path, path: str) -> None:
+def test_tampered_manifest_is_rejected(data: Path, tmp_path: Path, path: str) -> None:
     taken(data, tmp_path / "backup")
     changes = {"deep": lambda _: "[" * 100_000, "endless": lambda text: text.replace('"format": 2', '"format": 1e999')}
     with_manifest(tmp_path / "backup", changes.get(path, lambda text: text.replace(str(data / "passwd"), path)))
@@ -118,7 +118,7 @@ def test_a_manifest_that_was_tampered_with(data: Path, tmp_path: Path, path: str
         check(tmp_path / "backup")
 
 
-def test_a_member_that_is_a_link_to_itself(data: Path, tmp_path: Path) -> None:
+def test_archive_member_that_links_to_itself_is_rejected(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     with tarfile.open(tmp_path / "backup") as tar:
         (manifest := tar.extractfile("manifest.json"))
@@ -133,7 +133,7 @@ def test_a_member_that_is_a_link_to_itself(data: Path, tmp_path: Path) -> None:
         check(tmp_path / "backup")
 
 
-def test_a_member_larger_than_any_file(data: Path, tmp_path: Path) -> None:
+def test_archive_member_with_an_impossible_size_is_rejected(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     with tarfile.open(tmp_path / "backup") as tar:
         entry = tar.getmember(DATABASE)
@@ -159,7 +159,7 @@ def test_other_tar_is_not_a_backup(tmp_path: Path) -> None:
         check(tmp_path / "other")
 
 
-def test_backup_of_a_newer_version(data: Path, tmp_path: Path) -> None:
+def test_backup_refuses_a_database_from_a_newer_version(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "good")
     with_meta(data / DATABASE, KEY_MIN_READER, SCHEMA + 1)
     with pytest.raises(VersionError, match=f"newer version .*supports {SCHEMA}"):
@@ -172,12 +172,14 @@ def test_no_backup_without_a_database(tmp_path: Path) -> None:
         take(tmp_path, {}, tmp_path / "backup", "", "", quiet)
 
 
-def test_full_disk_gives_one_line(data: Path, tmp_path: Path) -> None:
+def test_unwritable_target_raises_a_backup_error(data: Path, tmp_path: Path) -> None:
     with pytest.raises(BackupError, match="nowhere"):
         taken(data, tmp_path / "nowhere" / "backup")
 
 
-def test_does_not_fill_the_disk_of_the_store(data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_backup_refuses_to_fill_the_disk_of_the_store(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     free = 2 * (data / DATABASE).stat().st_size
     monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((1, 1, 10 * free, free, free, 0, 0, 0, 0, 255)))
     with pytest.raises(BackupError, match="write it to another disk"):

@@ -40,7 +40,7 @@ def test_reads_a_session_a_group_and_priority_queues(tmp_path: Path) -> None:
     assert told == sorted(told) and (told[0], told[-1]) == (0, 100)
 
 
-def test_no_such_queue_and_no_database(tmp_path: Path) -> None:
+def test_unknown_queue_and_missing_or_damaged_database_are_errors(tmp_path: Path) -> None:
     with pytest.raises(QueueError, match="there is no database"):
         list(waiting(tmp_path / DATABASE, "x"))
     with Broker(tmp_path / "data"):
@@ -52,7 +52,7 @@ def test_no_such_queue_and_no_database(tmp_path: Path) -> None:
         list(waiting(tmp_path / DATABASE, "x"))
 
 
-def test_messages_that_a_queue_passed_over_are_shown(opened, path: Path) -> None:
+def test_messages_skipped_by_a_queue_are_still_listed(opened, path: Path) -> None:
     batch, state = segment(1, [b"1", b"2", b"3", b"4"]), SessionState()
     state.cursor = 9
     batch.sessions, batch.cursors = [(1, "c", 0, 60, 0)], {1: pack_state(state)}

@@ -27,7 +27,7 @@ def contents(folder: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file() and path.name != "forebay.lock"}
 
 
-def test_restored_to_where_it_came_from(data: Path, tmp_path: Path) -> None:
+def test_backup_is_restored_to_its_original_location(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     with_meta(data / DATABASE, "later", 1)
     (data / "passwd").write_text("later\n")
@@ -44,7 +44,7 @@ def test_restored_to_where_it_came_from(data: Path, tmp_path: Path) -> None:
     opened.close()
 
 
-def test_the_database_alone(data: Path, tmp_path: Path) -> None:
+def test_database_can_be_restored_without_the_other_files(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     (data / "passwd").unlink()
     restore(tmp_path / "backup", tmp_path / "new", "old", False, files=False)
@@ -52,7 +52,7 @@ def test_the_database_alone(data: Path, tmp_path: Path) -> None:
     assert (tmp_path / "new" / DATABASE).exists()
 
 
-def test_without_another_folder_the_database_goes_to_where_it_was(data: Path, tmp_path: Path) -> None:
+def test_restore_defaults_to_the_original_data_folder(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     data.rename(tmp_path / "lost")
     restore(tmp_path / "backup", None, "old", False)
@@ -82,7 +82,7 @@ def test_old_write_ahead_log_is_not_applied_to_the_restored_database(data: Path,
     assert [path.read_bytes() for path in data.glob("*.damaged-*-wal")] == [b"of another database"]
 
 
-def test_refused_while_a_gateway_runs(data: Path, tmp_path: Path) -> None:
+def test_restore_is_refused_while_a_gateway_runs(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     lock = DirectoryLock(data / "forebay.lock")
     with pytest.raises(StoreError, match="in use"):
@@ -91,7 +91,7 @@ def test_refused_while_a_gateway_runs(data: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("left", [0, 10, 511, 700, 2000, 20_000])
-def test_a_cut_file_is_refused_and_changes_nothing(data: Path, tmp_path: Path, left: int) -> None:
+def test_truncated_backup_is_refused_and_changes_nothing(data: Path, tmp_path: Path, left: int) -> None:
     target = tmp_path / "backup"
     taken(data, target)
     whole = target.read_bytes()
@@ -105,7 +105,9 @@ def test_a_cut_file_is_refused_and_changes_nothing(data: Path, tmp_path: Path, l
     }
 
 
-def test_a_version_too_old_for_it_restores_nothing(data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_backup_that_needs_a_newer_version_is_not_restored(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     taken(data, tmp_path / "backup")
     monkeypatch.setattr(backup, "SCHEMA", 2)
     before = {path: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
@@ -123,7 +125,7 @@ def test_a_newer_schema_that_this_version_can_read_is_restored(data: Path, tmp_p
     Opened(tmp_path / "new" / DATABASE).close()
 
 
-def test_a_file_that_cannot_be_swapped_leaves_all_as_it_was(data: Path, tmp_path: Path) -> None:
+def test_failure_to_replace_one_file_leaves_all_files_unchanged(data: Path, tmp_path: Path) -> None:
     (data / LONG).touch()
     take(data, {path: path for path in (data / "passwd", data / LONG)}, tmp_path / "backup", "", "", quiet)
     with_meta(data / DATABASE, "later", 1)
@@ -168,7 +170,7 @@ def test_kill_at_any_step_leaves_the_old_or_new_database(
         assert old.execute("SELECT count(*) FROM meta WHERE key = 'later'").fetchone() == (1,)
 
 
-def test_where_there_are_no_links_the_old_files_are_renamed(
+def test_old_files_are_renamed_if_hard_links_are_unsupported(
     data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refused(*_: object, **__: object) -> None:
@@ -181,7 +183,7 @@ def test_where_there_are_no_links_the_old_files_are_renamed(
     assert [(data / name).read_text() for name in ("passwd", "passwd.old")] == ["someone:hash\n", "later"]
 
 
-def test_refused_while_the_old_database_is_open(data: Path, tmp_path: Path) -> None:
+def test_restore_is_refused_while_the_old_database_is_open(data: Path, tmp_path: Path) -> None:
     taken(data, tmp_path / "backup")
     with closing(sqlite3.connect(data / DATABASE)) as other:
         other.execute("PRAGMA journal_mode = WAL")
@@ -191,7 +193,7 @@ def test_refused_while_the_old_database_is_open(data: Path, tmp_path: Path) -> N
     restore(tmp_path / "backup", None, "old", True)
 
 
-def test_a_damaged_database_goes_aside_with_its_log(data: Path, tmp_path: Path) -> None:
+def test_damaged_database_is_moved_aside_with_its_write_ahead_log(data: Path, tmp_path: Path) -> None:
     (data / LONG).touch()
     take(data, {data / LONG: data / LONG}, tmp_path / "backup", "", "", quiet)
     with closing(sqlite3.connect(data / DATABASE)) as gateway:
@@ -214,7 +216,7 @@ def test_a_damaged_database_goes_aside_with_its_log(data: Path, tmp_path: Path) 
     opened.close()
 
 
-def test_one_file_that_two_paths_lead_to(data: Path, tmp_path: Path) -> None:
+def test_file_backed_up_under_two_paths_is_restored_to_both(data: Path, tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(data)
     paths = [data / "passwd", tmp_path / "link" / "passwd"]
     take(data, {path: path for path in paths}, tmp_path / "backup", "", "", quiet)
@@ -227,7 +229,7 @@ def test_one_file_that_two_paths_lead_to(data: Path, tmp_path: Path) -> None:
     assert [path.read_text() for path in paths] == ["someone:hash\n"] * 2, "a machine without the link has both"
 
 
-def test_a_link_stays_a_link(data: Path, tmp_path: Path) -> None:
+def test_restore_preserves_symbolic_links(data: Path, tmp_path: Path) -> None:
     """certbot uses such links, and renews the files behind them."""
     (data / "passwd").rename(tmp_path / "behind")
     (data / "passwd").symlink_to(tmp_path / "behind")

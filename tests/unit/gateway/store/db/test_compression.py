@@ -11,7 +11,7 @@ from gateway.store.db.parity import parity_of, repair
 from tests.unit.gateway.store.plant import reading
 
 
-def test_short_and_incompressible_data_is_left_alone() -> None:
+def test_short_or_incompressible_data_is_not_compressed() -> None:
     for data in (bytes(100), b"\0" + random.Random(1).randbytes(5000)):
         assert Compressor().compress(data) is None
         assert unseal(*Compressor().seal(data)) == data
@@ -25,7 +25,7 @@ def test_decompression_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert Compressor().compress(bytes(100_001)) is None
 
 
-def test_a_cut_frame_or_another_dictionary_gives_nothing() -> None:
+def test_truncated_frame_or_wrong_dictionary_fails_to_decompress() -> None:
     right, wrong = dictionary_of(reading(1)), dictionary_of(reading(1).swapcase())
     packed = Compressor(right).compress(reading(3))
     assert packed is not None and decompress(packed, right) == reading(3)
@@ -33,7 +33,7 @@ def test_a_cut_frame_or_another_dictionary_gives_nothing() -> None:
 
 
 @pytest.mark.parametrize("size", [20, 255, 256, 1001])
-def test_parity_repairs_a_short_run_anywhere(size: int) -> None:
+def test_parity_repairs_a_short_run_of_bad_bytes_at_any_offset(size: int) -> None:
     chance = random.Random(size)
     data = chance.randbytes(size)
     parity = parity_of(data)

@@ -9,7 +9,7 @@ from gateway.store.db.connection import connect, is_corrupt, is_damage, one_line
 
 
 @pytest.mark.parametrize(("durability", "level"), [("fsync", 2), ("os", 1)])
-def test_a_connection_syncs_as_promised(tmp_path: Path, durability: str, level: int) -> None:
+def test_connection_pragmas_match_the_durability_setting(tmp_path: Path, durability: str, level: int) -> None:
     connection = connect(tmp_path / "a.db", durability, 1 << 20)
     for pragma, value in (
         ("synchronous", level), ("journal_mode", "wal"), ("auto_vacuum", 2), ("page_size", 4096),
@@ -26,7 +26,7 @@ def failure(code: int, text: str = "no\nway") -> sqlite3.Error:
     return error
 
 
-def test_corruption_is_told_from_other_errors() -> None:
+def test_corruption_is_distinguished_from_other_errors() -> None:
     damage = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CORRUPT_INDEX)
     trouble = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_BUSY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY,
                sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_READ)  # fmt: skip
@@ -37,7 +37,7 @@ def test_corruption_is_told_from_other_errors() -> None:
     assert not is_corrupt(failure(sqlite3.SQLITE_IOERR_READ))
 
 
-def test_a_reason_is_one_line_and_names_the_kind() -> None:
+def test_error_description_is_one_line_and_names_the_error_type() -> None:
     assert one_line(failure(sqlite3.SQLITE_FULL)) == "disk full: no way"
     assert one_line(failure(sqlite3.SQLITE_CORRUPT)) == "database damaged: no way"
     assert one_line(failure(sqlite3.SQLITE_IOERR_FSYNC)) == "no way (SQLITE_X)"

@@ -101,7 +101,7 @@ def test_every_way_to_read_the_store_agrees_with_its_commits(store: Opened, path
                 assert after.read(*ids) == model.read_now(ids)
 
 
-def test_a_small_commit_writes_one_page_and_sqlite_takes_them_together(store: Opened, path: Path) -> None:
+def test_small_commits_write_one_page_and_reach_sqlite_in_batches(store: Opened, path: Path) -> None:
     commit(store, *map(readings, range(1, 2001)))  # the first dictionaries
     before = store.store.stats().bytes_written
     commit(store, *map(readings, range(2001, 5001)))
@@ -113,7 +113,7 @@ def test_a_small_commit_writes_one_page_and_sqlite_takes_them_together(store: Op
     assert not journal_of(path).exists() and query(path, "SELECT count(*) FROM segment") == [(5000,)]
 
 
-def test_a_destroyed_record_costs_only_its_messages(store: Opened, path: Path) -> None:
+def test_destroyed_journal_record_loses_only_its_messages(store: Opened, path: Path) -> None:
     fifth = readings(5)
     fifth.sessions, fifth.subscriptions = [(2, "new", 0, 60, 0)], [(2, "t", 1, 0)]
     fifth.retained = retained(5, range(3)).retained
@@ -129,7 +129,7 @@ def test_a_destroyed_record_costs_only_its_messages(store: Opened, path: Path) -
     assert len(list(copy.parent.glob("*.damaged-*.journal"))) == 1
 
 
-def test_a_run_of_destroyed_records_is_counted(store: Opened, path: Path) -> None:
+def test_consecutive_destroyed_records_are_counted(store: Opened, path: Path) -> None:
     commit(store, *(readings(id, 2) for id in IDS))
     copy = crashed(path)
     overwrite(journal_of(copy), 1, os.urandom(5 * PAGE))
@@ -137,7 +137,7 @@ def test_a_run_of_destroyed_records_is_counted(store: Opened, path: Path) -> Non
         assert [row[0] for row in after.snapshot.segments] == list(range(4, 11)) and damaged(after.snapshot) == 6
 
 
-def test_a_destroyed_last_record_is_a_torn_write(store: Opened, path: Path) -> None:
+def test_destroyed_last_record_is_treated_as_a_torn_write(store: Opened, path: Path) -> None:
     commit(store, *map(readings, IDS))
     copy = crashed(path)
     overwrite(journal_of(copy), 11, bytes(64))
@@ -167,7 +167,9 @@ def replace_by_a_copy(file: Path) -> None:
         replace_by_a_copy,
     ],
 )
-def test_no_commit_goes_to_a_journal_that_is_gone(store: Opened, path: Path, harm: Callable[[Path], object]) -> None:
+def test_commits_are_never_written_to_a_journal_that_was_removed(
+    store: Opened, path: Path, harm: Callable[[Path], object]
+) -> None:
     commit(store, readings(1))
     store.store.call(lambda: harm(journal_of(path)))
     commit(store, readings(2))
@@ -200,7 +202,7 @@ def test_backups_and_exports_report_a_damaged_journal(
     assert said in backup[0] and said in export[0]
 
 
-def test_a_restored_database_never_takes_the_journal_of_the_one_it_replaces(store: Opened, path: Path) -> None:
+def test_restored_database_ignores_the_journal_of_the_replaced_one(store: Opened, path: Path) -> None:
     commit(store, readings(1))
     take(path.parent, {}, path.with_name("backup"), "", "", lambda *_: None)
     commit(store, readings(2))
@@ -214,7 +216,9 @@ def test_a_restored_database_never_takes_the_journal_of_the_one_it_replaces(stor
         assert len(after.snapshot.segments) == 1 and "another database" in after.snapshot.damage[0]
 
 
-def test_a_failed_journal_write_goes_to_sqlite(store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commit_falls_back_to_sqlite_if_the_journal_write_fails(
+    store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     commit(store, readings(1))
     with monkeypatch.context() as patch:
         patch.setattr(os, "pwrite", lambda *_: 0)
@@ -236,7 +240,7 @@ def test_records_stay_while_a_reader_blocks_the_checkpoint(store: Opened, path: 
         assert after.read(*range(1, 101)) == [(id, readings(id).records) for id in range(1, 101)]
 
 
-def test_starts_on_a_full_disk(store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_store_starts_on_a_full_disk(store: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(*_: object) -> None:
         error = sqlite3.OperationalError("database or disk is full")
         error.sqlite_errorcode = sqlite3.SQLITE_FULL
@@ -251,7 +255,7 @@ def test_starts_on_a_full_disk(store: Opened, path: Path, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("table", ["dictionary", "dictionary_copy", "meta", "meta_copy", "counter"])
-def test_no_message_depends_on_one_page_of_another_table(store: Opened, path: Path, table: str) -> None:
+def test_damaged_page_of_another_table_loses_no_message(store: Opened, path: Path, table: str) -> None:
     ids = range(1, 101)
     commit(store, *map(readings, ids))
     copy = crashed(path)
@@ -262,7 +266,7 @@ def test_no_message_depends_on_one_page_of_another_table(store: Opened, path: Pa
         assert "set aside" in after.snapshot.damage[0] and not damaged(after.snapshot)
 
 
-def test_no_leaf_holds_more_than_its_share_and_its_loss_is_counted(store: Opened, path: Path) -> None:
+def test_loss_from_one_damaged_leaf_page_is_bounded_and_counted(store: Opened, path: Path) -> None:
     chance, sizes = random.Random(1), {}
     for id in range(1, 121):
         size = chance.choice([100, 9000, 50_000, 120_000, 300_000])
@@ -280,7 +284,7 @@ def test_no_leaf_holds_more_than_its_share_and_its_loss_is_counted(store: Opened
             assert len(lost) == 1 or sum(sizes[id] for id in lost) <= BLOCK_LOSS_BYTES
 
 
-def test_a_page_costs_only_its_share_of_large_retained_and_delayed_messages(store: Opened, path: Path) -> None:
+def test_damaged_page_loses_a_bounded_part_of_retained_and_delayed_messages(store: Opened, path: Path) -> None:
     chance, sizes = random.Random(1), {}
     for number in range(1, 25):
         batch, size = Batch(number), chance.choice([20_000, 33_000, 70_000, 140_000, 300_000])
@@ -299,7 +303,7 @@ def test_a_page_costs_only_its_share_of_large_retained_and_delayed_messages(stor
             assert len(lost) == 1 or sum(sizes[key] for key in lost) <= BLOCK_LOSS_BYTES
 
 
-def test_a_large_commit_that_only_the_write_ahead_log_had_is_counted(store: Opened, path: Path) -> None:
+def test_loss_of_a_large_commit_in_the_write_ahead_log_is_counted(store: Opened, path: Path) -> None:
     with closing(sqlite3.connect(path, isolation_level=None)) as reader:  # such as a backup
         reader.execute("BEGIN")
         reader.execute("SELECT * FROM meta").fetchall()

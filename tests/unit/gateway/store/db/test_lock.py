@@ -20,7 +20,7 @@ sys.stdin.read()
 """
 
 
-def test_another_process_is_named_and_its_death_frees_the_lock(tmp_path: Path) -> None:
+def test_lock_error_names_the_holder_and_its_exit_frees_the_lock(tmp_path: Path) -> None:
     path = tmp_path / "forebay.lock"
     with subprocess.Popen(
         [sys.executable, "-c", HOLD, str(path)],

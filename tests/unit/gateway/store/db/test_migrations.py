@@ -108,7 +108,7 @@ def test_create_leaves_an_existing_database_alone(path: Path) -> None:
     assert sorted(found.name for found in path.parent.iterdir()) == [path.name]
 
 
-def test_create_leaves_errors_to_the_start(path: Path) -> None:
+def test_create_ignores_errors_so_that_startup_reports_them(path: Path) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     lock = DirectoryLock(path.parent / "forebay.lock")
     create(path)

@@ -23,7 +23,7 @@ def test_rows_round_trip() -> None:
         rows[3]
 
 
-def test_large_rows_are_read_each_time_they_are_asked_for() -> None:
+def test_large_rows_are_reread_on_each_access() -> None:
     connection = sqlite3.connect(":memory:")
     connection.execute("CREATE TABLE bridge (key TEXT PRIMARY KEY, data BLOB)")
     connection.executemany("INSERT INTO bridge VALUES (?, ?)", [("b", b"2"), ("a", b"1"), ("c", b"3")])

@@ -10,7 +10,7 @@ from tests.unit.gateway.store.opened import Opened
 Open = Callable[..., Opened]
 
 
-def test_a_blob_that_fails_its_checksum_is_left_out_and_named(opened: Open, path: Path) -> None:
+def test_blob_with_a_bad_checksum_is_skipped_and_reported(opened: Open, path: Path) -> None:
     one, batch = opened(), Batch(1)
     batch.segment_id, batch.segment_last, batch.targets = 50, 59, b"t" * 80
     batch.cursors = {5: b"c" * 200, 6: b"d"}

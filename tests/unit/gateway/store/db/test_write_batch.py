@@ -70,7 +70,7 @@ def test_every_change_of_a_table_is_looked_up_by_its_key(connection: sqlite3.Con
     assert not any("SCAN subscription" in row[3] for row in plan), plan
 
 
-def test_a_statement_that_fails_half_way_leaves_nothing(connection: sqlite3.Connection) -> None:
+def test_statement_that_fails_midway_is_rolled_back(connection: sqlite3.Connection) -> None:
     connection.execute("CREATE TRIGGER stop BEFORE INSERT ON meta BEGIN SELECT raise(ABORT, 'stop'); END")
     with pytest.raises(sqlite3.IntegrityError):
         write_plain(connection, batch_of(5))
@@ -84,7 +84,9 @@ def test_a_statement_that_fails_half_way_leaves_nothing(connection: sqlite3.Conn
     [("sessions", "session"), ("cursors", "cursor"), ("subscriptions", "subscription"), ("retained", "retained"),
      ("wills", "will"), ("bridge", "bridge"), ("delayed", "delayed"), ("counters", "counter")],
 )  # fmt: skip
-def test_any_one_kind_of_row_goes_along_with_the_log(connection: sqlite3.Connection, field: str, table: str) -> None:
+def test_each_row_type_is_committed_together_with_the_log_segment(
+    connection: sqlite3.Connection, field: str, table: str
+) -> None:
     batch = Batch(1)
     batch.segment_id = 1
     setattr(batch, field, getattr(batch_of(6), field))
@@ -92,7 +94,7 @@ def test_any_one_kind_of_row_goes_along_with_the_log(connection: sqlite3.Connect
     assert connection.execute(f"SELECT count(*) FROM segment, {table}").fetchone()[0] > 0
 
 
-def test_a_session_may_end_in_a_commit_of_its_own(connection: sqlite3.Connection) -> None:
+def test_commit_can_contain_only_a_session_deletion(connection: sqlite3.Connection) -> None:
     write_plain(connection, batch_of(2))
     batch = Batch(2)
     batch.gone = [1]
@@ -100,7 +102,7 @@ def test_a_session_may_end_in_a_commit_of_its_own(connection: sqlite3.Connection
     assert connection.execute("SELECT sid FROM session").fetchall() == [(2,)]
 
 
-def test_a_commit_of_the_log_alone_takes_the_short_way(connection: sqlite3.Connection) -> None:
+def test_commit_with_only_a_log_segment_uses_the_fast_path(connection: sqlite3.Connection) -> None:
     write_plain(connection, batch_of(1))
     batch = Batch(2)
     batch.segment_id, batch.records, batch.dead_segments = 2, b"new", [1]
@@ -111,12 +113,12 @@ def test_a_commit_of_the_log_alone_takes_the_short_way(connection: sqlite3.Conne
     assert connection.execute("SELECT id, records FROM segment").fetchall() == [(2, b"new")]
 
 
-def test_an_empty_batch_is_a_commit_too(connection: sqlite3.Connection) -> None:
+def test_empty_batch_can_be_committed(connection: sqlite3.Connection) -> None:
     write_plain(connection, Batch(1))
     assert connection.execute("SELECT count(*) FROM segment").fetchone() == (0,)
 
 
-def test_blobs_are_cut_out_of_the_packed_one_exactly(connection: sqlite3.Connection) -> None:
+def test_blobs_are_sliced_exactly_from_the_concatenated_blob(connection: sqlite3.Connection) -> None:
     batch = Batch(1)
     batch.cursors = {1: b"", 2: b"\x00", 3: b"\xff" * 3, 4: b""}
     batch.retained = {"a": b"12", "b": None, "c": b"345"}
@@ -133,7 +135,7 @@ def test_blobs_are_cut_out_of_the_packed_one_exactly(connection: sqlite3.Connect
     assert connection.execute("SELECT id, data FROM delayed").fetchall() == [(2, b"9")]
 
 
-def test_deleting_many_rows_holds_few_of_their_target_lists(connection: sqlite3.Connection) -> None:
+def test_deleting_many_segments_uses_bounded_memory(connection: sqlite3.Connection) -> None:
     ids = list(range(1, 5001))
     with transaction(connection):
         write_batch.insert_segments(connection, [segment_row(id, id, bytes(1000), b"", padded=True) for id in ids])

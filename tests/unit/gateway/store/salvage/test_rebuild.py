@@ -141,7 +141,7 @@ def test_a_database_of_something_else_is_set_aside(opened: Open, path: Path) -> 
     assert len(asides(path)) == 1
 
 
-def test_a_first_page_of_nul_costs_nothing_else(opened: Open, path: Path) -> None:
+def test_zeroed_first_page_loses_no_rows(opened: Open, path: Path) -> None:
     before = filled(opened)
     overwrite(path, 1, bytes(PAGE))
     one = opened()
@@ -152,7 +152,7 @@ def test_a_first_page_of_nul_costs_nothing_else(opened: Open, path: Path) -> Non
     )
 
 
-def test_a_truncated_file_gives_what_lies_before_the_cut(opened: Open, path: Path) -> None:
+def test_truncated_file_keeps_the_rows_before_the_truncation(opened: Open, path: Path) -> None:
     before = filled(opened)
     os.truncate(path, pages_of(path, "segment", "leaf")[SEGMENTS // 2] * PAGE + 100)
     after = opened().snapshot
@@ -165,7 +165,7 @@ def test_a_truncated_file_gives_what_lies_before_the_cut(opened: Open, path: Pat
 
 
 @pytest.mark.parametrize("table", ["session", "cursor", "subscription", "retained", "will", "counter", "segment"])
-def test_a_bad_leaf_in_the_middle_costs_only_its_rows(opened: Open, path: Path, table: str) -> None:
+def test_damaged_leaf_page_loses_only_its_rows(opened: Open, path: Path, table: str) -> None:
     before = filled(opened)
     leaves = pages_of(path, table, "leaf")
     assert len(leaves) >= 3
@@ -183,7 +183,7 @@ def test_a_bad_leaf_in_the_middle_costs_only_its_rows(opened: Open, path: Path, 
         assert {keys[0], keys[-1]} <= kept
 
 
-def test_three_bad_leaves_apart(opened: Open, path: Path) -> None:
+def test_three_separate_damaged_leaf_pages_lose_only_their_rows(opened: Open, path: Path) -> None:
     before = filled(opened)
     leaves = pages_of(path, "subscription", "leaf")
     for leaf in (leaves[1], leaves[len(leaves) // 2], leaves[-2]):
@@ -196,7 +196,7 @@ def test_three_bad_leaves_apart(opened: Open, path: Path) -> None:
 
 
 @pytest.mark.parametrize("table", ["session", "cursor", "segment"])
-def test_a_bad_root_costs_nothing_while_the_leaves_are_there(opened: Open, path: Path, table: str) -> None:
+def test_damaged_root_page_loses_no_rows_if_the_leaves_are_intact(opened: Open, path: Path, table: str) -> None:
     before = filled(opened)
     overwrite(path, pages_of(path, table, "interior")[0], os.urandom(PAGE))
     one = opened()
@@ -207,7 +207,7 @@ def test_a_bad_root_costs_nothing_while_the_leaves_are_there(opened: Open, path:
 
 
 @pytest.mark.parametrize("table", ["subscription", "retained", "will", "counter"])
-def test_a_bad_root_without_a_rowid_costs_the_rows_in_it(opened: Open, path: Path, table: str) -> None:
+def test_damaged_root_of_a_without_rowid_table_loses_only_its_own_rows(opened: Open, path: Path, table: str) -> None:
     before = filled(opened)
     leaves = len(pages_of(path, table, "leaf"))
     overwrite(path, pages_of(path, table, "interior")[0], bytes(PAGE))
@@ -222,7 +222,7 @@ def test_a_bad_root_without_a_rowid_costs_the_rows_in_it(opened: Open, path: Pat
         assert (0, "dropped.damaged", lost) in after.counters
 
 
-def test_first_page_and_roots_at_once(opened: Open, path: Path) -> None:
+def test_no_rows_are_lost_if_the_first_page_and_roots_are_damaged(opened: Open, path: Path) -> None:
     before = filled(opened)
     for page in [pages_of(path, table, "interior")[0] for table in ("session", "cursor", "segment")] + [1]:
         overwrite(path, page, bytes(PAGE))
@@ -232,7 +232,7 @@ def test_first_page_and_roots_at_once(opened: Open, path: Path) -> None:
     assert not beside(path, ".patched").exists()
 
 
-def test_a_deleted_row_stays_deleted(opened: Open, path: Path) -> None:
+def test_salvage_does_not_bring_back_deleted_rows(opened: Open, path: Path) -> None:
     filled(opened)
     one, batch = opened(), Batch(1)
     batch.gone = list(range(100, 600))
@@ -248,7 +248,7 @@ def test_a_deleted_row_stays_deleted(opened: Open, path: Path) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_random_pages_overwritten_never_stop_the_start(opened: Open, path: Path, seed: int) -> None:
+def test_store_starts_after_random_pages_are_overwritten(opened: Open, path: Path, seed: int) -> None:
     before = filled(opened)
     chance = random.Random(seed)
     pages = path.stat().st_size // PAGE
@@ -264,7 +264,7 @@ def test_random_pages_overwritten_never_stop_the_start(opened: Open, path: Path,
     assert len(asides(path)) == 1
 
 
-def test_records_that_are_lost_keep_their_targets(opened: Open, path: Path) -> None:
+def test_segments_with_lost_records_keep_their_target_lists(opened: Open, path: Path) -> None:
     before = filled(opened)
     data = path.read_bytes()
     page = data.index((77).to_bytes(4, "big") * 900) // PAGE + 1  # an overflow page of segment 770
@@ -277,7 +277,7 @@ def test_records_that_are_lost_keep_their_targets(opened: Open, path: Path) -> N
     assert one.store.stats().damaged == 1
 
 
-def test_a_garbage_log_is_set_aside_and_the_rest_opens(opened: Open, path: Path) -> None:
+def test_garbage_write_ahead_log_is_set_aside_and_the_database_opens(opened: Open, path: Path) -> None:
     before = filled(opened)
     beside(path, "-wal").write_bytes(os.urandom(50_000))
     one = opened()
@@ -287,7 +287,7 @@ def test_a_garbage_log_is_set_aside_and_the_rest_opens(opened: Open, path: Path)
     assert [name[-4:] for name in asides(path)] == ["-wal"]
 
 
-def test_a_log_whose_database_was_emptied_is_set_aside(opened: Open, path: Path) -> None:
+def test_write_ahead_log_of_an_emptied_database_is_set_aside(opened: Open, path: Path) -> None:
     one = opened()
     batch = Batch(1)
     batch.meta = {"a": 1}
@@ -322,7 +322,7 @@ def test_a_torn_log_keeps_the_commits_before_the_tear(opened: Open, path: Path) 
     torn.close()
 
 
-def test_a_salvage_cut_off_between_its_renames_is_completed(opened: Open, path: Path) -> None:
+def test_salvage_interrupted_between_its_renames_is_completed(opened: Open, path: Path) -> None:
     before = filled(opened)
     path.rename(beside(path, ".new"))
     create(path)  # as each start does first
@@ -331,7 +331,7 @@ def test_a_salvage_cut_off_between_its_renames_is_completed(opened: Open, path: 
     assert after.damage == ["an interrupted salvage was completed"]
 
 
-def test_a_salvage_cut_off_before_its_renames_starts_anew(opened: Open, path: Path) -> None:
+def test_salvage_interrupted_before_its_renames_is_discarded(opened: Open, path: Path) -> None:
     before = filled(opened)
     beside(path, ".new").write_bytes(b"half")
     after = opened().snapshot
@@ -339,7 +339,7 @@ def test_a_salvage_cut_off_before_its_renames_starts_anew(opened: Open, path: Pa
     assert not beside(path, ".new").exists()
 
 
-def test_two_damages_within_a_second_get_names_of_their_own(opened: Open, path: Path) -> None:
+def test_damaged_files_set_aside_within_a_second_get_unique_names(opened: Open, path: Path) -> None:
     path.parent.mkdir()
     for _ in range(3):
         path.write_bytes(b"garbage" * 1000)

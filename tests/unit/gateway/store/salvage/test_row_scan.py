@@ -7,7 +7,7 @@ from gateway.store.db.migrations import SCHEMA, migrate
 from gateway.store.salvage.row_scan import TABLES, RowCopier, _checked, _compare, _leaps
 
 
-def test_leaps_over_numbers_double() -> None:
+def test_integer_skips_double_in_size() -> None:
     assert list(_leaps(10, "i"))[:5] == [11, 12, 14, 18, 26]
     assert list(_leaps(None, "i"))[:3] == [1, 2, 4]
     assert all(isinstance(leap, int) and 2**62 < leap < 2**63 for leap in _leaps(2**62, "i"))
@@ -37,7 +37,7 @@ def test_row_with_wrong_column_types_is_rejected() -> None:
         assert _checked(row, kinds) is None
 
 
-def test_keys_compare_by_their_common_head() -> None:
+def test_keys_are_compared_by_their_common_prefix() -> None:
     assert _compare((1, b"a"), (1,)) == 0
     assert _compare((1, b"b"), (1, b"a")) == 1
     assert _compare((0, b"b"), (1, b"a")) == -1

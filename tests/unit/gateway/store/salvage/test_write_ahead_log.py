@@ -30,7 +30,7 @@ def crashed(opened: Callable[..., Opened], path: Path) -> Path:
     return shutil.copytree(path.parent, path.parent.with_name("crashed")) / path.name
 
 
-def test_each_destroyed_block_costs_at_most_two_pages_and_is_counted(
+def test_destroyed_block_loses_at_most_two_pages_and_the_loss_is_counted(
     opened: Callable[..., Opened], path: Path, tmp_path: Path
 ) -> None:
     saved = crashed(opened, path)
@@ -46,7 +46,7 @@ def test_each_destroyed_block_costs_at_most_two_pages_and_is_counted(
         assert list(copy.parent.glob("*.damaged-*-wal"))
 
 
-def test_lost_sectors_of_the_last_commit_are_a_torn_write(opened: Callable[..., Opened], path: Path) -> None:
+def test_lost_sectors_of_the_last_commit_are_treated_as_a_torn_write(opened: Callable[..., Opened], path: Path) -> None:
     one = opened()
     assert one.commit(readings(1)) is None
     start = beside(path, "-wal").stat().st_size
@@ -59,7 +59,7 @@ def test_lost_sectors_of_the_last_commit_are_a_torn_write(opened: Callable[..., 
 
 
 @pytest.mark.parametrize("checkpointed", [False, True])
-def test_a_bad_header_alone_costs_nothing(opened: Callable[..., Opened], path: Path, checkpointed: bool) -> None:
+def test_damaged_header_alone_loses_no_data(opened: Callable[..., Opened], path: Path, checkpointed: bool) -> None:
     copy = crashed(opened, path)
     log = beside(copy, "-wal").read_bytes()
     if checkpointed:  # and then a power cut tears the header of the next use

@@ -11,7 +11,7 @@ def series(*values: float) -> Series:
     return made
 
 
-def test_a_line_goes_from_edge_to_edge_and_the_highest_is_near_the_top() -> None:
+def test_line_spans_the_chart_width_and_peaks_near_the_top() -> None:
     made = chart(series(0, 10, 5))
     points = [tuple(map(int, point.split(","))) for point in made.line.split()]
     assert [x for x, _ in points] == [0, WIDTH // 2, WIDTH]
@@ -21,13 +21,13 @@ def test_a_line_goes_from_edge_to_edge_and_the_highest_is_near_the_top() -> None
     assert made.area.startswith(f"0,{HEIGHT} ")
 
 
-def test_nothing_and_only_zeros_and_one_value_can_be_drawn() -> None:
+def test_empty_all_zero_and_single_value_series_can_be_drawn() -> None:
     assert chart(None) == chart(Series()) == EMPTY
     assert chart(series(0, 0)).line == f"0,{HEIGHT - 2} {WIDTH},{HEIGHT - 2}"
     assert chart(series(7)).line == f"0,2 {WIDTH},2"
 
 
-def test_fewer_points_keep_the_peaks() -> None:
+def test_downsampling_preserves_peaks() -> None:
     values = [0.0] * 100
     values[41] = 9.0
     assert len(peaks(values, 30)) == 30

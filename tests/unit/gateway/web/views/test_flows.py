@@ -35,11 +35,11 @@ def report(*findings: dict[str, Any], flow: bool = True) -> dict[str, Any]:
         (report(FINDING), "Messages would be lost in an outage of 8 h 0 min"),
     ],
 )
-def test_the_headline_is_the_answer(given: dict[str, Any], headline: str) -> None:
+def test_headline_summarizes_the_doctor_report(given: dict[str, Any], headline: str) -> None:
     assert flows(given)["headline"] == headline
 
 
-def test_a_finding_says_what_to_set_and_where() -> None:
+def test_finding_names_the_setting_to_change_and_the_machine() -> None:
     (finding,) = flows(report(FINDING))["findings"]
     assert (finding["level"], finding["setting"], finding["machine"]) == (
         "bad",
@@ -55,7 +55,7 @@ def test_a_flow_says_whether_it_is_buffered() -> None:
     assert flow["qos"] == "published at QoS 0/1, delivered at 0"
 
 
-def test_what_is_left_out_is_counted() -> None:
+def test_omitted_findings_and_flows_are_counted() -> None:
     given = report(*[FINDING] * (FINDINGS_MAX + 3))
     given |= {"flows": [FLOW] * (FLOWS_MAX + 5), "flows_left_out": 20}
     found = flows(given)

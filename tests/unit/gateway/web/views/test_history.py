@@ -21,7 +21,7 @@ def test_a_full_series_covers_twice_the_time_and_keeps_the_peaks() -> None:
     assert series.points[50] == 1000.0
 
 
-def test_after_an_hour_the_oldest_goes() -> None:
+def test_points_older_than_an_hour_are_dropped() -> None:
     series = Series()
     for second in range(3 * 3600):
         series.add(float(second), float(second))
@@ -61,7 +61,7 @@ def test_new_broker_process_resets_the_rates() -> None:
     assert history.rates["dropped"] == 0
 
 
-def test_sessions_that_are_gone_make_room() -> None:
+def test_series_of_removed_sessions_are_dropped() -> None:
     history = History()
     history.take(report(sessions=[session(f"old{n}") for n in range(SERIES_MAX)]), 1.0)
     history.take(report(sessions=[session("new")]), 2.0)

@@ -31,7 +31,7 @@ def test_the_tree_has_groups_nodes_and_devices() -> None:
     assert found["groups"][0]["nodes"][0]["devices"] == ["axis"]
 
 
-def test_a_long_list_is_cut() -> None:
+def test_long_node_list_is_truncated() -> None:
     found = nodes.tree([row(f"g/{number}") for number in range(nodes.NODES_MAX + 7)], {}, "")
     assert found["more"] == 7
 

@@ -9,6 +9,6 @@ def test_a_card_shows_the_state_and_the_backlog() -> None:
     assert card(status_row(uplink=None))["name"] == "scada (primary host)"
 
 
-def test_only_data_that_waits_for_a_host_is_a_problem() -> None:
+def test_replay_is_a_problem_only_if_its_backlog_waits_for_a_host() -> None:
     assert problem([status_row(state="replaying", backlog=5), status_row(state="disconnected")]) == ""
     assert "wan (Sparkplug): disconnected" in problem([status_row(state="disconnected", backlog=5)])

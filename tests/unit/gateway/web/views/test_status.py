@@ -25,7 +25,7 @@ def with_store(**more: Any) -> dict[str, Any]:
     return given
 
 
-def test_no_broker_is_bad() -> None:
+def test_unreachable_broker_is_shown_as_an_error() -> None:
     assert status.state(None, "gone") == {"level": "bad", "text": "No broker: gone"}
 
 
@@ -59,13 +59,13 @@ def test_stuck_uplink_is_shown_after_a_delay() -> None:
     assert status.state(given, "")["text"] == "Uplink cloud is not forwarding: stalled"
 
 
-def test_all_delivered_is_shown() -> None:
+def test_empty_queue_is_shown_as_all_delivered() -> None:
     given = with_store()
     given["status"]["queue"]["messages"] = 0
     assert status.state(given, "")["text"] == "All delivered, none lost"
 
 
-def test_the_overview_counts_drops_by_reason_the_most_first() -> None:
+def test_overview_lists_drop_reasons_by_descending_count() -> None:
     given = report()
     found = status.overview(given, taken(given))
     assert [(drop["reason"], drop["since"], drop["count"]) for drop in found["drops"]] == [
@@ -80,7 +80,7 @@ def test_the_overview_counts_drops_by_reason_the_most_first() -> None:
 @pytest.mark.parametrize(
     ("lasts_s", "text"), [(None, None), (90, "1 minute"), (5400, "1.5 hours"), (97_200, "27 hours")]
 )
-def test_how_long_the_buffer_lasts(lasts_s: int | None, text: str | None) -> None:
+def test_overview_shows_the_time_until_the_buffer_is_full(lasts_s: int | None, text: str | None) -> None:
     given = with_store(lasts_s=lasts_s)
     assert status.overview(given, taken(given))["lasts"] == text
 
@@ -121,12 +121,12 @@ def test_sessions_are_listed_up_to_a_limit() -> None:
         ({"connected": False, "expires_in_ms": None}, "never"),
     ],
 )
-def test_when_a_session_ends(more: dict[str, Any], ends: str) -> None:
+def test_session_row_shows_when_the_session_expires(more: dict[str, Any], ends: str) -> None:
     row = status.session_row(session(**more), EMPTY)
     assert row["ends"] == ends
 
 
-def test_how_long_a_queue_takes() -> None:
+def test_session_row_shows_the_estimated_drain_time() -> None:
     assert status.session_row(session(), EMPTY)["eta"] == "empty in 7.0 s"
     assert status.session_row(session(eta_s=None), EMPTY)["eta"] == "no estimate"
     assert status.session_row(session(drained_s=None), EMPTY)["eta"] == ""
@@ -162,7 +162,7 @@ def test_the_newest_line_of_the_log_is_the_first() -> None:
 @pytest.mark.parametrize(
     ("part", "whole", "shown"), [(0, 5, "0 %"), (1, 1000, "< 1 %"), (1, 2, "50 %"), (5, 5, "100 %"), (1, 0, "0 %")]
 )
-def test_percent(part: float, whole: float, shown: str) -> None:
+def test_percentages_are_formatted_for_display(part: float, whole: float, shown: str) -> None:
     assert status.percent(part, whole) == shown
 
 

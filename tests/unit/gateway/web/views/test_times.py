@@ -5,7 +5,7 @@ import re
 from gateway.web.views.times import clock_of
 
 
-def test_a_moment_is_a_date_and_a_time() -> None:
+def test_timestamp_is_formatted_as_date_and_time() -> None:
     assert re.fullmatch(r"2023-11-1[45] \d\d:\d\d:20", clock_of(1_700_000_000_000))
 
 

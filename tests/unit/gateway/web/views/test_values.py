@@ -57,7 +57,7 @@ def test_undecodable_messages_are_counted_and_skipped() -> None:
     assert "/Strokes" in shown(values)
 
 
-def test_many_metrics_and_long_values_are_cut() -> None:
+def test_metric_count_and_value_length_are_truncated() -> None:
     values = NodeValues("g/e")
     metrics = [spb.metric(f"m{number:04}", 1) for number in range(METRICS_MAX + 5)]
     text = spb.chunk(1, b"a") + spb.number(4, 12) + spb.chunk(15, b"x" * 500)

@@ -10,7 +10,7 @@ def made(*rules: Rule) -> Remote:
     return Remote(login(), list(rules), "g1", 8)
 
 
-def test_local_and_remote_topic_names() -> None:
+def test_topics_are_mapped_between_local_and_remote_names() -> None:
     r = made(Rule(OUT, "a/#", "x/", "y/"), Rule(BOTH, "b", "", "z/"), Rule(IN, "c/+"))
     for _ in range(2):
         assert r.name(b"x/a/1") == b"y/a/1"
@@ -21,7 +21,7 @@ def test_local_and_remote_topic_names() -> None:
     assert r.local("y/a/1") == ""
 
 
-def test_no_topic_becomes_longer_than_it_may_be() -> None:
+def test_mapped_topic_never_exceeds_the_maximum_topic_length() -> None:
     r = made(Rule(OUT, "#", "", "p" * 10))
     assert r.name(b"t" * 65_525) == b"p" * 10 + b"t" * 65_525
     assert r.name(b"t" * 65_526) == b""

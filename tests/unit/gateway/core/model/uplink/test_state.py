@@ -14,13 +14,13 @@ def test_refusals_are_counted_by_session_and_reason() -> None:
     assert links.refused == {"$uplink/one": {0x87: 2, 0x97: 1}, "$uplink/other": {0x99: 1}}
 
 
-def test_a_heartbeat_is_an_event() -> None:
+def test_returned_heartbeat_creates_an_event() -> None:
     links = Uplinks()
     links.heartbeat_returned(Login("one", "there:1883", "id"), b"7")
     (event,) = links.events
     assert (event.kind, event.uplink, event.data) == (BEAT, "one", b"7")
 
 
-def test_a_message_is_dead_before_its_copy_is_made() -> None:
+def test_new_dead_letter_has_no_message_copy_yet() -> None:
     d = Delivery(Message(b"t", b"", 1, False), 1, False, None, None)
     assert DeadLetter(Session(1, "s"), d, "refused", "0x87").copy is None

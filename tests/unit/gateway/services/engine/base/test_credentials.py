@@ -9,11 +9,11 @@ from gateway.services.engine.base.credentials import Files, Login
 from gateway.services.engine.base.protocol import EngineRefused
 
 
-def test_no_credentials() -> None:
+def test_no_credential_settings_give_an_empty_login() -> None:
     assert Files()() == Login()
 
 
-def test_files_are_read_each_time(tmp_path: Path) -> None:
+def test_credential_files_are_reread_on_each_login(tmp_path: Path) -> None:
     secret = tmp_path / "password"
     files = Files(user="u", password=secret)
     for word in ("one", "two"):
@@ -21,7 +21,7 @@ def test_files_are_read_each_time(tmp_path: Path) -> None:
         assert files()[:2] == ("u", word)
 
 
-def test_tls(tmp_path: Path) -> None:
+def test_tls_context_is_built_from_the_ca_and_certificate_files(tmp_path: Path) -> None:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
     own = authority.issue_cert("gateway")

@@ -20,7 +20,7 @@ def test_offset_advances_only_over_consecutive_acknowledgements() -> None:
     assert (given_.end, len(given_)) == (17, 0)
 
 
-def test_positions_of_another_cursor_settle_nothing() -> None:
+def test_positions_of_another_cursor_acknowledge_nothing() -> None:
     given_ = Uncommitted(100)
     assert given_.add(5) == 100
     for position in (0, 1, 99, 101):
@@ -29,7 +29,7 @@ def test_positions_of_another_cursor_settle_nothing() -> None:
 
 
 @given(st.lists(st.integers(1, 5), min_size=1, max_size=30), st.randoms())
-def test_acknowledgements_in_any_order(steps: list[int], chance: object) -> None:
+def test_offset_is_correct_for_any_acknowledgement_order(steps: list[int], chance: object) -> None:
     given_ = Uncommitted(7)
     offsets: list[int] = []
     at = 0

@@ -12,7 +12,7 @@ from gateway.services.engine.kafka.options import KafkaOptions
     ("user", "tls", "protocol"),
     [("", False, "PLAINTEXT"), ("", True, "SSL"), ("u", False, "SASL_PLAINTEXT"), ("u", True, "SASL_SSL")],
 )
-def test_connection_options(user: str, tls: bool, protocol: str) -> None:
+def test_connection_options_include_tls_and_sasl_only_if_configured(user: str, tls: bool, protocol: str) -> None:
     context = ssl.create_default_context() if tls else None
     login = Login(user, "p", context)
     told = KafkaOptions(servers=["k:9092"], mechanism="SCRAM-SHA-512", login=lambda: login).link()
@@ -44,17 +44,17 @@ def test_size_limits_fit_every_publish(packet: int) -> None:
     assert options.topic_settings()["max.message.bytes"] == str(options.record_bytes)
 
 
-def test_retention_is_that_of_the_application_log() -> None:
+def test_topic_retention_follows_the_application_log_settings() -> None:
     told = KafkaOptions(servers=["k:9092"], retention_ms=604_800_000, retention_bytes=1_048_576_000).topic_settings()
     assert (told["retention.ms"], told["retention.bytes"]) == ("604800000", "1048576000")
     assert KafkaOptions(servers=["k:9092"]).topic_settings()["retention.ms"] == "-1"
 
 
 @pytest.mark.parametrize(("replication", "quorum"), [(0, None), (1, None), (2, None), (3, "2"), (5, "2")])
-def test_three_replicas_need_two_in_sync(replication: int, quorum: str | None) -> None:
+def test_three_replicas_require_two_in_sync_replicas(replication: int, quorum: str | None) -> None:
     assert KafkaOptions(servers=[], replication=replication).topic_settings().get("min.insync.replicas") == quorum
 
 
-def test_a_segment_holds_the_largest_message() -> None:
+def test_segment_size_is_at_least_the_maximum_message_size() -> None:
     settings = KafkaOptions(servers=[], packet_bytes=100_000_000).topic_settings()
     assert int(settings["segment.bytes"]) >= int(settings["max.message.bytes"]) > 100_000_000

@@ -15,23 +15,23 @@ DIGESTS = {
 }
 
 
-def test_letters_and_digits_stay_as_they_are() -> None:
+def test_alphanumeric_client_id_is_used_unchanged_in_topic_and_group() -> None:
     assert topic_of("Historian7") == "tbmq.msg.app.Historian7"
     assert group_of("Historian7") == "application-persisted-msg-consumer-group-Historian7"
 
 
 @pytest.mark.parametrize("client_id", DIGESTS)
-def test_any_other_client_id_is_hashed_in_the_topic_but_not_in_the_group(client_id: str) -> None:
+def test_non_alphanumeric_client_id_is_hashed_in_the_topic_but_not_the_group(client_id: str) -> None:
     assert topic_of(client_id) == f"tbmq.msg.app.{DIGESTS[client_id]}"
     assert group_of(client_id) == f"application-persisted-msg-consumer-group-{client_id}"
 
 
 @pytest.mark.parametrize("client_id", ["a\n", "\na", "", "ä", "a b", "a.b", "a_b", "١"])
-def test_only_ascii_letters_and_digits_count(client_id: str) -> None:
+def test_client_id_with_non_ascii_letters_or_digits_is_hashed(client_id: str) -> None:
     assert re.fullmatch(r"tbmq\.msg\.app\.[0-9a-f]{64}", topic_of(client_id))
 
 
-def test_a_prefix_stands_before_both() -> None:
+def test_prefix_is_prepended_to_topic_and_group_names() -> None:
     assert topic_of("app", "plant1.") == "plant1.tbmq.msg.app.app"
     assert group_of("app", "plant1.") == "plant1.application-persisted-msg-consumer-group-app"
 
@@ -43,7 +43,7 @@ def test_a_client_id_that_is_too_long_for_a_topic_is_hashed_too() -> None:
 
 
 @given(st.text(max_size=300), st.text(alphabet="aZ0._-", max_size=172))
-def test_every_name_is_one_that_kafka_takes(client_id: str, prefix: str) -> None:
+def test_every_topic_name_is_valid_for_kafka(client_id: str, prefix: str) -> None:
     assert re.fullmatch(r"[a-zA-Z0-9._-]{1,249}", topic_of(client_id, prefix))
 
 

@@ -15,24 +15,24 @@ TOPICS = st.text(st.characters(exclude_characters="+#\0", exclude_categories=["C
         Record, TOPICS, st.binary(), st.integers(0, 2), st.booleans(), st.binary(), st.just(0) | st.integers(1, 2**63)
     )
 )
-def test_record_round_trip(record: Record) -> None:
+def test_record_survives_packing_and_unpacking(record: Record) -> None:
     key, value, headers = pack(record)
     assert unpack(key, value, headers) == record
 
 
-def test_other_consumers_find_topic_and_payload_as_they_are() -> None:
+def test_kafka_key_and_value_are_the_unchanged_mqtt_topic_and_payload() -> None:
     key, value, headers = pack(Record("line/ü", b"\x00payload", 1, False, b"", 0))
     assert (key, value) == ("line/ü".encode(), b"\x00payload")
     assert headers == [(HEADER, b"\x01")]
 
 
-def test_a_payload_that_was_compacted_away_is_an_empty_one() -> None:
+def test_null_kafka_value_is_read_as_an_empty_payload() -> None:
     found = unpack(b"a", None, [(HEADER, b"\x01")])
     assert found is not None
     assert found.payload == b""
 
 
-def test_headers_of_others_do_not_matter() -> None:
+def test_unknown_kafka_headers_are_ignored() -> None:
     assert unpack(b"a", b"", [("x", b"y"), (HEADER, b"\x01"), ("z", b"")]) is not None
 
 
@@ -53,13 +53,15 @@ def test_headers_of_others_do_not_matter() -> None:
         (b"a\0", [(HEADER, b"\x01")]),
     ],
 )
-def test_foreign_records_are_recognised(key: bytes | None, headers: list[tuple[str, bytes]]) -> None:
+def test_records_from_other_producers_unpack_to_none(key: bytes | None, headers: list[tuple[str, bytes]]) -> None:
     assert unpack(key, b"", headers) is None
 
 
 @given(
     st.none() | st.binary(), st.none() | st.binary(), st.lists(st.tuples(st.sampled_from([HEADER, "x"]), st.binary()))
 )
-def test_nothing_raises(key: bytes | None, value: bytes | None, headers: list[tuple[str, bytes]]) -> None:
+def test_unpacking_arbitrary_input_never_raises(
+    key: bytes | None, value: bytes | None, headers: list[tuple[str, bytes]]
+) -> None:
     found = unpack(key, value, headers)
     assert found is None or 0 <= found.qos <= 2

@@ -63,7 +63,9 @@ async def test_another_gateway_resumes_after_the_acknowledged_messages(
         await cursor.read(10, 1)
 
 
-async def test_new_consumer_starts_at_the_end_or_earliest(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_new_consumer_starts_at_the_end_or_at_the_earliest_message(
+    engines: tuple[NatsEngine, NatsEngine],
+) -> None:
     here, _ = engines
     await put(here, 1, 3)
     late = await here.open("late", ["#"], False, False)
@@ -73,7 +75,9 @@ async def test_new_consumer_starts_at_the_end_or_earliest(engines: tuple[NatsEng
     assert [n for _, n in await got(early, 4)] == [1, 2, 3, 4]
 
 
-async def test_declared_consumer_gets_messages_from_before_it_is_opened(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_declared_consumer_gets_messages_appended_before_it_is_opened(
+    engines: tuple[NatsEngine, NatsEngine],
+) -> None:
     here, there = engines
     await here.declare("a", ["plant/#"], False)
     await put(here, 1, 3)
@@ -81,7 +85,7 @@ async def test_declared_consumer_gets_messages_from_before_it_is_opened(engines:
     assert [n for _, n in await got(await there.open("a", ["plant/#"], False, False), 3)] == [1, 2, 3]
 
 
-async def test_fresh_and_forgotten_consumers_have_no_backlog(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_reset_and_deleted_consumers_have_no_backlog(engines: tuple[NatsEngine, NatsEngine]) -> None:
     here, there = engines
     await here.declare("a", ["#"], False)
     await put(here, 1, 3)
@@ -95,7 +99,9 @@ async def test_fresh_and_forgotten_consumers_have_no_backlog(engines: tuple[Nats
     assert await here._consumers.of("a") == []
 
 
-async def test_previous_filters_stay_until_narrowed(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_consumer_keeps_its_previous_filters_until_they_are_narrowed(
+    engines: tuple[NatsEngine, NatsEngine],
+) -> None:
     here, there = engines
     await here.declare("a", ["x", "y"], False)
     cursor = await there.open("a", ["x"], False, False)
@@ -152,7 +158,7 @@ def test_consumer_names_are_valid() -> None:
     assert all(char.isalnum() or char in "-_" for char in base("a/b c.*>"))
 
 
-def test_foreign_consumers_are_parsed_defensively() -> None:
+def test_malformed_consumer_info_from_the_server_is_tolerated() -> None:
     assert floor({"ack_floor": {"stream_seq": 7}, "config": {}}) == 7
     assert floor({"ack_floor": {"stream_seq": 0}, "config": {"opt_start_seq": 5}}) == 4
     assert filters_of({"config": {}}) == []
@@ -160,7 +166,7 @@ def test_foreign_consumers_are_parsed_defensively() -> None:
     assert filters_of({"config": {"metadata": {"filters": '["a", 1]'}}}) == ["a"]
 
 
-async def test_reopening_skips_out_of_order_acknowledgements(
+async def test_reopened_consumer_skips_messages_acknowledged_out_of_order(
     engines: tuple[NatsEngine, NatsEngine],
 ) -> None:
     here, _ = engines

@@ -80,7 +80,7 @@ async def test_retried_record_is_not_stored_twice(server: NatsServer) -> None:
             assert (await engine.stats())["messages"] == 8
 
 
-async def test_two_gateways_append_at_once_each_in_its_order(server: NatsServer) -> None:
+async def test_concurrent_appends_from_two_gateways_keep_their_own_order(server: NatsServer) -> None:
     with server:
         async with connected(server) as one, connected(server) as other:
             await asyncio.gather(
@@ -102,7 +102,7 @@ async def test_full_stream_refuses_and_reports_what_it_stored(server: NatsServer
             assert (await engine.stats())["messages"] == kept[-1]
 
 
-async def test_messages_acknowledged_by_all_are_deleted(server: NatsServer) -> None:
+async def test_messages_acknowledged_by_all_consumers_are_deleted(server: NatsServer) -> None:
     with server:
         async with connected(server) as engine:
             await engine.declare("slow", ["#"], False)
@@ -119,7 +119,7 @@ async def test_messages_acknowledged_by_all_are_deleted(server: NatsServer) -> N
             assert (await engine.stats())["messages"] == 10 - len(entries)
 
 
-async def test_lost_connection_is_reported_and_reconnects(server: NatsServer) -> None:
+async def test_lost_connection_is_reported_and_the_engine_can_reconnect(server: NatsServer) -> None:
     ended = asyncio.Event()
     with server:
         engine = NatsEngine(options(server), ended.set)
@@ -152,7 +152,7 @@ async def test_more_replicas_than_there_are_servers_are_refused(server: NatsServ
         await NatsEngine(options(server, replicas=3), lambda: None).connect()
 
 
-async def test_a_server_that_is_too_old_is_refused_by_name(tmp_path: Path) -> None:
+async def test_outdated_server_is_refused_with_its_version_in_the_error(tmp_path: Path) -> None:
     binary, why = old_nats_binary(tmp_path)
     if not binary:
         pytest.skip(why)
@@ -189,10 +189,10 @@ async def test_credentials_file_is_read_at_each_connection(tmp_path: Path) -> No
         Record("t", b"", 1, True, b"", 7),
     ],
 )
-def test_metadata_round_trip(one: Record) -> None:
+def test_record_metadata_survives_encoding_and_decoding(one: Record) -> None:
     assert described("t", one.payload, describe(one)) == one
 
 
-def test_foreign_message_is_read_as_plain() -> None:
+def test_message_with_missing_or_invalid_metadata_is_read_with_defaults() -> None:
     assert described("t", b"p", "q=x;e=soon;p=###;z") == Record("t", b"p", 0, False, b"", 0)
     assert described("t", b"p", "") == Record("t", b"p", 1, False, b"", 0)

@@ -35,13 +35,13 @@ def saying(answer: object) -> Iterator[str]:
         server.server_close()
 
 
-async def test_the_worst_of_all_servers_counts() -> None:
+async def test_sync_is_reported_as_always_only_if_every_server_syncs_always() -> None:
     with saying({"config": {"sync_always": True}}) as good, saying({"config": {"sync_interval": 120}}) as bad:
         assert await syncs([good]) == "always"
         assert await syncs([good, bad]) == "not always"
 
 
-async def test_missing_sync_setting_is_unknown() -> None:
+async def test_sync_status_is_unknown_if_the_setting_cannot_be_read() -> None:
     assert await syncs([]) == "unknown"
     assert await syncs([f"http://127.0.0.1:{free_port()}"]) == "unknown"
     with saying({"config": None}) as odd:
@@ -50,7 +50,7 @@ async def test_missing_sync_setting_is_unknown() -> None:
         assert await syncs([deep, text]) == "unknown"
 
 
-async def test_non_http_server_is_unknown() -> None:
+async def test_sync_status_is_unknown_for_a_non_http_server() -> None:
     async def talk(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"220 mail\r\n")
         writer.close()

@@ -40,7 +40,7 @@ def heard(pattern: str, name: str) -> bool:
 
 
 @given(TOPICS)
-def test_topic_round_trip(name: str) -> None:
+def test_topic_survives_conversion_to_a_subject_and_back(name: str) -> None:
     made = subject("LOG", name)
     assert topic("LOG", made) == name
 
@@ -54,7 +54,7 @@ def test_subjects_are_valid_for_nats(name: str) -> None:
 
 
 @given(TOPICS, TOPICS)
-def test_two_topics_have_two_subjects(first: str, second: str) -> None:
+def test_different_topics_map_to_different_subjects(first: str, second: str) -> None:
     assert (subject("LOG", first) == subject("LOG", second)) == (first == second)
 
 
@@ -75,19 +75,19 @@ def test_overlong_topics_get_unique_subjects() -> None:
 
 
 @given(st.lists(FILTERS, min_size=1, max_size=6), SMALL_TOPICS)
-def test_subjects_cover_the_filter(filters: list[str], name: str) -> None:
+def test_subjects_of_a_filter_match_every_topic_that_the_filter_matches(filters: list[str], name: str) -> None:
     made = cover("LOG", filters)
     if any(matches(one, name) for one in filters):
         assert any(heard(one, subject("LOG", name)) for one in made)
 
 
 @given(st.lists(FILTERS, min_size=1, max_size=6))
-def test_no_two_subjects_of_a_consumer_collide(filters: list[str]) -> None:
+def test_subjects_of_one_consumer_never_overlap(filters: list[str]) -> None:
     made = cover("LOG", filters)
     assert not any(collide(one, other) for at, one in enumerate(made) for other in made[at + 1 :])
 
 
-def test_filters_that_share_nothing_stay_as_narrow_as_they_are() -> None:
+def test_disjoint_filters_are_not_widened() -> None:
     assert cover("LOG", ["a/b", "c/+"]) == ["LOG.%long.>", "LOG.a.b", "LOG.c.*"]
     assert cover("LOG", ["a/#", "a/b"]) == ["LOG.%long.>", "LOG.a", "LOG.a.>"]
     assert cover("LOG", ["#"]) == ["LOG.>"]

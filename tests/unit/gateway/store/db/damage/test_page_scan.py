@@ -29,7 +29,7 @@ def database(tmp_path: Path) -> tuple[Path, int]:
     return path, root
 
 
-def test_every_row_is_met_once_and_no_deleted_one(database: tuple[Path, int]) -> None:
+def test_scan_finds_every_live_row_once_and_no_deleted_row(database: tuple[Path, int]) -> None:
     path, root = database
     with path.open("r+b") as file:
         file.seek((root - 1) * 4096)
@@ -41,7 +41,7 @@ def test_every_row_is_met_once_and_no_deleted_one(database: tuple[Path, int]) ->
     assert sorted(found) == [*range(1000), *range(2000, ROWS)]
 
 
-def test_a_bad_page_of_the_map_costs_what_it_describes(database: tuple[Path, int]) -> None:
+def test_damaged_pointer_map_page_loses_the_leaves_it_lists(database: tuple[Path, int]) -> None:
     path, root = database
     with path.open("r+b") as file:
         assert len(_parents(file, path.stat().st_size // 4096)) > 819
