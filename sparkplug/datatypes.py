@@ -103,7 +103,7 @@ def _signed(datatype: DataType, bits: int) -> Callable[[int], int]:
 
 
 def _int64_of_int(raw: int) -> int:
-    """An Int64 in the 32 bits of int_value comes from a sender whose integers are signed."""
+    """Read an Int64 from the 32 bits of int_value, as sent by a peer whose integers are signed."""
     return raw - (1 << 32) if raw & 0x80000000 else raw
 
 

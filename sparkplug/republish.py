@@ -293,7 +293,7 @@ class Republisher:
         return self._nodes[id]
 
     def _follow(self, topic: Topic, data: bytes, now: int, new: bool) -> None:
-        """Name the following data by this birth. After a reconnect, the stream may go back to before later ones."""
+        """Use this birth for the following data. After a reconnect, the stream may rewind to before later births."""
         epochs = self._nodes[topic.id].epochs
         if not new and all(birth.data != data for birth in epochs):
             self._birth(None, topic, data, now, None, False)
@@ -383,7 +383,9 @@ class Republisher:
         self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, sequence: Sequence,
         in_order: bool,
     ) -> list[Output]:  # fmt: skip
-        """``in_order``: it belongs to the last birth in the stream. Otherwise, all births that may apply must agree."""
+        """Handle a data message. With ``in_order``, it belongs to the last birth in the stream. Otherwise all candidate
+        births must agree.
+        """
         node = self._node(topic.id)
         rivals: list[Source] = []
         if in_order:

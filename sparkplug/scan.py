@@ -166,7 +166,7 @@ class Scan:
         return True
 
     def _number(self, end: i64) -> i64:
-        """A varint of at most ten bytes; -1 when it is cut off or longer."""
+        """Read a varint of at most ten bytes; return -1 if it is truncated or longer."""
         data = self._data
         value: i64 = 0
         shift: i64 = 0

@@ -62,7 +62,7 @@ class Topic:
 @final
 @dataclass(frozen=True, slots=True)
 class StateTopic:
-    """A topic where a host says whether it is online; ``legacy`` is the form of 2.2."""
+    """A topic on which a host publishes whether it is online; ``legacy`` marks the Sparkplug 2.2 form."""
 
     host: str
     legacy: bool = False

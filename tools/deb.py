@@ -163,7 +163,7 @@ def _release_suffix() -> str:
 
 
 def _cross_compiler(architecture: str) -> tuple[str, tuple[str, str]]:
-    """Return the program and its Debian packages."""
+    """Return the cross compiler's name and its Debian packages."""
     machine = MACHINES[architecture]
     return f"{machine}-linux-gnu-gcc", (f"gcc-{machine.replace('_', '-')}-linux-gnu", f"libc6-dev-{architecture}-cross")
 
@@ -278,7 +278,7 @@ def _wheel(python: Path, target: Target, interpreted: bool) -> Path:
 
 
 def _environment(tree: Path, debian: str, python: Path, wheel: Path, target: Target) -> None:
-    """The folder /opt/forebay: a virtual environment without pip."""
+    """Build /opt/forebay, a virtual environment without pip."""
     home = tree / PREFIX
     version = _version_of(debian)
     site = home / "lib" / f"python{version}" / "site-packages"

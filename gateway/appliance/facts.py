@@ -1,4 +1,4 @@
-"""Read the image's identity and the initrd's findings about the disk and the data partition."""
+"""Read the image's identity, and the state of the disk and the data partition as detected by the initrd."""
 
 import json
 from dataclasses import dataclass
@@ -16,7 +16,9 @@ READ_ONLY: Final = "read-only"
 @final
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Devices are paths, ``slot`` is "a" or "b", and ``data_state`` is a constant above or "absent"."""
+    """The boot state that the initrd detected. Devices are paths, ``slot`` is "a" or "b", and ``data_state`` is a
+    constant above or "absent".
+    """
 
     disk: str
     slot: str
@@ -35,7 +37,7 @@ class Facts:
 
 
 def parse(text: str) -> Facts:
-    """Raises ValueError with the missing keys."""
+    """Parse the initrd's boot state. Raises ValueError with the missing keys."""
     found = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
     names = {name: name.upper() for name in Facts.__dataclass_fields__}
     missing = [key for key in names.values() if key not in found]

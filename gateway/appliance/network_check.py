@@ -19,7 +19,7 @@ _WIFI_FILE: Final = "data/appliance/wifi/wpa_supplicant-wlan0.conf"
 
 
 class Link(NamedTuple):
-    """``ip`` is the IPv4 address if there is one, else an IPv6 address or ""."""
+    """A network interface. ``ip`` is the IPv4 address if there is one, else an IPv6 address or ""."""
 
     name: str
     mac: str
@@ -52,7 +52,7 @@ def links(root: Path) -> list[Link]:
 
 
 def remember(root: Path, folder: Path, boot_id: str) -> None:
-    """Record the network for the trial of the version that is installed in this boot. Raises OSError."""
+    """Record the network state, to compare it during the trial boot of the version installed now. Raises OSError."""
     replace_durably(folder / FILE, json.dumps({"boot_id": boot_id, "links": links(root)}).encode(), 0o644)
 
 
@@ -71,7 +71,9 @@ def wait_for_network(root: Path, folder: Path, boot_id: str, seconds: float) -> 
 
 
 def problem(before: list[Link] | None, now: list[Link], stored: Configured, ips: set[str]) -> str:
-    """``before`` is None if the version that installed the update kept no record. ``ips`` has all current addresses."""
+    """Describe how the network is worse than ``before``, which is None if the previous version kept no record. ``ips``
+    has all current addresses.
+    """
     if before is None:
         return _problem_without_record(now, stored, ips)
     names = {link.name for link in before}
@@ -87,7 +89,7 @@ def problem(before: list[Link] | None, now: list[Link], stored: Configured, ips:
 
 
 def _problem_without_record(now: list[Link], stored: Configured, ips: set[str]) -> str:
-    """Assume that everything that is configured was working."""
+    """Check the network without an earlier record, assuming that everything configured was working."""
     if not now:
         return "the network did not come up: no port was found"
     if not any(link.ip for link in now):

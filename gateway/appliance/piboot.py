@@ -23,7 +23,9 @@ _PREFIX: Final = re.compile(r"^os_prefix=([ab])/\s*$", re.MULTILINE)
 
 @final
 class PiBoot:
-    """Works on the mounted boot partition. ``booted`` is the running slot. Methods raise OSError and LoaderError."""
+    """The Raspberry Pi boot loader, on the mounted boot partition. ``booted`` is the running slot. Methods raise
+    OSError and LoaderError.
+    """
 
     def __init__(self, boot: Path, booted: str) -> None:
         self._boot = boot

@@ -57,7 +57,7 @@ def restart() -> None:
 
 
 def note_start_error(cause: str) -> None:
-    """Write to the card why the broker cannot start; "" removes the note."""
+    """Write the reason why the broker cannot start to the SD card; "" removes the note."""
     _call("note_start_error", cause=cause[:1000])
 
 
@@ -126,7 +126,7 @@ def network_get() -> dict[str, Any]:
 
 
 def network_set(changes: Mapping[str, Any], *, revert_after_s: int = 120) -> dict[str, Any]:
-    """Change ``hostname``, ``network`` or ``wifi``, given as on the card; None removes a table.
+    """Change ``hostname``, ``network`` or ``wifi``, given as in the SD card's provisioning file; None removes a table.
 
     The change takes effect two seconds after returning ``{"id", "revert_after_s"}``. It is reverted after that time
     or at the next boot, unless ``network_confirm`` is called.

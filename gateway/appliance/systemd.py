@@ -12,5 +12,5 @@ def run(*command: str) -> str:
 
 
 def reboot() -> None:
-    """Raises OSError."""
+    """Reboot the machine. Raises OSError."""
     run("systemctl", "reboot")

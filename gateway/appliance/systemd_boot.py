@@ -41,7 +41,9 @@ class BootEntry(NamedTuple):
 
 @final
 class SystemdBoot:
-    """Works on the mounted boot partition. ``booted`` is the running slot. Methods raise OSError and LoaderError."""
+    """The Raspberry Pi boot loader, on the mounted boot partition. ``booted`` is the running slot. Methods raise
+    OSError and LoaderError.
+    """
 
     def __init__(self, boot: Path, booted: str) -> None:
         self._boot = boot

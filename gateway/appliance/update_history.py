@@ -54,7 +54,10 @@ class FinishedUpdate:
 @final
 @dataclass
 class UpdateHistory:
-    """``slots``: the version in each slot, if known. ``ended``: the finished updates, newest last."""
+    """The update history.
+
+    ``slots``: the version in each slot, if known. ``ended``: the finished updates, newest last.
+    """
 
     folder: Path
     slots: dict[str, Version] = field(default_factory=dict)

@@ -141,7 +141,7 @@ def stick(compatible: str) -> Iterator[Path]:
 
 
 def on_stick(folder: Path, compatible: str) -> Path | None:
-    """The bundle with the highest version in its name, in the folder itself or in one named forebay."""
+    """Return the bundle with the highest version in its name, from the folder itself or a subfolder named forebay."""
     found = [
         path
         for place in (folder, folder / "forebay")
@@ -158,7 +158,7 @@ def _version(path: Path) -> list[int]:
 
 
 def removable() -> list[tuple[str, list[str]]]:
-    """File systems on removable disks, and where each is mounted. Raises SourceError."""
+    """List the file systems on removable disks, and where each is mounted. Raises SourceError."""
     try:
         found = ask_lsblk()
     except DiskError as error:
@@ -183,7 +183,7 @@ def _mounted(device: str, mounts: list[str]) -> Iterator[Path]:
 
 
 def _open(url: str) -> http.client.HTTPResponse:
-    """Raises SourceError."""
+    """Open a URL. Raises SourceError."""
     try:
         return cast(http.client.HTTPResponse, urllib.request.urlopen(url, timeout=_TIMEOUT_S))
     except urllib.error.HTTPError as error:
@@ -194,7 +194,7 @@ def _open(url: str) -> http.client.HTTPResponse:
 
 
 def _read(url: str, answer: http.client.HTTPResponse, count: int) -> bytes:
-    """Raises SourceError."""
+    """Open a URL. Raises SourceError."""
     try:
         return answer.read(count)
     except (OSError, ValueError, http.client.HTTPException) as error:

@@ -141,7 +141,7 @@ class Updates:
         return self._leave(reason)
 
     def fail(self, reason: str) -> Verdict:
-        """Fail a trial because the system reports that it cannot serve."""
+        """Fail the trial boot because the system reports that it cannot run the gateway."""
         return self.confirm(lambda: reason)
 
     def status(self) -> dict[str, Any]:

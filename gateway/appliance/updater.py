@@ -48,7 +48,9 @@ def _translated() -> Iterator[None]:
 
 @final
 class Updater:
-    """Methods raise UpdateError, and SettingsError or StoreError if the gateway's data cannot be read."""
+    """Runs the update operations. Methods raise UpdateError, and SettingsError or StoreError if the gateway's data
+    cannot be read.
+    """
 
     def __init__(self, root: Path = ROOT, config: Path | None = None, data_dir: str | None = None) -> None:
         self._root = root

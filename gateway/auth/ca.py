@@ -51,7 +51,7 @@ class Issued(NamedTuple):
 
 @final
 class Authority:
-    """``now_ms`` is UTC."""
+    """A local certificate authority. ``now_ms`` is UTC."""
 
     def __init__(self, folder: Path, now_ms: int) -> None:
         self.folder = folder

@@ -10,7 +10,7 @@ WARN_S: Final = 30 * 86_400  # before a certificate expires
 
 
 class Certificate(NamedTuple):
-    """Times are UTC seconds."""
+    """A certificate's serial number and validity. Times are UTC seconds."""
 
     der: bytes
     serial: int

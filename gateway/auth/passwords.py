@@ -79,7 +79,7 @@ class Passwords:
         self.adopt(self.read())
 
     def adopt(self, content: tuple[dict[str, str], list[str]]) -> None:
-        """Use the users that ``read`` returned."""
+        """Replace the current users with those that ``read`` returned."""
         self._hashes, self.damage = content
 
     def read(self) -> tuple[dict[str, str], list[str]]:

@@ -105,7 +105,9 @@ class Access:
         return Acl(list(general), [*self.rules, _HEALTH], dict(self.roles))
 
     def acl_for_others(self, general: Sequence[Rule]) -> Acl | None:
-        """Like ``acl``, for names from elsewhere: they get no role, and nothing that is granted to a user here."""
+        """Like ``acl``, for user names from another source: they get no role, and no permission granted to a local
+        user.
+        """
         rules = [rule for rule in self.rules if not rule.allow or (not rule.username and rule.role in ("", ANONYMOUS))]
         return Acl(list(general), [*rules, _HEALTH], {}) if general or rules else None
 
@@ -176,7 +178,7 @@ def _marked(rules: list[Rule], role: str) -> set[str]:
 
 
 def read_ban(row: object) -> Ban:
-    """Raises ValueError."""
+    """Parse a block map. Raises ValueError."""
     if not isinstance(row, dict) or len(row) != 1:
         raise ValueError
     kind, value = next(iter(row.items()))

@@ -32,7 +32,7 @@ class _Renewal(NamedTuple):
 
 
 def machine_names(hostname: str, addresses: Sequence[str]) -> list[str]:
-    """Return everything that a client may use to reach a flashed gateway."""
+    """Return all names and addresses that a client may use to reach a flashed gateway."""
     names = [hostname, f"{hostname.partition('.')[0]}.local", "localhost", "127.0.0.1", "::1", *addresses]
     return list(dict.fromkeys(names))
 

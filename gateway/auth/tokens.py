@@ -128,7 +128,7 @@ class Tokens:
         return name, token
 
     def revoke(self, name: str) -> None:
-        """Raises TokenError if there is no such token."""
+        """Revoke a token. Raises TokenError if there is no such token."""
         with self._changing() as lines:
             if not any(holder.name == name for holder in self._hashes):
                 raise TokenError(f'{self.path}: no token "{name}"')

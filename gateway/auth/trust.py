@@ -1,4 +1,7 @@
-"""Find out whether CA files and revocation lists can admit anybody. OpenSSL loads them even if they cannot."""
+"""Check whether CA files and revocation lists allow any client to authenticate.
+
+OpenSSL loads them even if they do not.
+"""
 
 import functools
 import tempfile
@@ -50,9 +53,9 @@ def of_settings(settings: Settings, now_s: int) -> Iterator[tuple[str, Path, Tru
 
 
 def lockout(key: str, path: Path, now_s: int, *, trusts_clock: bool) -> str:
-    """Return why the file, as ``tls.client_ca`` or ``tls.crl``, can admit nobody, or "".
+    """Return why the file, as ``tls.client_ca`` or ``tls.crl``, would reject every client, or "".
 
-    A clock that is not trusted may be behind, as at a boot without a battery, so a file that starts later passes.
+    An untrusted clock may be behind, as at a boot without a battery, so a file that is not valid yet is accepted.
     """
     certificates, lists = _read(path) or ((), ())
     times = [now_s, *(one.start for one in (*certificates, *lists) if one.start > now_s and not trusts_clock)]
@@ -90,7 +93,7 @@ def lacks_root(path: Path, now_s: int) -> bool:
 
 
 def _is_signed_by(certificate: bytes, issuer: bytes) -> bool:
-    """False also where that cannot be verified."""
+    """Tell whether the issuer signed the certificate. Also False if that cannot be verified."""
     try:
         from cryptography.x509 import load_der_x509_certificate as load
 
@@ -101,7 +104,7 @@ def _is_signed_by(certificate: bytes, issuer: bytes) -> bool:
 
 
 def _of_authorities(path: Path, now_s: int, *, needs_root: bool) -> Trust | None:
-    """Examine a CA file, which lasts as long as any of its trust anchors. None if it cannot be read."""
+    """Examine a CA file, which is valid as long as any of its trust anchors is. None if it cannot be read."""
     if (content := _read(path)) is None:
         return None
     certificates = content[0]
@@ -169,7 +172,9 @@ def _certificate(encoded: bytes) -> _Signed:
 
 
 def _revocations(encoded: bytes) -> _Signed:
-    """The fields are an optional version, the algorithm, the issuer and one or two times (RFC 5280, 5.1)."""
+    """Parse a revocation list, whose fields are an optional version, the algorithm, the issuer and one or two times
+    (RFC 5280, 5.1).
+    """
     fields = [field for field in der.elements(der.inside(encoded)[0].content) if field.tag != der.INTEGER]
     times = [seconds(field) for field in fields[2:4] if field.tag in der.TIMES]
     return _Signed(_name(fields[1]), b"", times[0], [*times, _NEVER][1])

@@ -122,7 +122,9 @@ def restore_backup(
 
 
 def _warn_of_settings(manifest: Manifest, config: Path | None) -> None:
-    """Name what a start would object to. It does not undo the restore, since the user can repair the files here."""
+    """Warn about settings that would prevent a start. The restore is not undone, since the user can repair the files
+    locally.
+    """
     from gateway.doctor.start_check import after_restore
 
     origin = Path(manifest.members[DATABASE].path).parent

@@ -70,7 +70,7 @@ def _set_up(
     hosts: list[str],
     rsa: bool,
 ) -> dict[str, Any]:
-    """Open the listeners last, when there is a user to keep anonymous clients out."""
+    """Set up the gateway. The listeners are opened last, once a user exists to keep anonymous clients out."""
     local = gateway_at(path, data_dir)
     assert isinstance(local, Local)
     settings = local.gateway.settings

@@ -55,7 +55,7 @@ def mqtt_defaults(remote: Remote) -> dict[str, Any]:
 
 
 def _mqtt_port(remote: Remote) -> int:
-    """Ask the gateway, since its listeners may have changed since the login. Raises UsageError if it has none."""
+    """Ask the gateway for its MQTT port, which may have changed since the login. Raises UsageError if it has none."""
     from gateway.manage.operations import login
 
     try:

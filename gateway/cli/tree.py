@@ -79,7 +79,7 @@ class Commands(TyperGroup):
 
 
 def _load(name: str) -> Any:
-    """Raises KeyError for an unknown command."""
+    """Import and return a command. Raises KeyError for an unknown one."""
     module, _, function = SOURCES[name].partition(":")
     command: Any
     if name in LINUX_ONLY and not sys.platform.startswith("linux"):

@@ -131,7 +131,9 @@ class Wire(MQTTProtocol):  # type: ignore[misc]
 
 @final
 class Connection(MQTTConnection):  # type: ignore[misc]
-    """Enforces keep alive. gmqtt would wait two intervals, then wait for its buffer to drain into a dead link."""
+    """A gmqtt connection that enforces keep alive. gmqtt would wait two intervals, then wait for its buffer to drain
+    into a dead link.
+    """
 
     def __init__(self, session: Owner, *arguments: Any, **settings: Any) -> None:
         self._session = session

@@ -35,7 +35,7 @@ class File(Protocol):
     """The output of a collector. Only one thread may call it at a time."""
 
     def open(self) -> None:
-        """Raises FileError."""
+        """Open the file. Raises FileError."""
 
     def write(self, rows: Sequence[Row]) -> int:
         """Store the rows, skipping duplicates, and return the number of duplicates. Raises FileError."""
@@ -45,7 +45,7 @@ class File(Protocol):
 
 @final
 class Database:
-    """A table ``messages``; a message whose ingest id is there already is not stored twice."""
+    """SQLite output with a table ``messages``. A message whose ingest id is already stored is skipped."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -97,7 +97,10 @@ class Database:
 
 @final
 class Lines:
-    """One JSON object for each message; a payload that is no UTF-8 text is ``payload_base64``."""
+    """JSON Lines output with one object per message.
+
+    A payload that is not UTF-8 text is stored as ``payload_base64``.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path

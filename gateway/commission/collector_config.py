@@ -45,7 +45,9 @@ def _factry(wanted: CollectorSpec, password: str) -> list[str]:
 
 
 def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
-    """Telegraf discards what an input cannot parse, so the input reads text and a processor parses that."""
+    """Build the Telegraf configuration. Telegraf discards what an input cannot parse, so the input reads text and a
+    processor parses that.
+    """
     binary = any(map(is_sparkplug, wanted.topics))
     return [
         "# For telegraf.conf, beside your outputs:",

@@ -207,9 +207,11 @@ def _remains(step: Step, verdict: str, profile: Profile | None, facts: NodeFacts
 
 
 def outcome(before: NodeFacts, after: NodeFacts, least: int = 1) -> tuple[bool | None, str]:
-    """Whether data came at QoS 1 or 2 after an upgrade was written to the device, and the reason to show.
+    """Return whether data arrived at QoS 1 or 2 after the device was commanded to raise its QoS, and the reason to
+    show.
 
-    ``before`` are the facts of that moment, ``after`` those of now. None = fewer than ``least`` messages came since.
+    ``before`` are the node's facts at the time of the command, ``after`` the current ones. None = fewer than ``least``
+    messages arrived since.
     """
     at = [0, 0, 0]
     for name in ("NDATA", "DDATA"):

@@ -15,7 +15,7 @@ WITH_SEQ: Final = ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "DDEATH")
 @final
 @dataclass(frozen=True, slots=True)
 class Window:
-    """``messages[start:]`` arrived after the link was cut. All times are gateway ms."""
+    """The period of an outage. ``messages[start:]`` arrived after the link was cut. All times are monotonic ms."""
 
     start: int
     cut_at: int
@@ -67,13 +67,13 @@ def account(messages: Sequence[Message], window: Window, counter: str | None, in
 
 
 def _offset(before: Sequence[Message]) -> int | None:
-    """Return gateway time minus the device's clock, estimated from live messages."""
+    """Return the gateway's monotonic time minus the device's clock, estimated from live messages."""
     found = [message.at - message.made_at for message in before[-20:] if message.made_at is not None]
     return int(median(found)) if found else None
 
 
 def _made(message: Message, offset: int) -> int:
-    """Return a message's creation time in gateway ms, or its arrival time if it has no timestamp."""
+    """Return a message's creation time in the gateway's monotonic ms, or its arrival time if it has no timestamp."""
     return message.at if message.made_at is None else message.made_at + offset
 
 

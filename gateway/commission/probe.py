@@ -1,7 +1,7 @@
 """The commissioning probe of a live node, as a state machine without I/O.
 
 The inputs are the node's events (``feed``), the time (``tick``) and the operator's answers (``answer``). ``take``
-returns connection actions, questions and output lines. Times are gateway ms. ``probe_verdict.py`` evaluates the
+returns connection actions, questions and output lines. Times are monotonic ms. ``probe_verdict.py`` evaluates the
 resulting ``findings``.
 """
 
@@ -39,7 +39,7 @@ class Plan:
 @final
 @dataclass(frozen=True, slots=True)
 class ConnectionAction:
-    """An action of ``probe_do``."""
+    """An action on the node's connection, to be performed by ``probe_do``."""
 
     action: str
 
@@ -236,7 +236,9 @@ class Probe:
         self._do("revive", "admit", "release")
 
     def _baseline(self) -> Script:
-        """One whole session from its CONNECT on: facts of the connection, births, QoS, interval, the counter."""
+        """Observe one whole session from its CONNECT: connection settings, births, QoS, message interval and counter
+        metric.
+        """
         self._tell("disconnecting the node once to observe a full session")
         self._do("cut")
         if not (yield from self._reconnected()):
@@ -268,7 +270,7 @@ class Probe:
         self._tell(f"data at QoS {self.findings.data_qos()} every {self.findings.interval_ms} ms, {told}")
 
     def _counting(self, data: list[Message]) -> bool:
-        """Whether the counter is known by now."""
+        """Return whether the counter metric has been identified yet."""
         name = self._plan.counter
         if name is None:
             return _counter(data) is not None

@@ -45,9 +45,9 @@ class Refused:
 @final
 @dataclass(frozen=True, slots=True)
 class Message:
-    """A Sparkplug message. ``integers`` are its whole-number metrics by name, "device/metric" below a device.
+    """A Sparkplug message. ``integers`` are its integer metrics by name, "device/metric" for a device.
 
-    A message of history may hold many values of a metric.
+    A historical message may hold many values of a metric.
     """
 
     at: int

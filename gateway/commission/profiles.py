@@ -26,7 +26,7 @@ DECISIVE: Final = ("model", "make")  # a mismatch here rules the profile out
 
 
 class ProfileError(Exception):
-    """One line for each fault: file, key, what is expected."""
+    """An invalid profile. The message has one line per fault, with the file, the key and the expected value."""
 
     def __init__(self, faults: list[str]) -> None:
         super().__init__("\n".join(faults))
@@ -82,7 +82,7 @@ class Retry:
 @final
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Native:
-    """Store-and-forward of the device itself."""
+    """The device's own store-and-forward support."""
 
     available: bool = False
     default_on: bool | None = None

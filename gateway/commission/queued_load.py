@@ -1,4 +1,4 @@
-"""Derive the load of ``forebay size`` from what enters the persistent queues of a running broker."""
+"""Derive the load for ``forebay size`` from the messages that enter the persistent queues of a running broker."""
 
 import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
@@ -37,7 +37,7 @@ class Measured:
 @final
 @dataclass(frozen=True, slots=True)
 class _Intake:
-    """What one queue received between two readings."""
+    """The traffic that one queue received between two readings."""
 
     name: str
     messages: int

@@ -107,7 +107,7 @@ class Sized:
 @final
 @dataclass(frozen=True, slots=True)
 class Costs:
-    """Per second, while every message is written."""
+    """The commits, disk space and bytes written per second, while every message is written."""
 
     commits: float
     used: float

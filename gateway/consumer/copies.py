@@ -1,6 +1,6 @@
 """Publish retry copies: at once, through the broker's ``$delayed`` topics, or through the local journal.
 
-A copy is safe when ``make`` says so: the broker has acknowledged it, or the journal has it on disk.
+``make`` reports a copy as safe once the broker has acknowledged it or the journal has it on disk.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ def _boot() -> str:
 
 @final
 class Copies:
-    """``through_broker`` tells whether the connected broker supports ``$delayed``."""
+    """Publishes retry copies. ``through_broker`` tells whether the connected broker supports ``$delayed``."""
 
     def __init__(self, publish: Publish, journal: Path, clock_ms: Callable[[], int] = _boottime_ms) -> None:
         self.through_broker: bool = False

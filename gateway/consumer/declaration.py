@@ -53,7 +53,7 @@ class Registration:
 
     @property
     def is_async(self) -> bool:
-        """Whether the handler is a coroutine function, bound methods and callable objects too."""
+        """Whether the handler is a coroutine function. Bound methods and callable objects are supported."""
         return any(map(inspect.iscoroutinefunction, (self.handler, type(self.handler).__call__)))
 
     def check(self, version: int) -> None:

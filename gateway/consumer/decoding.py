@@ -1,4 +1,4 @@
-"""Payloads to values: bytes, text, JSON, Sparkplug B, dataclasses and pydantic models, or any function."""
+"""Decode payloads as bytes, text, JSON, Sparkplug B, dataclasses or pydantic models, or with any function."""
 
 import dataclasses
 import json

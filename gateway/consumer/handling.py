@@ -33,7 +33,7 @@ class HandlerError(Exception):
 
 @final
 class Handling:
-    """``failed`` is called with the error that must end the consumer."""
+    """Runs one handler. ``failed`` is called with an error that must end the consumer."""
 
     def __init__(
         self, registration: Registration, settler: Settler, stats: HandlerStats, count_name: str,
@@ -282,7 +282,9 @@ class Handling:
             self._wake()
 
     async def finish(self, timeout_s: float | None) -> bool:
-        """Wait for the handlers. After ``timeout_s``, cancel them, leave their deliveries and return False."""
+        """Wait for the handlers. After ``timeout_s``, cancel them, leave their deliveries unacknowledged and return
+        False.
+        """
         if not self._workers:
             return True
         _, late = await asyncio.wait(self._workers, timeout=timeout_s)

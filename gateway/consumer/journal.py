@@ -48,7 +48,10 @@ class Waiting(NamedTuple):
 
 @final
 class Journal:
-    """One file. All methods belong to one thread, the first that calls ``open``, and raise JournalError."""
+    """One journal file.
+
+    All methods must be called from the thread that first calls ``open``, and raise JournalError.
+    """
 
     def __init__(self, path: Path, boot: str) -> None:
         self.damaged: int = 0  # invalid rows, moved to a separate table

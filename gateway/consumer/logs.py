@@ -28,7 +28,7 @@ class JsonLines(logging.Formatter):
 
 @final
 class TextLines(logging.Formatter):
-    """``level text field=value``, a traceback on the lines after it."""
+    """Formats each record as ``level text field=value``, with any traceback on the following lines."""
 
     def format(self, record: logging.LogRecord) -> str:
         said = " ".join(f"{name}={value}" for name, value in fields_of(record).items())

@@ -52,7 +52,7 @@ class Copy(NamedTuple):
 
 @final
 class Acknowledge(NamedTuple):
-    """PUBACK or PUBREC for the original."""
+    """Send PUBACK or PUBREC for the original message."""
 
 
 @final

@@ -32,7 +32,7 @@ _log = logging.getLogger("forebay.consumer")
 
 @final
 class Settler:
-    """Settles the deliveries of one handler. ``left`` is called for each that stays unacknowledged."""
+    """Settles the deliveries of one handler. ``left`` is called for each delivery that stays unacknowledged."""
 
     def __init__(
         self, registration: Registration, copies: Copies, stats: HandlerStats, count_name: str, version: int,

@@ -24,7 +24,9 @@ from gateway.status.sessions import SessionRow
 
 @final
 class EnginePort:
-    """From configure() on, the engine is an internal session, whether it is reachable or not."""
+    """The interface to the external log engine. After configure(), the engine is an internal session, whether it is
+    reachable or not.
+    """
 
     def __init__(self, core: Core) -> None:
         self._core = core
@@ -97,7 +99,9 @@ class EnginePort:
 
     @property
     def attached(self) -> bool:
-        """False also after an operator removed the session; detach() and attach() restore it."""
+        """Whether the engine is attached. False also after an operator removed the session; detach() and attach()
+        restore it.
+        """
         c = self._core.engine.client
         return c is not None and not c.closing
 
@@ -117,7 +121,7 @@ class EnginePort:
                 out.append(p)
 
     def unsent(self, size: int, now: int) -> None:
-        """Take the number of bytes buffered in the driver, for congestion control."""
+        """Record the number of bytes buffered in the driver, for congestion control."""
         core = self._core
         c = core.engine.client
         if c is None or c.session is None:
@@ -223,7 +227,7 @@ class EnginePort:
     # administration
 
     def row(self, now: int) -> SessionRow | None:
-        """Return the writer's row of ``forebay sessions``."""
+        """Return the ``forebay sessions`` row of the session that writes to the engine."""
         s: Session | None = self._core.engine.writer
         return None if s is None else report.session_row(self._core, s, now, True)
 

@@ -80,7 +80,9 @@ class HostPort:
         self._core.trie.generation += 1
 
     def set_outdated(self, key: str, outdated: bool) -> None:
-        """Block the host's commands to a node while it has earlier births, whose aliases may mean other metrics."""
+        """Block the host's commands to a node while the host has outdated births, whose aliases may mean
+        other metrics.
+        """
         node = self._core.nodes.by_key.get(key)
         if node is not None:
             node.outdated = outdated

@@ -22,7 +22,9 @@ from gateway.mqtt.packets import V5, Filter
 
 
 class Recipient(NamedTuple):
-    """``packet_id`` is that of a QoS 2 message that may have been sent, otherwise 0."""
+    """A recipient of an imported message. ``packet_id`` is that of a QoS 2 message that may have been sent, otherwise
+    0.
+    """
 
     session: Session
     qos: int
@@ -33,7 +35,9 @@ class Recipient(NamedTuple):
 
 @final
 class ImportPort:
-    """All changes join the open commit. The broker must then start from the store, not from this core."""
+    """Imports another broker's state. All changes join the open commit. The broker must then start from the store, not
+    from this core.
+    """
 
     def __init__(self, core: Core, now: int) -> None:
         self._core = core
@@ -109,13 +113,13 @@ class ImportPort:
         self._core.ledger.drop(s.sid, reason, 1)
 
     def release(self, s: Session, packet_id: int) -> None:
-        """Have a PUBREL sent when the client connects."""
+        """Schedule a PUBREL for when the client connects."""
         if packet_id not in s.inflight.by_id:
             restore_released(s, packet_id)
             self._core.dirty_session(s)
 
     def await_release(self, s: Session, packet_id: int) -> None:
-        """Take the client's next PUBLISH with this id for a duplicate, until its PUBREL."""
+        """Treat the client's next PUBLISH with this id as a duplicate, until its PUBREL."""
         s.awaiting[packet_id] = 0
         self._core.dirty_session(s)
 

@@ -112,7 +112,9 @@ class QueueEditor:
         return ""
 
     def advance(self, now: int) -> None:
-        """Settle the moved messages and request the next read; call after each commit and tick."""
+        """Remove the moved messages from their source queue and request the next read; call after each
+        commit and tick.
+        """
         core = self._core
         edit = self.edit
         if edit is None or edit.reading or not all(is_durable(copy) for _, _, copy in edit.moving):

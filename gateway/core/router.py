@@ -109,7 +109,7 @@ class Router:
     # start-up
 
     def needed_segments(self) -> list[int]:
-        """Segments whose records finish_load() must see."""
+        """Return the segments whose records finish_load() needs."""
         return list(self.core.needed)
 
     def finish_load(self, rows: list[ReadRow], now: int) -> None:
@@ -251,7 +251,7 @@ class Router:
             self.on_packet(c, c.remote.early.pop(0), now)
 
     def on_unread(self, c: Channel, data: bytes) -> None:
-        """Bytes that arrive after a connection has ended under backpressure."""
+        """Count the messages in bytes that are read after a connection has ended under backpressure."""
         c.decoder.feed(data)
         backpressure.count_unread(self.core, c)
 
@@ -283,12 +283,12 @@ class Router:
     # in: the store
 
     def on_committed(self, number: int, now: int, stored: int = 0) -> None:
-        """``stored``: as in the batch."""
+        """Handle a completed commit. ``stored`` has the same meaning as in the batch."""
         store_events.committed(self.core, number, stored, now)
         self._settle_moved(now)
 
     def _settle_moved(self, now: int) -> None:
-        """Settle the messages whose copies are durable. A copy that is delivered early never gets a commit."""
+        """Remove the moved messages whose copies are durable. A copy that is delivered early never gets a commit."""
         if self.core.uplinks.copying:
             dead_letter.settle_copied(self.core, now)
         if self.queue_editor.running():
@@ -383,7 +383,7 @@ class Router:
         return len(self.core.sends) > 0 or len(self.core.answering) > 0 or self.core.retry
 
     def must_flush(self) -> bool:
-        """Whether so much output has gathered that the driver should write it before it brings the next packet."""
+        """Tell whether so much output is buffered that the driver should write it before passing the next packet."""
         return self.core.memory.unflushed > FLUSH_BYTES
 
     def take_batch(self, now: int) -> Batch | None:
@@ -548,7 +548,7 @@ class Router:
 
     @property
     def meta(self) -> dict[str, int | str]:
-        """The meta rows of the next commit."""
+        """Return the metadata rows of the next commit."""
         return self.core.commit.meta
 
     def received(self, n: int) -> None:

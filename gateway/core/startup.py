@@ -218,7 +218,7 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
 
 
 def load_gaps(core: Core, stored: dict[int, dict[int, Gap]], id: int, segment: Segment, last: int) -> None:
-    """Give this row to the gaps that name it, unless another version has deleted it and used its id again."""
+    """Attach this row to the gaps that refer to it, unless another version has deleted it and reused its id."""
     for sid, gap in stored.get(id, {}).items():
         b = by_sid(core, sid)
         if b is not None and last <= gap.last:
@@ -274,7 +274,7 @@ def load_deadline(core: Core, s: Session, now: i64) -> None:
 
 
 def load_wills(core: Core, snapshot: Snapshot, now: int) -> None:
-    """A client that was connected when the broker stopped has lost its connection: its will is due after its delay."""
+    """Schedule, after their delay, the wills of clients that were connected when the broker stopped."""
     for client_id, data in snapshot.wills:
         core.count_will(client_id, data)
         try:
@@ -333,7 +333,7 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
 
 
 def count_partial_row(core: Core, b: Backlog, id: int, part: Part, total: int) -> None:
-    """Count what a queue still needs of a row that has ``total`` messages for it (0 = unknown)."""
+    """Count the messages that a queue still needs from a row that has ``total`` messages for it (0 = unknown)."""
     segment = part.segment
     own = [e.message for e in part.intact() if target_of(e.targets, b.sid) is not None]
     for m in own:

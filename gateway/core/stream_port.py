@@ -78,7 +78,7 @@ class StreamPort:
             self.open(client_id[len(STREAM_PREFIX) :], filters, max_bytes, max_age_s, now)
 
     def rename(self, old: str, new: str, now: int) -> None:
-        """Give a stream and its dead letters to a name that has no stream. Open it again afterwards."""
+        """Move a stream and its dead letters to an unused name. Open it again afterwards."""
         self._filters.pop(STREAM_PREFIX + old, None)
         self._core.nodes.stream_limits.pop(STREAM_PREFIX + old, None)
         queues.rename(self._core, STREAM_PREFIX, old, new, now)
@@ -106,7 +106,7 @@ class StreamPort:
         return 0 if s is None else s.owed()
 
     def retire(self, name: str, now: int) -> bool:
-        """Stop a stream that is no longer configured. It ends, and True is returned, if it is empty."""
+        """Stop a stream that is no longer configured. If it is empty, delete it and return True."""
         core = self._core
         self._filters.pop(STREAM_PREFIX + name, None)
         s = core.sessions.get(STREAM_PREFIX + name)
@@ -204,7 +204,7 @@ class StreamPort:
         return None if s is None else report.session_row(self._core, s, now)
 
     def hurry(self, now: int) -> None:
-        """Request a commit at once. Unlike an urgent one, it is made even if it has only rows of the bridge."""
+        """Request a commit at once. Unlike an urgent commit, it happens even if only Sparkplug bridge rows changed."""
         self._core.commit_by(now)
 
     def is_stored(self, key: str) -> bool:
@@ -231,7 +231,7 @@ class StreamPort:
         return self._core.limits.max_topic_levels
 
     def publish(self, topic: str, payload: bytes, retain: bool, now: int) -> Message:
-        """Publish at QoS 1, also on a closed topic. The message has an offset if a durable queue took it."""
+        """Publish at QoS 1, even on a topic closed to clients. The message has an offset if a durable queue took it."""
         core = self._core
         route = route_of(core, topic)
         expiry_ms: int = core.limits.message_expiry_s * 1000

@@ -104,7 +104,7 @@ def check(core: Core, now: i64) -> None:
 
 
 def held_up(c: Channel) -> bool:
-    """Whether the broker is the cause of its silence: it does not read it, or delays it by the rate limit."""
+    """Tell whether the broker causes the client's silence, by pausing reads or by applying the rate limit."""
     return c.blocked or (c.paused is not None and c.paused.cause == RATE)
 
 

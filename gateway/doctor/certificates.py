@@ -10,7 +10,7 @@ from gateway.util.units import span
 
 
 def check(rows: Iterable[CertificateRow]) -> Iterator[Finding]:
-    """Judge the ``certificates`` of a status."""
+    """Return the findings for the ``certificates`` of a status report."""
     for row in rows:
         name, left = f"the {kind_of(row['name'])} {row['name']}", row["expires_in_s"]
         remedy = f"replace {row['file']} (forebay cert upload, or forebay cert renew), and check the clock"

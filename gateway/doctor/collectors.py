@@ -112,7 +112,7 @@ def _catching_up(case: Case, session: Session) -> Iterator[Finding]:
 
 
 def _higher_qos(case: Case, session: Session) -> tuple[str, str, str]:
-    """Return the setting, and the role and machine that have it."""
+    """Return the setting that raises the QoS, and the role and machine on which to change it."""
     if session.client_id.startswith(SESSION_PREFIX):
         return "qos = 1 in the uplink's rule", GATEWAY, "this gateway"
     return case.product(session.client_id).word(QOS), COLLECTOR, case.machine(session.client_id)
@@ -369,7 +369,7 @@ def check_declared(case: Case) -> Iterator[Finding]:
 
 
 def _covered(wanted: str, held: list[str]) -> bool:
-    """Whether one of the filters matches all that the wanted one does."""
+    """Tell whether one of the filters matches every topic that the wanted filter matches."""
     sample = wanted.replace("+", "\ufffd").removesuffix("#") + ("\ufffd/\ufffd" if wanted.endswith("#") else "")
     return any(name == wanted or matches(name, sample) for name in held)
 

@@ -144,7 +144,7 @@ def _expiry(case: Case) -> Iterator[Finding]:
 
 
 def _queue(case: Case, session: Session) -> Iterator[Finding]:
-    """The limits of one persistent queue against the measured rate."""
+    """Check the limits of one persistent queue against the measured rate."""
     gateway, common = case.gateway, _common(session)
     if not session.persistent or session.kind == "group" or session.client_id.startswith(STREAM_PREFIX):
         return

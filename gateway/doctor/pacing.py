@@ -21,7 +21,7 @@ def is_retained_traffic(store: StoreStatus | None) -> bool:
 
 
 def check(store: StoreStatus) -> Iterator[Finding]:
-    """Judge the ``store`` object of a status. An older gateway sends no ``pacing``, or only a part of it."""
+    """Check the ``store`` object of a status report. An older gateway sends no ``pacing``, or only a part of it."""
     pacing: PacingStatus | None = store.get("pacing")
     if not pacing:
         return

@@ -1,4 +1,4 @@
-"""Report uplinks and local clients whose messages do not move."""
+"""Report uplinks and local clients whose queues are stalled."""
 
 import shlex
 from collections.abc import Iterator

@@ -99,7 +99,7 @@ def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Find
 
 
 def _has_data_at_qos0(case: Case, routes: list[Route]) -> bool:
-    """Judge by the data since a node's last connection or upgrade, where that is known."""
+    """Tell whether a node sent data at QoS 0, counting from its last connection or upgrade if that is known."""
     now = {node["node"]: node.get("data_qos") for node in case.snapshot.nodes}
     return any(0 in route.qos and not now.get("/".join(route.topic.split("/")[1:4:2])) for route in routes)
 

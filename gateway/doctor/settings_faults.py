@@ -1,4 +1,4 @@
-"""Findings about card entries and settings that are not in effect."""
+"""Findings about settings and entries of the card file (settings on the SD card) that are not in effect."""
 
 from collections.abc import Iterable, Iterator
 
@@ -8,7 +8,7 @@ from gateway.status.process import SettingsFault
 
 
 def check(rows: Iterable[SettingsFault]) -> Iterator[Finding]:
-    """Judge the ``settings_faults`` of a status."""
+    """Return the findings for the ``settings_faults`` of a status report."""
     for row in rows:
         if row["source"] == "card":
             what, why = f"forebay.toml on the card has an error: {row['text']}", "that part of the card is not applied"

@@ -22,7 +22,9 @@ SUCCESSORS_MAX: Final = 20  # sessions with the same filters that are looked at
 
 @final
 class Case:
-    """With ``bystanders``, the subscribers that are no collectors take their place."""
+    """An indexed snapshot. With ``bystanders``, the subscribers that are not collectors are checked instead of the
+    collectors.
+    """
 
     def __init__(self, snapshot: Snapshot, ask: Ask, bystanders: bool = False) -> None:
         self.snapshot, self.ask, self.gateway = snapshot, ask, snapshot.gateway
@@ -96,7 +98,7 @@ class Case:
         return route.expiry_s if route.expiry_s >= 0 else None
 
     def rule(self, client_id: str) -> CollectorRule | None:
-        """The row of the settings that declares this collector."""
+        """Return the settings row that declares this collector."""
         if client_id not in self._rules:
             found = (rule for rule in self.gateway.collectors if matches(client_id, rule.client_id))
             self._rules[client_id] = next(found, None) or self._rule_of_host(client_id)

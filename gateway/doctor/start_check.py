@@ -23,7 +23,9 @@ _SYSTEMD: Final = Path("/run/systemd/system")
 
 
 class Problem(NamedTuple):
-    """``can_pass``: it ends by itself once a file or an address appears, and the gateway starts meanwhile."""
+    """A start-up problem. With ``can_pass``, it clears once a file or an address appears, and the gateway starts
+    meanwhile.
+    """
 
     key: str
     text: str
@@ -55,7 +57,7 @@ def added(
 
 
 def after_restore(path: Path, folder: Path | None = None) -> list[str]:
-    """Describe what is wrong with a restored settings file and the files that it names, from ``folder`` on."""
+    """List the problems of a restored settings file and the files that it names, resolving paths from ``folder``."""
     try:
         settings = load(Sources(path, folder=folder), {})
     except SettingsError as error:
@@ -80,7 +82,7 @@ def _clashes(settings: Settings) -> Iterator[Problem]:
 
 
 def unavailable(ports: list[Port], own: Collection[Port]) -> Iterator[Problem]:
-    """Try to bind each port. One of ``own`` that has no host is a socket from systemd."""
+    """Try to bind each port. An entry of ``own`` without a host is a socket from systemd."""
     for port in ports:
         try:
             for sock in bind(port.host, port.number):

@@ -1,6 +1,6 @@
 """The initrd: busybox, the kernel modules that the disk needs, and ``images/initramfs/init``.
 
-The archive is written here, so that it is the same bytes each time.
+This module writes the archive itself, so that it is reproducible.
 """
 
 import lzma

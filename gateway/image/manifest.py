@@ -15,7 +15,7 @@ _BLOCK: Final = 1 << 20
 
 
 def digest(path: Path) -> str:
-    """SHA-256 of the file, hexadecimal."""
+    """Return the file's SHA-256 digest in hexadecimal."""
     found = hashlib.sha256()
     with open(path, "rb") as file:
         while block := file.read(_BLOCK):
@@ -24,7 +24,7 @@ def digest(path: Path) -> str:
 
 
 def describe(plan: Plan, version: str, epoch: int, disk: Path, files: Sequence[Path]) -> str:
-    """The manifest's text; ``disk`` is the image before it was compressed."""
+    """Return the manifest's text; ``disk`` is the uncompressed image."""
     rows = [{"name": path.name, "bytes": path.stat().st_size, "sha256": digest(path)} for path in files]
     table = {
         "board": plan.board,
@@ -39,7 +39,7 @@ def describe(plan: Plan, version: str, epoch: int, disk: Path, files: Sequence[P
 
 
 def stem(image: Path) -> Path:
-    """The name that the files of one build share: ``forebay-1.0.0-rpi`` of ``forebay-1.0.0-rpi.img.zst``."""
+    """Return the base name shared by a build's files: ``forebay-1.0.0-rpi`` for ``forebay-1.0.0-rpi.img.zst``."""
     for ending in (".img.zst", ".img.xz", ".img"):
         if image.name.endswith(ending):
             return image.with_name(image.name.removesuffix(ending))

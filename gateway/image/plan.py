@@ -63,7 +63,7 @@ class Plan:
 
     @property
     def data_number(self) -> int:
-        """The data partition is the last one, so that it can grow."""
+        """Return the data partition's number. It is the last one, so that it can grow."""
         return len(self.partitions())
 
     def partitions(self) -> list[Partition]:
@@ -105,7 +105,7 @@ def boards(images: Path) -> list[str]:
 
 
 def read_plan(images: Path, board: str) -> Plan:
-    """Raises BuildError."""
+    """Read and validate a board's ``image.toml``. Raises BuildError."""
     path = images / board / "image.toml"
     try:
         table = tomllib.loads(path.read_text())

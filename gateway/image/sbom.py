@@ -28,7 +28,7 @@ class Part(NamedTuple):
 
 
 def debian(status: str) -> Iterator[Part]:
-    """The installed packages of dpkg's ``status`` file."""
+    """List the installed packages in dpkg's ``status`` file."""
     for fields in Deb822.iter_paragraphs(status, use_apt_pkg=False):
         if fields.get("Status", "").endswith(" installed"):
             name, version, arch = fields["Package"], fields["Version"], fields.get("Architecture", "")

@@ -32,7 +32,7 @@ class Imported:
     stricter: list[str] = dataclasses.field(default_factory=list)  # defaults that have no line to remark on
 
     def toml(self) -> Iterator[str]:
-        """The settings that differ from their defaults, each under a comment that names its origin."""
+        """Yield the non-default settings as TOML, each under a comment that names its origin."""
         for entry in TABLE.values():
             taken = self.taken.get(entry.name)
             if taken is not None and taken.value != entry.kind.parse(entry.default):

@@ -19,7 +19,7 @@ _SHELL: Final = re.compile(r"\$\{[A-Za-z_][A-Za-z0-9_]*(?::?-(.*))?\}|\$[A-Za-z_
 
 
 def read(text: str) -> list[FileSetting]:
-    """The settings in ``text``, by environment variable where they have one. Raises ImportFileError."""
+    """Return the settings in ``text``, named by environment variable where they have one. Raises ImportFileError."""
     text = _NO_BREAK.sub(lambda match: match[0].replace("\u00a0", " "), text)
     for line in text.splitlines():
         if line.strip() and not line.lstrip().startswith("#"):

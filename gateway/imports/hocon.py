@@ -30,7 +30,9 @@ _Tree = dict[str, "_Leaf | _Tree"]
 
 
 def read(text: str, maps: Set[str]) -> list[FileSetting]:
-    """The settings in ``text`` by dotted key; those of ``maps`` have a table as value. Raises ImportFileError."""
+    """Return the settings in ``text`` by dotted key; keys in ``maps`` have a table as their value. Raises
+    ImportFileError.
+    """
     reader = _Reader(text.replace("\r\n", "\n"))
     tree: _Tree = {}
     reader.blank()

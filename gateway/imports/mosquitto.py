@@ -216,7 +216,7 @@ class Conversion:
             self.remark(line, f"{targets[0]} differs: {differs}")
 
     def _packet_size(self) -> None:
-        """Both of mosquitto's size limits apply, so the lower one counts."""
+        """Convert the packet size limit. Both of mosquitto's size limits apply, so the lower one counts."""
         line = min(self._sizes.values(), key=lambda one: number(one) if number(one) > 0 else math.inf)
         self.require(_PACKET, "256MiB" if not 0 < number(line) < 256 << 20 else number(line), line)
 
@@ -238,7 +238,7 @@ class Conversion:
         given[line.key] = line
 
     def _listen(self, line: Line) -> None:
-        """listener PORT [ADDRESS], listener 0 PATH, port PORT or bind_address ADDRESS."""
+        """Convert a line: listener PORT [ADDRESS], listener 0 PATH, port PORT or bind_address ADDRESS."""
         default = self._listeners[0]
         if line.key == "bind_address":
             default.line, default.host = line, line.word

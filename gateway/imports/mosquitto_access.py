@@ -51,7 +51,9 @@ class Listener:
 
     @property
     def admits_anonymous(self) -> bool:
-        """With ``use_username_as_clientid``, mosquitto needs a user name. Without a password file, any will do."""
+        """Tell whether clients need no credentials. ``use_username_as_clientid`` requires a user name; without a
+        password file, any will do.
+        """
         needs_login = self.is_on("use_username_as_clientid") and "password_file" in self.given
         return self.is_on("allow_anonymous") and not needs_login
 
@@ -71,7 +73,9 @@ class Listener:
 
 @final
 class AccessConversion:
-    """``listeners`` already carry their security options. Methods raise ImportFileError."""
+    """Converts the listeners' access settings. ``listeners`` already carry their security options. Methods raise
+    ImportFileError.
+    """
 
     def __init__(self, folder: Path, listeners: Sequence[Listener], setter: Setter, remarks: list[str]) -> None:
         self._folder = folder
@@ -145,7 +149,7 @@ class AccessConversion:
             self._set("listeners.anonymous", addresses, line)
 
     def _shared(self, listeners: Sequence[Listener], key: str) -> Line | None:
-        """Return the value of a key that has one value for all listeners here, or None if none sets it."""
+        """Return the line of a key that Forebay applies to all listeners alike, or None if no listener sets it."""
         lines = [one.given[key] for one in listeners if key in one.given]
         if lines and (len(lines) < len(listeners) or len({line.value for line in lines}) > 1):
             refuse(lines[-1], f"{key} differs between listeners, but applies to all of them here")

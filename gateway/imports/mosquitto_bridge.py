@@ -148,7 +148,7 @@ class Bridge:
         return row
 
     def _topic(self, line: Line) -> None:
-        """topic PATTERN [[[out|in|both] QOS] LOCAL-PREFIX REMOTE-PREFIX]."""
+        """Convert a line: topic PATTERN [[[out|in|both] QOS] LOCAL-PREFIX REMOTE-PREFIX]."""
         words = ["" if word == '""' else word for word in line.words]
         pattern, direction, qos, local, remote = [*words, *["", "out", "0", "", ""][len(words) :]][:5]
         direction = direction.lower()
@@ -173,7 +173,7 @@ class Bridge:
 
 
 def _address(word: str) -> str:
-    """The port follows the last colon, also after an IPv6 address without brackets."""
+    """Parse an address. The port follows the last colon, also after an IPv6 address without brackets."""
     host, _, port = word.rpartition(":")
     return f"[{host}]:{port}" if ":" in host and "[" not in host else word
 

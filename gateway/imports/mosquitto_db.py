@@ -51,7 +51,10 @@ class Queued(NamedTuple):
 @final
 @dataclasses.dataclass(slots=True)
 class Session:
-    """``user`` is None in formats that do not record it. Zero means that a number was not recorded."""
+    """A stored session.
+
+    ``user`` is None in formats that do not record it. Zero means that a number was not recorded.
+    """
 
     user: str | None = None
     port: int = 0
@@ -67,7 +70,9 @@ class Session:
 @final
 @dataclasses.dataclass(slots=True)
 class Database:
-    """``is_final``: mosquitto wrote it as it stopped. Messages are named by their ids, and all of them exist."""
+    """A parsed mosquitto.db. ``is_final``: mosquitto wrote it at shutdown. Messages are referenced by id, and every
+    referenced one exists.
+    """
 
     is_final: bool = False
     messages: dict[int, Stored] = dataclasses.field(default_factory=dict)
@@ -81,7 +86,7 @@ class Database:
 
 
 def parse(data: bytes) -> Database:
-    """Raises ImportFileError. mosquitto reads an empty file as an empty database."""
+    """Parse mosquitto.db; as in mosquitto, an empty file is an empty database. Raises ImportFileError."""
     if not data:
         return Database(is_final=True)
     if data.startswith(b"SQLite format 3"):
@@ -122,7 +127,7 @@ class _Fields:
         return struct.unpack(layout, self.take(struct.calcsize(layout)))
 
     def binary(self, count: int | None = None) -> bytes:
-        """Without ``count``, the length precedes the bytes."""
+        """Read ``count`` bytes, or length-prefixed bytes without ``count``."""
         return bytes(self.take(self.unpack(">H")[0] if count is None else count))
 
     def text(self, count: int | None = None) -> str:
@@ -147,7 +152,7 @@ class _Fields:
 
 @final
 class _Parser:
-    """Methods raise ValueError and PacketError."""
+    """Parses the chunks of mosquitto.db. Methods raise ValueError and PacketError."""
 
     def __init__(self, version: int) -> None:
         self.database = Database()
@@ -177,7 +182,7 @@ class _Parser:
         return int.from_bytes(fields.take(8), self._order)
 
     def _time(self, fields: _Fields) -> int:
-        """A 32-bit mosquitto stores "never" as an overflowed time."""
+        """Convert a stored time. A 32-bit mosquitto stores "never" as an overflowed time."""
         seconds = self._native(fields)
         return seconds if seconds < _TIME_MAX else 0
 

@@ -26,7 +26,9 @@ _WITH_USERS: Final = "a session belongs to its user: forebay sessions reassign g
 
 
 def stricter_defaults(listeners: Sequence[Listener], imported: Collection[str]) -> Iterator[str]:
-    """``imported`` has the settings that the file gave a value."""
+    """Yield a remark for each default that is stricter than mosquitto's. ``imported`` has the settings that the file
+    set.
+    """
     has_passwords = any("password_file" in one.given for one in listeners)
     applies = {
         "auth.failures_per_minute": has_passwords,

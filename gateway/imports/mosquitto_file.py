@@ -47,7 +47,7 @@ class AclLine(NamedTuple):
 
 
 def read(text: str, folder: Path, name: str = "", depth: int = 0) -> list[Line]:
-    """The settings in their order. Raises ImportFileError for a line that is no setting."""
+    """Return the settings in file order. Raises ImportFileError for a line that is not a setting."""
     lines: list[Line] = []
     for count, raw in enumerate(text.split("\n"), 1):
         stripped = raw.strip()
@@ -89,21 +89,21 @@ def located(folder: Path, name: str) -> Path:
 
 
 def flag(line: Line) -> bool:
-    """Raises ImportFileError."""
+    """Parse a boolean value. Raises ImportFileError."""
     if line.word.lower() not in ("true", "false", "1", "0"):
         raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected true or false")
     return line.word.lower() in ("true", "1")
 
 
 def number(line: Line) -> int:
-    """Raises ImportFileError."""
+    """Parse a boolean value. Raises ImportFileError."""
     if not re.fullmatch(r"-?[0-9]{1,10}", line.word):
         raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected a whole number")
     return int(line.word)
 
 
 def text_of(file: Path, line: Line) -> str:
-    """Raises ImportFileError."""
+    """Parse a boolean value. Raises ImportFileError."""
     try:
         return require_utf8(decode(file.read_bytes()))
     except OSError as error:

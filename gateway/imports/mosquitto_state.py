@@ -26,7 +26,9 @@ _LOCAL: Final = "local."  # precedes a bridge's remote client id in the id of it
 
 @final
 class StateCopy:
-    """``now`` is the gateway time in ms, ``utc_s`` the same moment. ``commit`` writes the core's changes."""
+    """Copies a mosquitto database into the core. ``now`` is monotonic time in ms, ``utc_s`` the same moment in UTC.
+    ``commit`` writes the core's changes.
+    """
 
     def __init__(
         self, database: mosquitto_db.Database, port: ImportPort, settings: Settings, limits: Limits,
@@ -171,7 +173,9 @@ class StateCopy:
                 self._port.release(one.session, one.packet_id)
 
     def _unreleased(self, s: Session, given: mosquitto_db.Session) -> None:
-        """mosquitto forwards an incoming QoS 2 message at its PUBREL, but Forebay has forwarded it by then."""
+        """Import QoS 2 messages that await PUBREL: mosquitto forwards them at the PUBREL, but Forebay has forwarded
+        them by then.
+        """
         for packet_id, number in given.received.items():
             self._port.await_release(s, packet_id)
             m = self._message(number, "incoming messages", 2, self._database.messages[number].retain)
@@ -179,7 +183,7 @@ class StateCopy:
                 self.skipped["incoming messages with a reserved topic"] += 1
 
     def _message(self, number: int, kind: str, qos: int = -1, retain: bool = True, copies: int = 1) -> Message | None:
-        """Return None for a message that must not be delivered any more, and count it."""
+        """Convert a message; count it and return None if it must not be delivered any more."""
         stored = self._database.messages[number]
         if is_command(stored.topic):
             self.skipped[f"{kind} with Sparkplug commands of unknown age"] += copies

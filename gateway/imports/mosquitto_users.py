@@ -21,7 +21,9 @@ Rules = list[dict[str, str]]
 
 @final
 class UserConversion:
-    """``listeners`` already carry their security options. Methods raise ImportFileError."""
+    """Converts the listeners' access settings. ``listeners`` already carry their security options. Methods raise
+    ImportFileError.
+    """
 
     def __init__(self, folder: Path, listeners: Sequence[Listener], setter: Setter, remarks: list[str]) -> None:
         self._folder = folder
@@ -115,7 +117,9 @@ class UserConversion:
         return row
 
     def _needs_denial(self, denial: AclLine, line: Line, given: list[AclLine]) -> bool:
-        """mosquitto tries a client's topic lines first, so a denying pattern only restricts the other patterns."""
+        """Tell whether a deny pattern must be imported. mosquitto tries topic lines first, so the pattern only
+        restricts other patterns.
+        """
         allowing = [one for one in given if one.access != "deny" and overlap(_widest(one), _widest(denial))]
         if all(one.pattern for one in allowing):
             return True
@@ -148,7 +152,9 @@ def _check_passwords(path: Path, line: Line) -> None:
 
 
 def _widest(rule: AclLine) -> str:
-    """Return a filter for all that a rule can match. A name may contain slashes, so it stands for any rest."""
+    """Return a filter that covers all topics a rule can match. A user name or client id may contain slashes, so it
+    becomes #.
+    """
     levels = rule.topic.split("/")
     named = [at for at, level in enumerate(levels) if rule.pattern and ("%u" in level or "%c" in level)]
     return "/".join([*levels[: named[0]], "#"]) if named else rule.topic

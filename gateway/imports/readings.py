@@ -18,7 +18,7 @@ def _words(words: Mapping[str, object]) -> str:
 
 @final
 class Flag:
-    """true or false."""
+    """A boolean: true or false."""
 
     allowed: Final = "true or false"
 
@@ -78,7 +78,7 @@ class Duration:
 
 @final
 class Bytes:
-    """Bytes, as a number or with KB, MB or GB, each 1024 of the one below."""
+    """A size in bytes, as a number or with KB, MB or GB (powers of 1024)."""
 
     allowed: Final = 'a size such as "1MB", "512KB"'
 
@@ -172,7 +172,7 @@ class Property:
 
 @final
 class Rates:
-    """Limits MESSAGES:SECONDS, separated by commas; the lowest of their rates, in whole messages per second."""
+    """Comma-separated limits MESSAGES:SECONDS, converted to their lowest rate in whole messages per second."""
 
     allowed: Final = 'limits such as "100:1,1000:60"'
 
@@ -201,7 +201,7 @@ class RateList:
 
 @final
 class Priorities:
-    """Topic and priority from 1 to 255, or the word "disabled" for none."""
+    """A table of topics with priorities from 1 to 255, or the word "disabled" for none."""
 
     allowed: Final = '"disabled" or a table of topics with a priority from 1 to 255 each'
 

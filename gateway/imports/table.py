@@ -85,7 +85,7 @@ class SourceBroker:
         self._groups.sort(key=lambda group: -len(group[0]))
 
     def find(self, name: str) -> Sequence[Row]:
-        """The rows for a dotted key or an environment variable: several when it has several counterparts."""
+        """Return the rows for a dotted key or an environment variable, one for each counterpart."""
         if name in self._exact:
             return self._exact[name]
         return [row for start, row in self._groups if name.startswith(start)][:1]

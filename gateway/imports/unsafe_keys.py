@@ -1,4 +1,6 @@
-"""Keep an import of EMQX or TBMQ closed. Their users, ACLs, listeners and bridges are not converted."""
+"""Keep an import from EMQX or TBMQ from granting more access. Their users, ACLs, listeners and bridges are not
+converted.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -38,5 +40,5 @@ def restrictions(given: Mapping[str, FileSetting]) -> Iterator[tuple[FileSetting
 
 
 def _is_on(item: FileSetting | None) -> bool:
-    """A value that is not in the file counts as on."""
+    """Tell whether a flag is on. A value that is not in the file counts as on."""
     return item is None or item.text is None or "".join(str(item.text).lower().split()) not in _OFF

@@ -1,4 +1,4 @@
-"""The released import path of ``gateway.client.sqlite_outbox``."""
+"""The import path of ``gateway.client.sqlite_outbox`` in earlier releases."""
 
 from gateway.client.sqlite_outbox import OutboxError, SqliteOutbox
 

@@ -1,4 +1,4 @@
-"""All operations."""
+"""The catalog of all management operations."""
 
 import importlib
 import pkgutil

@@ -12,7 +12,9 @@ from gateway.settings.table import Settings, Sources, load
 
 
 class Caller(NamedTuple):
-    """``name`` describes the caller in logs. ``user`` is empty for a plain token, ``address`` for a local command."""
+    """The caller of an operation. ``name`` describes it in logs. ``user`` is empty for a plain token, ``address`` for a
+    local command.
+    """
 
     name: str
     role: str
@@ -33,7 +35,7 @@ class Caller(NamedTuple):
 
 @final
 class Gateway:
-    """Settings are read on first use, so that an operation can repair an invalid settings file.
+    """The local gateway. Settings are read on first use, so that an operation can repair an invalid settings file.
 
     ``running`` are the settings that the broker started with, where known. ``warn`` and ``progress`` reach the caller.
     """
@@ -76,7 +78,7 @@ class Gateway:
 
     @property
     def settings_file(self) -> Path:
-        """Raises UsageError or RefusedError if there is none."""
+        """Return the path of the settings file. Raises UsageError or RefusedError if there is none."""
         if self.sources.config is not None:
             return self.sources.config
         if self.caller.address:

@@ -22,7 +22,9 @@ class _Entry(Generic[T]):
 
 @final
 class Held(Generic[T]):
-    """At most ``limit`` open objects by random ID. ``what`` names one in errors. Methods raise RefusedError."""
+    """A registry of at most ``limit`` open objects, by random ID. ``what`` names one in errors. Methods raise
+    RefusedError.
+    """
 
     def __init__(self, what: str, limit: int, idle_s: float) -> None:
         self._what = what

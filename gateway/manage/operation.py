@@ -68,7 +68,7 @@ class Operation(Generic[P, R]):
 
     @property
     def has_json_body(self) -> bool:
-        """Otherwise the arguments are in the query string."""
+        """Tell whether the arguments are in a JSON body rather than in the query string."""
         return self.method == "POST" and UPLOAD not in self.parameters
 
     @functools.cached_property
@@ -92,7 +92,7 @@ class Operation(Generic[P, R]):
         return {name: value for name, value in given.items() if value != self.parameters[name].default}
 
     def authorize(self, caller: Caller) -> None:
-        """Raises ForbiddenError."""
+        """Raise ForbiddenError unless the caller's role allows this operation."""
         if not caller.has(self.role):
             name = self.control or self.name
             raise ForbiddenError(f"{caller.name} is {caller.role}: {name} requires the {self.role} role")

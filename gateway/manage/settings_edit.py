@@ -76,7 +76,9 @@ def _reload(gateway: Gateway) -> dict[str, Any]:
 
 
 def _refused_before(gateway: Gateway, before: str, text: str) -> bool:
-    """Return whether the earlier text is refused too. The change then stays, since it may be part of a repair."""
+    """Return whether the previous settings text is refused too. If so, the change is kept, since it may be part of a
+    repair.
+    """
     try:
         write(gateway.settings_file, before, "")
         _reload(gateway)
@@ -87,7 +89,7 @@ def _refused_before(gateway: Gateway, before: str, text: str) -> bool:
 
 
 def _require_startable(gateway: Gateway, text: str, can_revert: bool) -> None:
-    """Raise RefusedError for what the change would break at the next start, and warn of what may still pass."""
+    """Raise RefusedError if the change would break the next start, and warn of problems that may be temporary."""
     path = gateway.settings_file
     sources, running = _running(gateway)
     old, new = _valid(sources), check(path, text, sources)

@@ -13,7 +13,9 @@ from gateway.settings.table import Settings, SettingsError
 
 @final
 class TlsCheck:
-    """``now_s`` is UTC. Raises SettingsError for a file that cannot be used, or that can admit nobody."""
+    """Checks the configured TLS files at ``now_s`` (UTC). Raises SettingsError if one is unusable or would reject all
+    clients.
+    """
 
     def __init__(self, settings: Settings, now_s: int) -> None:
         self.certificates: list[dict[str, Any]] = []

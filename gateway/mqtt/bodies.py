@@ -34,7 +34,7 @@ def read_packet_id(reader: Reader) -> int:
 
 
 def check_reason(packet_type: int, code: int) -> int:
-    """``code`` when a 5.0 packet of this type may carry it, else ProtocolError."""
+    """Return ``code`` if a 5.0 packet of this type may carry it; otherwise raise ProtocolError."""
     if not allowed(packet_type, code):
         raise ProtocolError(f"reason code 0x{code:02X} does not belong in this packet")
     return code

@@ -1,4 +1,4 @@
-"""Received bytes to packets: framing, limits, PUBLISH; the other bodies are in ``bodies``."""
+"""Decode received bytes into packets: framing, limits and PUBLISH. Other packet bodies are decoded in ``bodies``."""
 
 from typing import Final, final
 

@@ -24,7 +24,9 @@ _ACK_HEAD[packets.PUBCOMP] = b"\x70\x02"
 
 
 def publish_head(first: int, topic: bytes, rest: int) -> bytes:
-    """A PUBLISH up to its topic: ``first`` byte, length, topic; ``rest`` bytes are to follow."""
+    """Encode a PUBLISH up to its topic: the ``first`` byte, length and topic. ``rest`` is the number of bytes that
+    follow.
+    """
     size = len(topic)
     return b"%b%b%b%b%b" % (BYTE[first], varint(2 + size + rest), BYTE[size >> 8], BYTE[size & 0xFF], topic)
 

@@ -24,11 +24,10 @@ def text_of(raw: bytes) -> str:
 
 
 def check_topic_name(topic: bytes) -> str:
-    """The topic name of a PUBLISH or will as text.
+    """Decode the topic name of a PUBLISH or will.
 
-    Raises MalformedPacket where it is no UTF-8 string, ProtocolError where it
-    is empty [MQTT-4.7.3-1], PacketError 0x90 where it contains a wildcard
-    [MQTT-3.3.2-2].
+    Raises MalformedPacket if it is not a UTF-8 string, ProtocolError if it is empty [MQTT-4.7.3-1], and PacketError
+    0x90 if it contains a wildcard [MQTT-3.3.2-2].
     """
     text = text_of(topic)
     if not text:
@@ -40,7 +39,7 @@ def check_topic_name(topic: bytes) -> str:
 
 @final
 class Reader:
-    """Takes fields off ``data[pos:end]``; anything that does not fit is a MalformedPacket."""
+    """Reads fields from ``data[pos:end]``. Raises MalformedPacket if a field does not fit."""
 
     def __init__(self, data: bytes, pos: i64, end: i64) -> None:
         self.data = data
@@ -132,7 +131,7 @@ def binary(value: bytes) -> bytes:
 
 
 def text(value: str) -> bytes:
-    """A UTF-8 string with its length; ValueError when it cannot be one [MQTT-1.5.4]."""
+    """Encode a UTF-8 string with its length. Raises ValueError if it is not a valid MQTT string [MQTT-1.5.4]."""
     if "\0" in value:
         raise ValueError("a string contains U+0000")
     return binary(value.encode("utf-8"))

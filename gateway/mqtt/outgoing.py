@@ -28,7 +28,7 @@ class Outgoing:
         self._parts: list[bytes] = []  # earlier output
 
     def write(self, data: bytes) -> None:
-        """Bytes that are encoded already."""
+        """Append bytes that are already encoded."""
         self.size += len(data)
         if len(data) > COPY_MAX:
             self._far(data)

@@ -32,7 +32,7 @@ BRIDGE_BIT: Final = 0x80  # mosquitto's try_private: a bridge adds it to the lev
 
 @final
 class Properties:
-    """Every property of MQTT 5.0 [MQTT-2.2.2.2]; which packet may carry which is the codec's business."""
+    """Every property of MQTT 5.0 [MQTT-2.2.2.2]. The codec checks which packet may carry which property."""
 
     def __init__(self) -> None:
         self.payload_format_indicator: int = -1

@@ -1,4 +1,4 @@
-"""Properties of MQTT 5.0 [MQTT-2.2.2] from and to bytes."""
+"""Encode and decode MQTT 5.0 properties [MQTT-2.2.2]."""
 
 from mypy_extensions import i64
 
@@ -48,7 +48,9 @@ from gateway.mqtt.reasons import TOPIC_ALIAS_INVALID
 
 
 def _identifier(reader: Reader, carries: i64, seen: i64, repeatable: i64) -> i64:
-    """The next identifier; malformed where the packet may not carry it, protocol error where it comes twice."""
+    """Read the next property identifier. One that the packet may not carry is malformed; a repeated one is a protocol
+    error.
+    """
     identifier = reader.varint()
     if identifier > 42 or carries >> identifier & 1 == 0:
         raise MalformedPacket(f"property {identifier} does not belong in this packet")
@@ -89,7 +91,7 @@ def _text(reader: Reader, identifier: i64) -> str:
 
 
 def decode_properties(data: bytes, pos: i64, end: i64, packet_type: int) -> Properties:
-    """The properties in ``data[pos:end]`` (their length field stands before ``pos``).
+    """Decode the properties in ``data[pos:end]``; their length field precedes ``pos``.
 
     Raises MalformedPacket for a property that the packet may not carry and
     for truncation, ProtocolError for a repeated one and for a value out of

@@ -1,4 +1,4 @@
-"""Identifiers, data types and carriers of the properties of MQTT 5.0 [MQTT-2.2.2.2]."""
+"""The identifiers, data types and allowed packet types of the MQTT 5.0 properties [MQTT-2.2.2.2]."""
 
 from typing import Final
 

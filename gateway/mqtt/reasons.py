@@ -123,7 +123,7 @@ _TO_SERVER: Final = frozenset(
 
 
 def reason_name(code: int) -> str:
-    """The name that the standard gives to ``code``, or its number where it gives none."""
+    """Return the standard's name for ``code``, or its number if it has no name."""
     return NAMES.get(code, f"reason 0x{code:02X}")
 
 
@@ -138,9 +138,9 @@ def to_server(reason: int) -> int:
 
 
 def connack_v3(code: int) -> int:
-    """The 3.1.1 CONNACK return code for a 5.0 reason; return codes 0..5 stand for themselves.
+    """Return the 3.1.1 CONNACK return code for a 5.0 reason; return codes 0..5 map to themselves.
 
-    -1 where 3.1.1 has none: then the connection is closed without a CONNACK [MQTT-3.2.2-6].
+    Return -1 if 3.1.1 has no such code: the connection is then closed without a CONNACK [MQTT-3.2.2-6].
     """
     if code <= 5:
         return code

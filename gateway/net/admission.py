@@ -156,7 +156,7 @@ class Admission:
     def _verify(
         self, verify: Callable[[str, bytes], bool], generation: int, client: Channel, username: str, password: bytes
     ) -> None:
-        """Runs on a worker thread."""
+        """Verify a password. Runs on a worker thread."""
         ok = False
         try:
             ok = verify(username, password)

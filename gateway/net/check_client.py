@@ -21,7 +21,7 @@ class CheckError(Exception):
 
 @final
 class CheckClient(asyncio.Protocol):
-    """Its coroutines raise CheckError on a rejection, a timeout or a lost connection."""
+    """A minimal MQTT client. Its coroutines raise CheckError on a rejection, a timeout or a lost connection."""
 
     def __init__(self, version: int, timeout_s: float) -> None:
         self.closed = asyncio.Event()

@@ -222,7 +222,9 @@ class Connection:
             transport.abort()
 
     def _write_pieces(self, client: Channel, transport: asyncio.Transport) -> None:
-        """Write only as the socket takes it: a transport may copy, and large payloads are shared between clients."""
+        """Write only as much as the socket accepts: a transport may copy, and large payloads are shared between
+        clients.
+        """
         pieces: Fifo[bytes] = client.unwritten or Fifo()
         client.unwritten = pieces
         client.waiting = 0
@@ -243,7 +245,7 @@ class Connection:
             transport.write(memoryview(piece)[start:end])
 
     def resume(self, now: int) -> None:
-        """Continue decoding after the read gate has opened."""
+        """Continue decoding once reading is allowed again."""
         client = self._client
         if client is not None:
             self._feed_core(client, now)

@@ -1,4 +1,4 @@
-"""What the control socket's server and its clients share. A client need not import asyncio."""
+"""Path helpers shared by the control socket's server and clients, so that a client need not import asyncio."""
 
 import os
 from pathlib import Path

@@ -163,7 +163,7 @@ class Listener:
         return (str(self.path) if self.kind == UNIX else address_text(self.host, self.port)) + _SAID[self.kind]
 
     def start(self) -> None:
-        """Accept from now on. Raises ListenError when another process got the port in between."""
+        """Start accepting connections. Raises ListenError if another process took the port after the bind."""
         try:
             self._sock.listen(BACKLOG)
         except OSError as e:
@@ -250,7 +250,9 @@ class Listener:
         return ServerWebSocket(cast(asyncio.Protocol, mqtt), self.origins, refused, require_login, self.handshake_s)
 
     def _run_short(self, error: OSError) -> None:
-        """Out of descriptors or memory: the socket stays readable, so watching it would spin the loop."""
+        """Pause accepting when out of descriptors or memory: the socket stays readable, so watching it would spin the
+        loop.
+        """
         self._rest(ACCEPT_PAUSE_S)
         if not self._short:
             self._short = True

@@ -28,7 +28,7 @@ Contexts = dict[str, ssl.SSLContext]
 
 @final
 class Listeners:
-    """Call in this order: ``bind``, ``open``, ``apply``, ``start``, ``close``."""
+    """The broker's listeners. Call in this order: ``bind``, ``open``, ``apply``, ``start``, ``close``."""
 
     def __init__(self, log: Log) -> None:
         self.all: list[Listener] = []
@@ -107,7 +107,7 @@ class Listeners:
         self._put(contexts)
 
     def start(self) -> None:
-        """Accept from now on. Raises ListenError."""
+        """Start accepting connections. Raises ListenError."""
         for listener in self.all:
             listener.start()
 

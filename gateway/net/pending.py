@@ -9,7 +9,9 @@ from gateway.net.throttle import network_of
 
 @final
 class Pending:
-    """``limit`` is per address; 0 = unlimited. Call ``sweep`` now and then, to forget the others."""
+    """Counts connections that await CONNECT. ``limit`` is per address; 0 = unlimited. Call ``sweep`` periodically to
+    drop stale entries.
+    """
 
     def __init__(self) -> None:
         self.limit = 0

@@ -57,7 +57,7 @@ class Probe:
         self._dead: list[tuple[Connection, asyncio.Transport]] = []
 
     def do(self, action: str) -> None:
-        """Raises CommandError when it needs a connection and there is none."""
+        """Perform a probe action. Raises CommandError if it needs a connection and there is none."""
         if action == "refuse" or action == "admit":
             self.watch.refuse = action == "refuse"
         elif action == "revive":

@@ -1,4 +1,4 @@
-"""The HTTPS addresses that management served last, for when none of the configured ones has ever worked.
+"""The last HTTPS addresses of the management interface, used as a fallback if no configured address has ever worked.
 
 They are recorded beside the settings file. Addresses that have worked once never fall back, even if they fail later.
 """
@@ -18,13 +18,13 @@ Address = tuple[str, int]
 
 
 def record(config: Path, addresses: Iterable[Address]) -> None:
-    """Raises OSError."""
+    """Reboot the machine. Raises OSError."""
     if (new := sorted(addresses)) != _read(config):
         replace_durably(_file(config), json.dumps([address_text(*one) for one in new]).encode(), 0o600)
 
 
 def fallback(settings: Settings) -> list[Address]:
-    """List the recorded addresses if HTTPS has moved away from them, except where MQTT has the port now."""
+    """List the recorded addresses that are no longer configured for HTTPS, except those whose port MQTT now uses."""
     config = settings.sources.config
     earlier = _read(config) if config is not None and settings.http_listen_tls else []
     taken = {port.number for port in ports_of(settings) if port.key != "http.listen_tls"}

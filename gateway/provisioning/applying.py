@@ -56,9 +56,10 @@ class Outcome:
 
 
 def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts: bool = True) -> Outcome:
-    """Provision for one boot. ``now_ms`` is UTC, and ``stamp`` names the time in file names.
+    """Provision for one boot. ``now_ms`` is UTC, and ``stamp`` is the timestamp for file names.
 
-    Unless what is written ``lasts``, passwords stay on the card, because the next boot needs them again.
+    If ``lasts`` is false (storage is not persistent), passwords stay on the card, because the next boot needs them
+    again.
     """
     errors = [
         f"{n}: expected the name {cards.FILE}{hint}" for n, hint in _MISNAMED.items() if (places.fat / n).exists()
@@ -117,7 +118,7 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
 
 
 def note_start_error(folder: Path, writable_fat: Writable, cause: str) -> None:
-    """Put why the broker cannot start below the card's errors; "" removes it. Raises OSError."""
+    """Append the broker's start error to the card's errors; "" removes it. Raises OSError."""
     note = _START_ERROR + f"{_line(cause)}\r\n".encode() if cause else b""
     write_card(folder, writable_fat, {ERRORS: _card_errors(folder) + note or None}, {})
 
@@ -136,7 +137,7 @@ def _as_gateway(places: Places, do: Callable[[Places], None]) -> None:
 
 
 def _tell_broker(errors: list[str], places: Places) -> None:
-    """Leave the errors where the broker finds them, for doctor and the alarms."""
+    """Save the errors for the broker, which reports them in doctor and the alarms."""
     if errors:
         replace(places.data / CARD_ERRORS, "".join(f"{line}\n" for line in errors[:_TOLD_MAX]).encode())
     else:
@@ -178,7 +179,7 @@ def write_card(
 
 
 def _step(errors: list[str], what: str, do: Callable[[], object]) -> bool:
-    """Return whether it succeeded. No failure may prevent another step, or the boot."""
+    """Run one step and return whether it succeeded. No failure may prevent another step, or the boot."""
     try:
         do()
     except Exception as error:

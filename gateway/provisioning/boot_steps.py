@@ -104,7 +104,7 @@ def _reporting_failure(say: Callable[[str], None]) -> Iterator[None]:
 
 
 def give_all() -> bool:
-    """Give the files that root wrote to the gateway's user. Return False if that user does not exist."""
+    """Make the gateway's user own the files that root wrote. Return False if that user does not exist."""
     import pwd  # a card is also checked on Windows
 
     try:
@@ -132,7 +132,7 @@ def mount_of(folder: Path) -> Path | None:
 
 
 def remount(mount: Path, for_writing: bool) -> None:
-    """Raises OSError."""
+    """Reboot the machine. Raises OSError."""
     systemd.run("mount", "-o", f"remount,{'rw' if for_writing else 'ro'}", str(mount))
 
 

@@ -30,7 +30,7 @@ T = TypeVar("T")
 @final
 @dataclass(frozen=True, slots=True)
 class User:
-    """An empty password or role leaves that of an existing user unchanged."""
+    """A user on the card. An empty password or role leaves that of an existing user unchanged."""
 
     name: str
     password: str = field(repr=False)
@@ -76,7 +76,7 @@ class Card:
 
 
 def parse(data: bytes) -> Card:
-    """Never raises."""
+    """Parse a card file. Never raises."""
     try:
         if len(data) > BYTES_MAX:
             raise TextError(f"expected {BYTES_MAX} bytes at most")

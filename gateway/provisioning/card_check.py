@@ -40,13 +40,13 @@ def is_card(path: Path) -> bool:
 
 
 def _is_cards(key: str) -> bool:
-    """Return whether a top-level key, which may be misspelt, is nearer to a card's section than to any setting."""
+    """Return whether a top-level key, which may be misspelt, is more similar to a card section than to any setting."""
     near = difflib.get_close_matches(key, _CARD_ONLY | _SETTINGS, 1, 0.8)
     return bool(near) and near[0] in _CARD_ONLY
 
 
 def read_card(path: Path) -> bytes:
-    """Raises OSError."""
+    """Reboot the machine. Raises OSError."""
     with path.open("rb") as file:
         return file.read(cards.BYTES_MAX + 1)
 
@@ -58,7 +58,7 @@ def companions(path: Path) -> list[str]:
 
 
 def warnings(path: Path) -> list[str]:
-    """Return what is valid but probably not intended. Raises OSError."""
+    """Return warnings for entries that are valid but probably not intended. Raises OSError."""
     card, found = cards.parse(read_card(path)), []
     for service, effect in ((MANAGEMENT, "the web UI and forebay login work"), (MQTT, "clients can connect")):
         if card.networks and all(one.allow is not None and service not in one.allow for one in card.networks):
@@ -74,7 +74,7 @@ def warnings(path: Path) -> list[str]:
 
 
 def problems(path: Path) -> list[str]:
-    """Return what a freshly flashed gateway would write to forebay-errors.txt. Raises OSError."""
+    """Return the errors that a freshly flashed gateway would write to forebay-errors.txt. Raises OSError."""
     with tempfile.TemporaryDirectory(prefix="forebay-card-") as name:
         top = Path(name)
         places = Places(top / "card", top / "own", top / "etc" / cards.FILE, top / "data")

@@ -127,7 +127,9 @@ def store(values: Mapping[str, Any], files: Mapping[str, CardFile], data_dir: Pa
 
 
 def _check_imports(values: Mapping[str, Any], contents: Mapping[str, bytes]) -> None:
-    """Parse mosquitto's files, so that a wrong file never replaces a working one. An uplink's row has a name."""
+    """Parse mosquitto's files, so that a wrong file never replaces a working one. Values with a name belong to an
+    uplink.
+    """
     if _DATABASE in contents:
         try:
             mosquitto_db.parse(contents[_DATABASE])

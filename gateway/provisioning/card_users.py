@@ -15,7 +15,9 @@ def hashes_of(places: Places, names: Collection[str]) -> dict[str, str]:
 
 
 def carry_over(places: Places, hashes: Mapping[str, str]) -> None:
-    """Put these users into the file in use. They replace namesakes, which would otherwise gain their roles."""
+    """Copy these users into the active password file, replacing users of the same name, who would otherwise gain their
+    roles.
+    """
     Passwords(places.users).put(hashes)
 
 

@@ -155,7 +155,7 @@ def _change(places: Places, edit: Callable[[str], str], stamp: str) -> None:
 
 
 def _unfit(places: Places, settings: Settings) -> Iterator[str]:
-    """Yield what is valid elsewhere, but cannot work on a flashed gateway."""
+    """Yield an error for each setting that is valid elsewhere, but cannot work on a flashed gateway."""
     if os.path.realpath(settings.data_dir) != os.path.realpath(places.data):
         yield f"data_dir: {settings.data_dir}: a flashed gateway keeps its data in its own folder"
     if not settings.passwords.is_relative_to(places.data) and not settings.passwords.is_file():
@@ -238,7 +238,10 @@ def add_user(places: Places, name: str, password: str, role: str) -> None:
 
 
 def give(top: Path, uid: int, gid: int) -> None:
-    """Make a file or folder tree the gateway user's, without following links. Only for use during boot."""
+    """Change the owner of a file or folder tree to the gateway user, without following links.
+
+    Only for use during boot.
+    """
     os.chown(top, uid, gid, follow_symlinks=False)
     if top.is_symlink() or not top.is_dir():
         return

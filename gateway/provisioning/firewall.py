@@ -55,9 +55,10 @@ def listeners_of(settings: Settings) -> list[Listener]:
 
 
 def sides(networks: Sequence[Network], damaged: bool = False) -> dict[str, tuple[str, ...]]:
-    """Return the services of each interface. "*" stands for all others, which get what no ``allow`` names.
+    """Return the allowed services of each interface. "*" covers all other interfaces, which get the default services
+    that no ``allow`` names.
 
-    They get nothing if an entry is ``damaged``, because it may have restricted any of them.
+    Those get no service if an entry is ``damaged``, because it may have restricted any of them.
     """
     found = {one.link: DEFAULT if one.allow is None else one.allow for one in networks if one.interface}
     placed = {service for one in networks for service in one.allow or ()}

@@ -37,7 +37,7 @@ Ports = Callable[[], list[str]]
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Host:
-    """Ports that ``networks`` does not name use DHCP."""
+    """The host settings. Ports that ``networks`` does not name use DHCP."""
 
     hostname: str
     networks: tuple[Network, ...] = ()
@@ -67,7 +67,7 @@ class Host:
 
 
 def read_host(folder: Path) -> Host:
-    """Leave out the files that are damaged. Raises OSError."""
+    """Read the host settings, skipping damaged files. Raises OSError."""
     files = read_files(folder)
     name, wifi = files[HOSTNAME], files[WIFI]
     return Host(
@@ -99,7 +99,9 @@ def prepare_new_installation(folder: Path) -> None:
 
 
 def _chosen_first(folder: Path, stored: Host, host: Host, ports: list[str]) -> list[str]:
-    """Keep a static address on the port that was chosen for it while its subnet stays, whatever is cabled now."""
+    """Keep a static address on its previously chosen port while its subnet is unchanged, whichever ports are cabled
+    now.
+    """
     chosen = chosen_port(_text(folder / topology.FIRST) or "")
     if chosen in ports and topology.subnets(stored.networks) == topology.subnets(host.networks):
         return [chosen]

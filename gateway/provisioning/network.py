@@ -78,21 +78,21 @@ def is_host(name: str) -> bool:
 
 
 def table_of(name: str, value: object) -> Mapping[str, Any]:
-    """Raises CardError."""
+    """Return the value as a TOML table. Raises CardError if it is not one."""
     if not isinstance(value, dict):
         raise CardError(f"{name}: expected a table, [{name}]")
     return value
 
 
 def parse_hostname(value: object) -> str:
-    """Raises CardError."""
+    """Return the value as a TOML table. Raises CardError if it is not one."""
     if not isinstance(value, str) or not is_host(value) or len(value) > 63:
         raise CardError(f"hostname = {value!r}: expected letters, digits and hyphens, 63 at most")
     return value
 
 
 def parse_network(table: Mapping[str, Any]) -> Network:
-    """Raises CardError."""
+    """Return the value as a TOML table. Raises CardError if it is not one."""
     _known("network", table, ("address", "interface", "gateway", "dns", "ntp", "vlan", "routes", "allow", "domains"))
     address = _address(_text("network", table, "address", DHCP))
     interface = _text("network", table, "interface", "")
@@ -183,7 +183,7 @@ def _address(text: str) -> str:
 
 
 def parse_wifi(table: Mapping[str, Any]) -> Wifi:
-    """Raises CardError, which never shows the password."""
+    """Parse the Wi-Fi table. Raises CardError, which never shows the password."""
     _known("wifi", table, ("ssid", "password", "country", "open"))
     ssid, password = _text("wifi", table, "ssid", ""), _text("wifi", table, "password", "")
     country = _text("wifi", table, "country", "").upper()

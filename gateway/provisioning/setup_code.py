@@ -1,6 +1,6 @@
 """The one-time setup code: the password of the user ``setup``, shown on the console until there is an admin.
 
-There is no password that all gateways share, and none that outlives its purpose.
+Gateways share no default password, and the code stops working after setup.
 """
 
 import contextlib

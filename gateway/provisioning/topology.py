@@ -70,7 +70,7 @@ def require_ports(networks: Sequence[Network], present: Collection[str]) -> None
 
 
 def require_free_subnets(networks: Sequence[Network], before: Sequence[Network], current: Sequence[Address]) -> None:
-    """Raise CardError if a new static subnet contains an address that another wired link has from DHCP, and keeps."""
+    """Raise CardError if a new static subnet contains the DHCP address of another wired link that stays on DHCP."""
     dhcp = {one.link for one in networks if one.address == DHCP}
     leased = {name for _, name in current if name.startswith(("en", "eth"))} - {one.link for one in before if one.vlan}
     leased = (leased - {name for one in networks for name in (one.interface, one.link)}) | dhcp

@@ -58,16 +58,17 @@ class Totals:
 
 
 def _now() -> int:
-    """UTC in ms."""
+    """Return the UTC time in ms."""
     return time.time_ns() // 1_000_000
 
 
 @final
 class RepublishDriver:
-    """``filters``: the topics of the sources; ``expiry_s``: how long their broker keeps what comes while this is away;
-    ``retry_s``: how long a broker that is lost is tried again, then LostError. ``others`` are tried in their turn when
-    the destination cannot be reached; who is connected stays there. ``first_retry_s`` replaces ``retry_s`` for the
-    first connection to the sources' broker. ``report`` gets each refusal."""
+    """Runs the republisher. ``filters`` are the source topics; ``expiry_s`` is the session expiry at the source broker.
+    A lost broker is retried for ``retry_s``, then LostError is raised. ``others`` are tried in order if the destination
+    is unreachable, with no failback. ``first_retry_s`` replaces ``retry_s`` for the first connection to the source
+    broker. ``report`` gets each refusal.
+    """
 
     def __init__(
         self,
@@ -163,7 +164,9 @@ class RepublishDriver:
             self._do(self._machine.ask_all(_now()))
 
     async def _count_arrivals(self) -> None:
-        """Watch new messages on a clean session. The queue does not show them, and the backlog has to outrun them."""
+        """Count new messages on a clean session. The queue does not show them yet, and the backlog must drain faster
+        than they arrive.
+        """
         while self._machine.rate_limited:
             try:
                 await self._arrivals.open()

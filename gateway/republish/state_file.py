@@ -20,7 +20,7 @@ class StateFileError(Exception):
 @final
 @dataclass(slots=True)
 class SavedState:
-    """``bd_seq``: the last one used, -1 before the first."""
+    """The saved state. ``bd_seq`` is the last bdSeq used, or -1 before the first."""
 
     bd_seq: int = -1
     births: list[StoredBirth] = field(default_factory=list)

@@ -54,7 +54,10 @@ class System:
 @final
 @dataclasses.dataclass(slots=True)
 class Call:
-    """``afterwards`` runs once the caller has its result. ``resources`` stay open until it has finished."""
+    """One request.
+
+    ``afterwards`` runs once the caller has its result; ``resources`` stay open until it has finished.
+    """
 
     system: System
     arguments: Mapping[str, Any]

@@ -114,7 +114,7 @@ def _run(system: System, job: str, descriptor: int, settings: Settings, data_onl
 
 
 def _restore_host(system: System, host: Host) -> str:
-    """The data is restored by now, so a failure here is reported without failing the restore."""
+    """Restore the host settings. The data is already restored, so a failure is reported without failing the restore."""
     result = "host name, network and Wi-Fi: restored"
     try:
         before = read_host(system.own)

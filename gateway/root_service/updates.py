@@ -1,4 +1,4 @@
-"""The update verbs. A caller can pass an open file or a URL, but never a path."""
+"""The root service's update commands. A caller can pass an open file or a URL, but never a path."""
 
 from typing import Any
 

@@ -19,7 +19,7 @@ from gateway.util.log import Log
 
 @final
 class AccessControl:
-    """Call ``read``, then ``open``. On reload, call ``prepare``, then ``apply``."""
+    """The broker's access control. Call ``read``, then ``open``. On reload, call ``prepare``, then ``apply``."""
 
     def __init__(self, log: Log) -> None:
         self.listeners = Listeners(log)

@@ -16,7 +16,9 @@ FILE: Final = "starts.json"
 
 @final
 class CrashHistory:
-    """Times are CLOCK_BOOTTIME ms. Nothing is counted if the file cannot be read or written."""
+    """The history of recent starts. Times are CLOCK_BOOTTIME ms. Nothing is counted if the file cannot be read or
+    written.
+    """
 
     def __init__(self, folder: Path, boot_id: str, now: int, within_ms: int) -> None:
         self._path = folder / FILE

@@ -17,7 +17,7 @@ PROVEN_MS: Final = 600_000  # without an updater to confirm it, a version must r
 @final
 class FormatGate:
     def __init__(self, meta: Mapping[str, int | str], now: int, root: Path = Path("/")) -> None:
-        """``meta``: of the store, as it was opened."""
+        """``meta`` is the store's metadata at the time it was opened."""
         self._root = root
         self._proven_at = now + PROVEN_MS if KEY_RUNNING in meta else now  # a new store has no version to return to
 

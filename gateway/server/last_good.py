@@ -68,7 +68,7 @@ def ports(path: Path) -> list[Port]:
 
 
 def left_behind(settings: Settings) -> str:
-    """Describe a changed ``data_dir`` in which management would have no admin, or return ""."""
+    """Return an error if a changed ``data_dir`` leaves management without an admin, or else ""."""
     path = settings.sources.config
     if path is None or not _locks_out(settings, _record(path).get("values"), "data_dir"):
         return ""

@@ -1,6 +1,6 @@
-"""Safe mode: after too many crashes the gateway serves with the last good settings and without uplinks.
+"""Safe mode: after too many crashes the gateway runs with the last good settings and without uplinks.
 
-Settings are good once a run with them has lasted ``safe_mode.within``; the file that they came from is kept then.
+Settings count as good once a run with them has lasted ``safe_mode.within``; their file is then saved.
 """
 
 import dataclasses
@@ -21,7 +21,9 @@ GOOD: Final = "settings.good.toml"  # in the data folder
 
 @final
 class SafeMode:
-    """``settings`` are those to serve with; ``safe`` says whether this is safe mode. Times are ms of CLOCK_BOOTTIME."""
+    """Decides on safe mode. ``settings`` are those to run with; ``safe`` is true in safe mode. Times are CLOCK_BOOTTIME
+    ms.
+    """
 
     def __init__(self, settings: Settings, log: Log) -> None:
         self._log = log

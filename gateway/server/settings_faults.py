@@ -1,4 +1,4 @@
-"""What is wrong with the settings of a running broker, for its status, doctor and alarms."""
+"""Track problems with a running broker's settings, for its status, doctor and alarms."""
 
 import contextlib
 import os
@@ -80,7 +80,7 @@ def is_service() -> bool:
 
 
 def note_management(faults: Collection[str]) -> None:
-    """Leave the web process's faults for the broker's status."""
+    """Save the web process's errors for the broker's status."""
     if (path := _runtime_file(_MANAGEMENT)) is not None:
         with contextlib.suppress(OSError):
             if faults:

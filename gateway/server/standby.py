@@ -36,7 +36,9 @@ RETRY_S_MAX: Final = 900.0
 
 
 def main(told: str, cause: str, held: str) -> int:
-    """``told`` has the sources of the settings, and ``held`` the port numbers that systemd has opened, as JSON."""
+    """Run standby. ``told`` has the sources of the settings, and ``held`` the port numbers that systemd has opened, as
+    JSON.
+    """
     config, sets, options = json.loads(told)
     sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
     log, cause = Log(sys.stderr), mask_urls(cause)
@@ -93,7 +95,9 @@ class Standby:
         return self._status
 
     def _control_sockets(self) -> Iterator[Path]:
-        """Local commands look in the file's data folder, even if management has fallen back to another."""
+        """List the control sockets. Local commands use the settings file's data folder, even if management fell back to
+        another.
+        """
         yield self._settings.control_socket
         with contextlib.suppress(SettingsError):
             if (configured := load(self._settings.sources).control_socket) != self._settings.control_socket:
@@ -112,7 +116,7 @@ class Standby:
         raise CommandError(f"{NOT_STARTED}: {self._cause}")
 
     async def _watch(self, first: tuple[object, list[str]]) -> None:
-        """Retry once the settings or a problem have changed. For a cause that no check sees, retry after a time."""
+        """Retry once the settings or a problem have changed. If no check detects the cause, retry after a delay."""
         failures = _count_failure()
         wait_s = RETRY_S_MAX if first[1] else RETRY_S * 2 ** min(failures, 10)
         end = latest = time.monotonic() + RETRY_S_MAX

@@ -25,7 +25,9 @@ SESSIONS_MAX: Final = 1000  # in one report
 
 @final
 class Reporter:
-    """All methods run on the event loop; ``now`` is gateway time in ms. ``own`` gives the broker process's own keys."""
+    """Builds status reports on the event loop. ``now`` is monotonic time in ms. ``own`` returns the broker process's
+    own keys.
+    """
 
     def __init__(
         self, services: Services, bridge: Bridge, store: Store | ReadOnlyStore, driver: StoreDriver,

@@ -43,7 +43,7 @@ class ChildProcess:
 
     @property
     def pid(self) -> int | None:
-        """None while it does not run."""
+        """The process id, or None while the process is not running."""
         process = self._process
         return process.pid if process is not None and process.returncode is None else None
 

@@ -38,7 +38,9 @@ class Service:
         self.context = context
 
     def configure(self, settings: Settings) -> None:
-        """Start, change or end the work. Called at the start, after each reload, and when ``context.held`` ends."""
+        """Start, reconfigure or stop the service. Called at the start, after each reload, and when ``context.held``
+        ends.
+        """
 
     def run(self) -> None:
         """Handle the core's events. Called after each event-loop iteration, so it must be cheap."""
@@ -50,7 +52,9 @@ class Service:
         """Begin the shutdown, while the broker's connections are still open."""
 
     async def finish(self) -> None:
-        """Complete the shutdown, after they were closed and before the last commit. It must bound its own time."""
+        """Complete the shutdown, after the connections are closed and before the last commit. It must bound its own
+        time.
+        """
 
     def status(self) -> Any:
         """Return the service's part of the status, as JSON values."""

@@ -12,7 +12,9 @@ from gateway.settings.table import Settings
 
 
 class Registration(NamedTuple):
-    """A service is loaded when the settings want it, or at the start if it has left sessions or rows behind."""
+    """A service's table entry. It is loaded when the settings enable it, or at startup if it has stored sessions or
+    rows.
+    """
 
     name: str  # its key in the status
     source: str  # MODULE:CLASS
@@ -115,7 +117,7 @@ class Services:
         return self._table[name].absent if service is None else service.status()
 
     def command(self, name: str, request: Mapping[str, Any]) -> Any:
-        """Raises CommandError."""
+        """Run a command on the service that owns it, loading the service if needed. Raises CommandError."""
         return self._load(self.commands[name]).command(name, request)
 
     def _load(self, entry: Registration) -> Service:

@@ -1,4 +1,4 @@
-"""The port through which a service reads a durable queue, and publishes with a durable confirmation."""
+"""The interface through which a service reads a durable queue, and publishes with a durable confirmation."""
 
 import asyncio
 from typing import Final, NamedTuple, final
@@ -60,7 +60,7 @@ class Stream:
         return new
 
     def rename(self, name: str) -> None:
-        """Take a name that has no stream, and keep the messages. Call ``open`` afterwards."""
+        """Rename the stream to an unused name, keeping its messages. Call ``open`` afterwards."""
         self._port.rename(self.name, name, self._turn.now())
         self.name, self.client_id = name, STREAM_PREFIX + name
         self._turn.touch()

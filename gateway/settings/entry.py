@@ -43,9 +43,9 @@ def discreet(text: str) -> str:
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Entry:
-    """One row of the table. ``limit`` names the field of ``Limits`` that the value fills.
+    """One entry of the settings table. ``limit`` names the field of ``Limits`` that the value fills.
 
-    ``foreign_env`` is the variable by which TBMQ knows it; Forebay's own wins over it.
+    ``foreign_env`` is TBMQ's environment variable for it; Forebay's own variable takes precedence.
     """
 
     name: str

@@ -50,7 +50,7 @@ def edited(text: str, changes: Mapping[str, object]) -> str:
 
 
 def planned(path: Path, changes: Mapping[str, object]) -> str:
-    """The text of the file, which need not exist, with these changes. Raises SettingsError."""
+    """Return the file's text with these changes applied. The file need not exist. Raises SettingsError."""
     try:
         return edited(read(path), changes)
     except ValueError as error:
@@ -166,7 +166,9 @@ def read_version(path: Path, version: Path) -> str:
 
 
 def _save_history(path: Path, content: bytes, stamp: str) -> None:
-    """Work through descriptors: the caller may be root, and the broker's account can put links into the folder."""
+    """Save the previous version using file descriptors: the caller may be root, and the broker's account can put links
+    into the folder.
+    """
     if sys.platform == "win32":  # only a card check gets here, in a private folder
         return
     _folder(path).mkdir(mode=0o700, exist_ok=True)

@@ -68,7 +68,7 @@ class Kind(Protocol):
         """Convert an environment or --set value to its TOML value. Unparsable text is returned unchanged."""
 
     def show(self, value: object) -> str:
-        """The parsed value as TOML."""
+        """Format the parsed value as TOML."""
 
 
 def quoted(text: str) -> str:
@@ -330,7 +330,7 @@ def listed(text: str) -> object:
 
 @final
 class Addresses:
-    """A list of HOST:PORT; an IPv6 host stands in brackets; port 0 lets the system choose."""
+    """A list of HOST:PORT. An IPv6 host is written in brackets; port 0 lets the system choose."""
 
     def __init__(self, example_port: int = 1883) -> None:
         self.allowed = f'a list of "HOST:PORT" such as ["127.0.0.1:{example_port}", "[::1]:{example_port}"]'

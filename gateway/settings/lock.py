@@ -20,9 +20,9 @@ _held: Final[set[tuple[int, Path]]] = set()  # with the thread that holds each
 
 @contextlib.contextmanager
 def settings_lock(path: Path) -> Iterator[None]:
-    """Hold this from reading the file until the change is applied. It can be nested. Raises SettingsError.
+    """Hold this lock from reading the file until the change is applied. It can be nested. Raises SettingsError.
 
-    The lock is a file beside the settings, which exists only meanwhile. Who cannot create it cannot write them either.
+    The lock is a temporary file beside the settings. A user who cannot create it cannot write the settings either.
     """
     lock = Path(os.path.abspath(f"{path}.lock"))
     key = (threading.get_ident(), lock)

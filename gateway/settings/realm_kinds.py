@@ -48,7 +48,7 @@ _KINDS: Final[dict[str, Kind]] = {
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class RealmRow:
-    """None means that the gateway's own setting applies."""
+    """One ``[[realm]]`` table. A field of None means that the gateway's own setting applies."""
 
     name: str
     listeners: list[Address]
@@ -113,7 +113,9 @@ class Realms:
 
 
 def stray_listener(rows: list[RealmRow], listeners: list[Address]) -> str:
-    """Describe a realm's listener that does not exist. Its intended one would be left under the general rules."""
+    """Describe a realm's listener address that matches no listener. The intended listener would otherwise stay under
+    the general rules.
+    """
     for row in rows:
         for address in row.listeners:
             if address not in listeners:

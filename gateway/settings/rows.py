@@ -31,7 +31,7 @@ def with_rows(path: Path, text: str, rows: Mapping[str, list[Row]]) -> str:
 
 
 def without_rows(path: Path, text: str, tables: Mapping[str, Callable[[Row], bool]]) -> str:
-    """The text without the rows of each table that its function picks. Raises SettingsError."""
+    """Return the text without the rows that each table's predicate selects. Raises SettingsError."""
     wanted = parse(text.encode(), str(path))
     for name, picked in tables.items():
         left = [row for row in wanted.get(name, []) if not picked(row)]

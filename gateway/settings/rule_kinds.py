@@ -31,7 +31,7 @@ class AclRules:
         return [self.one(row) for row in value]
 
     def one(self, row: object) -> Rule:
-        """Raises ValueError."""
+        """Parse a block map. Raises ValueError."""
         if not isinstance(row, dict) or ("allow" in row) == ("deny" in row):
             raise ValueError
         allow = "allow" in row
@@ -96,7 +96,7 @@ class Origins:
 
 @final
 class Rates:
-    """Limits MESSAGES:SECONDS, separated by commas, all of which hold: 100:1,1000:60. Empty = none."""
+    """Rate limits as MESSAGES:SECONDS, separated by commas, all of which apply: 100:1,1000:60. Empty = none."""
 
     allowed = 'limits MESSAGES:SECONDS such as "100:1,1000:60"'
 

@@ -92,7 +92,7 @@ class Settings(
 
     @property
     def access_file(self) -> Path:
-        """Roles, rules and bans of single users and clients."""
+        """The file with the roles, rules and bans of individual users and clients."""
         return self.data_dir / "access.toml"
 
     @property
@@ -124,7 +124,7 @@ class Settings(
         return limits
 
     def reload(self) -> "Settings":
-        """Read the same sources again. Raises SettingsError and leaves these as they are."""
+        """Read the same sources again. On SettingsError, the current settings stay unchanged."""
         return load(self.sources)
 
 
@@ -133,7 +133,7 @@ TABLE: dict[str, Entry] = {entry.name: entry for entries in GROUPS.values() for 
 
 
 def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings:
-    """The settings from all sources. Raises SettingsError."""
+    """Load the settings from all sources. Raises SettingsError."""
     settings = Settings(sources=sources)
     given = list(_given(sources, os.environ if environ is None else environ, settings.notes))
     board = board_of(given)
@@ -249,7 +249,9 @@ def _check_together(settings: Settings) -> None:
 
 
 def _check_realms(settings: Settings, plain: list[object]) -> None:
-    """``plain`` holds each value given for ``listen``, since --listen may have replaced a realm's listener."""
+    """Check that each realm's listeners exist. ``plain`` holds each value given for ``listen``, since --listen may have
+    replaced a realm's listener.
+    """
     known = [*settings.listen, *settings.listeners_tls, *settings.listeners_mtls]
     known += [*settings.listeners_ws, *settings.listeners_wss, *[UNIX_SOCKET] * bool(settings.listeners_unix)]
     known += [address for value in plain for address in Addresses().parse(value)]

@@ -1,6 +1,6 @@
 """The limits of known remote brokers, each with its source.
 
-A fact that names a key of ``[[uplink]]`` becomes that key's default. Limits that an operator of the remote broker can
+An entry that names a key of ``[[uplink]]`` becomes that key's default. Limits that an operator of the remote broker can
 change, or that its CONNACK announces, are listed but not enforced.
 """
 

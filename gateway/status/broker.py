@@ -66,7 +66,7 @@ class CoreStatus(TrafficStatus):
 
 
 class ServicesStatus(TypedDict):
-    """Each service has a key in the status. It needs an entry here only if other code reads it."""
+    """The status of the services, one key each. A service needs a field here only if other code reads it."""
 
     uplinks: list[UplinkStatus]
     replays: list[ReplayRow]

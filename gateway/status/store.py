@@ -23,7 +23,7 @@ class QuotaStatus(TypedDict):
 
 
 class LogStatus(QuotaStatus):
-    """What the core knows of the store."""
+    """The store status that the broker core reports."""
 
     segments: int
     kept_bytes: int  # delivered, and kept for replay
@@ -38,7 +38,10 @@ class OldCopy(TypedDict):
 
 
 class PacingStatus(TypedDict):
-    """The figures of the wear allowance are None on a machine without one."""
+    """The status of commit rate limiting.
+
+    The flash wear allowance figures are None on a machine without an allowance.
+    """
 
     interval_ms: int
     fixed: bool  # by store.commit_interval_ms
@@ -67,7 +70,7 @@ class StoreStatus(LogStatus):
 
 
 class WearStatus(TypedDict):
-    """None means unknown."""
+    """The flash wear status. None means unknown."""
 
     disk: str | None
     storage: str | None

@@ -7,7 +7,7 @@ from gateway.status.sparkplug import ReplayRow
 
 
 class DeliveryFields(TypedDict):
-    """What the core knows of an uplink besides its session."""
+    """The delivery status that the core reports for an uplink, in addition to its session."""
 
     remote: str | None
     session_present: bool | None
@@ -25,11 +25,11 @@ class DeliveryFields(TypedDict):
 
 
 class UplinkSession(SessionRow, DeliveryFields):
-    """The core's row of an uplink."""
+    """The core's status row for an uplink."""
 
 
 class OrphanSession(SessionRow):
-    """The core's row of a former uplink that has left a backlog."""
+    """The core's status row for a former uplink that still has a backlog."""
 
     orphaned_messages: int
     orphaned_history: int  # those of its Sparkplug replay

@@ -29,7 +29,7 @@ _CHECKED_S: Final = 0.001  # the checks after a commit also serve the next one, 
 
 @final
 class Commits:
-    """Only the writer thread calls it."""
+    """Commits batches to the journal or to SQLite. Only the writer thread calls it."""
 
     def __init__(self, db: WriteConnection, space: DiskSpace) -> None:
         self._db = db
@@ -137,7 +137,7 @@ class Commits:
             self._space.deferred.retry(self._db.connection)
 
     def _bad_sector(self, batch: Batch) -> Failure | None:
-        """Ask for a restart when read errors have blocked commits for long although the disk as a whole works."""
+        """Request a restart if read errors have blocked commits for a long time although the rest of the disk works."""
         now, kind = time.monotonic(), bool(batch.segment_id)
         first, last = self._blocked.get(kind, (now, now))
         if now - last > _BLOCKED_GAP_S:

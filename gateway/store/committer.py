@@ -1,4 +1,4 @@
-"""Writes batches in the format that the database allows, and maintains what the newer formats add."""
+"""Writes batches in the format that the database allows, and maintains the extra data of the newer formats."""
 
 import logging
 import sqlite3
@@ -27,10 +27,12 @@ _SPANS_MAX: Final = 100_000  # that wait; the next start asks again for the othe
 
 @final
 class Committer:
-    """Used by the writer thread only, except for ``live`` and ``pending.rows``. Methods raise sqlite3.Error."""
+    """Writes batches. Used by the writer thread only, except for ``live`` and ``pending.rows``. Methods raise
+    sqlite3.Error.
+    """
 
     def __init__(self, connection: sqlite3.Connection, path: Path, syncs: bool, replay: Replay) -> None:
-        """``replay`` has what start-up could not move from the journal to the database."""
+        """``replay`` holds the commits that start-up could not move from the journal to the database."""
         self.format = versions(connection)[1]
         self.live = LiveDictionaries()
         self.pending = replay.pending
@@ -45,7 +47,10 @@ class Committer:
         self._retained_log = self.format == COMPRESSED and retained_log.has_rows(connection)
 
     def append(self, batch: Batch) -> bool:
-        """Commit a batch to the journal. False: it must go to SQLite. Raises OSError, with the same meaning."""
+        """Commit a batch to the journal.
+
+        If this returns False or raises OSError, the batch must go to SQLite instead.
+        """
         if self.journal.is_full or batch.compacted:
             return False
         size = len(batch.records)
@@ -66,7 +71,7 @@ class Committer:
         return True
 
     def flush_due(self) -> bool:
-        """Tell whether SQLite should take the pending commits now."""
+        """Tell whether the pending commits should be written to SQLite now."""
         pending = self.pending
         if pending.bytes + pending.freed >= self.pending_bytes_max or len(pending.steps) > _STEPS_MAX:
             return True
@@ -127,7 +132,7 @@ class Committer:
             self._dictionaries.sample(rows[-1].id, batch.records)
 
     def _written(self, dead: list[int], wanted: list[tuple[int, int]]) -> None:
-        """Note the maintenance that follows from what SQLite has taken."""
+        """Schedule the maintenance needed after a write to SQLite."""
         self._dictionaries.deleted(dead)
         for first, upto in wanted[: _SPANS_MAX - len(self._spans)]:
             self._spans.append((first, upto))

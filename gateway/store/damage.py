@@ -13,7 +13,7 @@ _log: Final = logging.getLogger("forebay.store")
 
 @final
 class Damage:
-    """Shared by the store's threads."""
+    """The report of database damage, shared by the store's threads."""
 
     def __init__(self, path: Path) -> None:
         self.reason = ""  # why the broker must restart
@@ -21,7 +21,7 @@ class Damage:
         self._warned = False
 
     def found(self, error: Exception) -> None:
-        """Ask for a salvage. Without room for one the store goes on, and keeps the rows that it cannot reach."""
+        """Request a salvage. Without disk space for one, the store keeps running and keeps its unreachable rows."""
         with suppress(OSError):
             if can_salvage(self._path):
                 beside(self._path, SUSPECT).touch()

@@ -15,7 +15,9 @@ _PAUSE_S_MAX: Final = 30.0
 
 @final
 class DeferredDeletes:
-    """Retries them with backoff, halving a group that fails so that a bad sector holds only its own rows."""
+    """Retries deferred deletes with backoff, halving a group that fails so that a bad sector blocks only
+    its own rows.
+    """
 
     def __init__(self) -> None:
         self.count = 0

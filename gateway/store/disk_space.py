@@ -30,7 +30,7 @@ _NEARLY_FULL_BYTES: Final = 64 * 1024 * 1024
 
 @final
 class DiskSpace:
-    """Only the writer thread calls it. Other threads may read ``used_bytes`` and ``free_bytes``."""
+    """Tracks disk usage. Only the writer thread calls it; other threads may read ``used_bytes`` and ``free_bytes``."""
 
     def __init__(self, db: WriteConnection, min_free_bytes: int, spare: ReserveFile) -> None:
         self._db = db
@@ -78,7 +78,7 @@ class DiskSpace:
         return Failure(f"disk full: {max(left, 0)} bytes would be left, at least {least} must stay free")
 
     def gauge(self) -> int:
-        """Refresh the gauges; the number of free pages in the file."""
+        """Refresh the disk usage figures, and return the number of free pages in the file."""
         self.gauged_at = time.monotonic()
         self.gauged_bytes = self._db.meter.last
         free = 0
@@ -101,7 +101,7 @@ class DiskSpace:
         return free
 
     def estimate(self) -> None:
-        """Publish one figure, since other threads could see its parts change."""
+        """Update ``used_bytes`` in one assignment, since other threads could see its components change."""
         pending = self._db.committer.pending
         self.used_bytes = max(0, self.pages_used * PAGE_BYTES + pending.bytes - pending.freed - self.deferred.bytes)
 

@@ -30,7 +30,7 @@ def _none(_now: int) -> dict[str, int | str]:
 
 @final
 class StoreDriver:
-    """Runs on the event loop, except for ``on_done`` and ``on_read``.
+    """Connects the core to the store. Runs on the event loop, except for ``on_done`` and ``on_read``.
 
     ``rows`` supplies extra rows to store with the clock. ``answered`` is called after each result, to flush the
     router's output.

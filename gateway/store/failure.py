@@ -4,7 +4,7 @@ from gateway.store.db.connection import is_corrupt, one_line
 
 
 class Failure(str):
-    """Nothing was applied, and the batch may be submitted again."""
+    """A failed commit. Nothing was applied, and the batch may be submitted again."""
 
 
 class Fatal(Failure):

@@ -34,7 +34,7 @@ _SMALL_BYTES: Final = 64 * 1024
 
 @final
 class Maintenance:
-    """Only the writer thread calls it. No acknowledged data depends on this work."""
+    """The store's work between commits. Only the writer thread calls it. No acknowledged data depends on this work."""
 
     def __init__(self, db: WriteConnection, space: DiskSpace, commits: Commits, is_idle: Callable[[], bool]) -> None:
         self._db = db
@@ -96,7 +96,7 @@ class Maintenance:
         )
 
     def finish(self) -> None:
-        """Leave everything in the database file. If that fails, the next start reads the journal."""
+        """Move all data into the database file. If that fails, the next start reads the journal."""
         if self._db.journal.is_open or self._db.committer.pending.commits:
             self._db.journal.close()
             if self._db.lost() is None and self._commits.flush() and not self._db.unsettled:
@@ -104,7 +104,7 @@ class Maintenance:
                     self._db.journal.delete()
 
     def open_journal(self) -> None:
-        """Without room for the journal, or while it cannot be written, commits go straight to SQLite."""
+        """Open the journal. Without room for it, or while it cannot be written, commits go straight to SQLite."""
         if self._db.journal.is_open or self._db.committer.format < JOURNALED or time.monotonic() < self._journal_at:
             return
         self._journal_at = time.monotonic() + _JOURNAL_RETRY_S
@@ -124,7 +124,7 @@ class Maintenance:
             _log.warning("the journal cannot be created, so each commit writes more: %s", error.strerror)
 
     def _leave_lost_journal(self) -> None:
-        """Save the commits of a journal that is gone, which only RAM has now."""
+        """Save the commits of a deleted journal, which now exist only in RAM."""
         with contextlib.suppress(OSError):
             if self._db.journal.is_gone():
                 _log.warning("the journal was deleted, moved or truncated while in use; a new one will be created")
@@ -175,7 +175,7 @@ class Maintenance:
             self._shrink_at = time.monotonic() + pause
 
     def _idle_work_due(self) -> bool:
-        """Work that can wait is not worth a flush."""
+        """Tell whether maintenance is due. Work that can wait does not force a flush of pending commits."""
         return self._db.committer.due(idle=not self._db.committer.pending.commits)
 
     def _vacuum(self) -> bool:

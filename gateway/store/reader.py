@@ -30,7 +30,7 @@ OnRead = Callable[[int, list[ReadRow]], None]
 
 
 class WriterLink(NamedTuple):
-    """What the reader shares with the writer, which must learn of damage at once."""
+    """The state that the reader shares with the writer, which must learn of damage at once."""
 
     data_dir: Path  # corrupt segments are quarantined there
     damage: Damage

@@ -1,7 +1,9 @@
-"""The one rule for disk space beside the store, and the files that recoveries and killed operations leave there.
+"""The disk space policy for operations beside the store, and for the files that recoveries and killed operations leave
+there.
 
-While it runs, an operation leaves ``store.min_free_bytes`` and room for the store's logs. What it keeps afterwards also
-leaves room for a salvage. Copies of damaged or replaced databases give way when messages or a salvage need their room.
+A running operation leaves ``store.min_free_bytes`` and room for the store's logs free. The files that it keeps must
+also leave room for a salvage. Copies of damaged or replaced databases are deleted when messages or a salvage need the
+space.
 """
 
 import errno
@@ -29,11 +31,11 @@ _SCRATCH: Final = (f"{DATABASE}.readable*", f"{DATABASE}.patched*", "*.restoring
 
 
 class NoRoomError(OSError):
-    """``strerror`` begins with "needs", for the caller to name what does."""
+    """There is not enough disk space. ``strerror`` begins with "needs", so that the caller can prepend the subject."""
 
 
 class Room(NamedTuple):
-    """What the store in ``data_dir`` needs of its file system."""
+    """The file system space that the store in ``data_dir`` needs."""
 
     data_dir: Path
     min_free_bytes: int = 0
@@ -51,7 +53,9 @@ class Room(NamedTuple):
             raise NoRoomError(errno.ENOSPC, f"needs {size(peak)}, but {folder} has {size(free)} left{reason}")
 
     def _recovery_bytes(self, free: int) -> int:
-        """A disk that has room for a full store and its salvage keeps it; any other, for a salvage of today's."""
+        """Return the space to reserve for a salvage: for a full store if the disk has room for that, otherwise for the
+        current database.
+        """
         database = file_bytes(self.data_dir / DATABASE)
         expendable = sum(map(file_bytes, old_copies(self.data_dir)))
         full = max(database, 2 * self.quota_bytes - database)
@@ -112,7 +116,7 @@ def remove_unfinished(data_dir: Path) -> None:
 
 
 def _is_abandoned(part: Path) -> bool:
-    """A running backup holds a lock on its archive."""
+    """Tell whether an archive was abandoned. A running backup holds a lock on its archive."""
     try:
         with part.open("rb") as file:
             lock_now(file.fileno())

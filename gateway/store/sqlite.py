@@ -102,7 +102,7 @@ class Store:
         return connect(self._path, self._durability, _READER_CACHE_BYTES)
 
     def read_now(self, ids: list[int]) -> list[ReadRow]:
-        """Records of segments on the caller's thread; only before ``start``."""
+        """Read the records of segments on the caller's thread. Call only before ``start``."""
         assert self._reader is not None and not self._running
         return self._reader.fetch_retrying(ids)
 

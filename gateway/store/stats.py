@@ -25,7 +25,9 @@ class CommitTimes:
         self.max_ms = max(self.max_ms, ms)
 
     def percentile(self, percent: int) -> float:
-        """The upper bound in ms of the bucket that holds the percentile; the longest time seen in the open one."""
+        """Return the upper bound in ms of the bucket that holds the percentile. For the last, unbounded bucket, return
+        the longest time seen.
+        """
         left = sum(self.counts) * percent / 100
         if not left:
             return 0.0
@@ -61,7 +63,9 @@ class StoreStats:
 
 @final
 class WriteMeter:
-    """Bytes that one thread handed to the file system, from the kernel; 0 where the kernel does not count."""
+    """Counts the bytes that one thread wrote to the file system, as the kernel reports them; 0 if the kernel does not
+    count them.
+    """
 
     def __init__(self) -> None:
         self.last = 0

@@ -78,7 +78,7 @@ class WriteConnection:
         return Fatal(f"database gone: {self.directory} became read-only in the middle of a commit")
 
     def drop_connection(self, error: Exception) -> None:
-        """Drop the connection after a failure: what a failed fsync left in its caches cannot be relied on."""
+        """Drop the connection after a failure, because its caches are unreliable after a failed fsync."""
         if isinstance(error, ReadError):
             return  # its page cache lets commits continue
         if is_corrupt(error):

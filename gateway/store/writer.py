@@ -25,7 +25,7 @@ OnDone = Callable[[int, Failure | None], None]
 
 @final
 class Writer:
-    """Its methods queue work for the thread, or read figures that the thread publishes."""
+    """The writer thread. Its methods queue work for the thread, or read the statistics that it publishes."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class Writer:
         self._jobs.put(answer)
 
     def wake(self) -> None:
-        """Have due maintenance done without waiting for a commit."""
+        """Run due maintenance without waiting for a commit."""
         self._jobs.put(lambda: self._maintenance.maintain(idle=False))
 
     def close(self) -> None:
@@ -90,7 +90,7 @@ class Writer:
         return self._space.used_bytes
 
     def report(self, stats: StoreStats) -> None:
-        """Fill in the writer's figures."""
+        """Fill in the writer's statistics."""
         stats.used_bytes = self.used_bytes()
         stats.free_bytes = self._space.free_bytes
         stats.commits = self._commits.count

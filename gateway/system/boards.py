@@ -67,7 +67,7 @@ class Board:
 
     @property
     def lifetime_bytes(self) -> float:
-        """What can be written to the storage before it wears out."""
+        """The number of bytes that can be written to the storage before it wears out."""
         return self.endurance_bytes / self.amplification
 
 

@@ -99,11 +99,12 @@ def ntp_synchronised() -> bool:
 
 
 def offset_at_start(meta: Mapping[str, int | str], now: Reading) -> int:
-    """The offset in ms to add to CLOCK_BOOTTIME, from the last stamp in ``meta`` (none: gateway time starts here).
+    """Return the offset in ms to add to CLOCK_BOOTTIME, from the clock state saved in ``meta``. Without one, gateway
+    time starts here.
 
-    Within one boot the stored offset holds exactly. After another boot gateway time goes on at the last saved moment,
-    plus the wall-clock gap only when both stamps were synchronised and the gap is neither negative nor absurd: a
-    message kept too long is better than one dropped by a clock that jumped.
+    Within one boot the stored offset is exact. After a reboot, gateway time continues from the last saved time. The
+    wall-clock gap is added only if both readings were synchronised and the gap is neither negative nor implausibly
+    large: keeping a message too long is better than dropping it after a clock jump.
     """
     offset, gateway_ms = meta.get(KEY_OFFSET_MS), meta.get(KEY_GATEWAY_MS)
     if now.boot_id and meta.get(KEY_BOOT_ID) == now.boot_id and isinstance(offset, int):
@@ -119,7 +120,7 @@ def offset_at_start(meta: Mapping[str, int | str], now: Reading) -> int:
 
 
 def stamp(now: Reading, offset_ms: int) -> dict[str, int | str]:
-    """The meta rows to save, at least every 60 s and at the end."""
+    """Return the clock state as meta rows, to be saved at least every 60 s and at shutdown."""
     return {
         KEY_BOOT_ID: now.boot_id,
         KEY_OFFSET_MS: offset_ms,

@@ -48,10 +48,10 @@ def life_text(life_s: int | None) -> str:
 
 @final
 class Allowance:
-    """The balance and the reserve in bytes. ``now`` is gateway time in ms."""
+    """The write allowance: its balance and its reserve, in bytes. ``now`` is gateway time in ms."""
 
     def __init__(self, board: Board, wear: Wear, meta: Meta, now: int) -> None:
-        """``wear`` has been restored from the same ``meta``."""
+        """``wear`` must have been restored from the same ``meta``."""
         self.per_s = earned_per_s(board)
         self.most = math.inf
         self._lifetime = board.lifetime_bytes
@@ -76,7 +76,9 @@ class Allowance:
         self.balance, self.reserve = min(self.balance, self.most), min(self.reserve, self._reserve_most)
 
     def covers(self, outage: bool) -> bool:
-        """Tell whether the commit that starts now needs no pacing. The reserve pays first for one in an outage."""
+        """Tell whether the commit that starts now needs no pacing. During an outage, commits are charged to the reserve
+        first.
+        """
         self._outage |= outage
         return self.balance > 0 or (outage and self.reserve > 0)
 
@@ -98,13 +100,13 @@ class Allowance:
         return written
 
     def life_s(self) -> int | None:
-        """Return how long the rest of the lifetime writes lasts at the recent rate; None if there is no rate."""
+        """Return the seconds until the lifetime writes are used up at the recent rate; None if there is no rate."""
         if self._recent_bytes < 1 or self._recent_ms < SAMPLE_MS:
             return None
         return round(max(0, self._lifetime - self._total) / self._recent_bytes * self._recent_ms / 1000)
 
     def unsaved(self) -> bool:
-        """Tell whether a crash would now give back allowance."""
+        """Tell whether a crash now would undo some of the charges to the allowance."""
         return max(self._saved[0] - self.balance, self._saved[1] - self.reserve) > UNSAVED_BYTES
 
     def rows(self, now: int) -> dict[str, int | str]:
@@ -167,7 +169,7 @@ class CommitPacer:
         self.interval_ms = 0 if allowance.covers(outage) else math.ceil(min(earning_ms, self._longest_ms))
 
     def delayed(self, publishers: Iterable[str], now: int) -> None:
-        """Note whose acknowledgements have waited for the commit that starts now."""
+        """Record the publishers whose acknowledgements have waited for the commit that starts now."""
         self._streaks = {name: self._streaks.get(name, 0) + 1 for name in publishers}
         self._limited = {name: at for name, at in self._limited.items() if now - at < LIMITED_MS}
         for name, streak in self._streaks.items():

@@ -14,7 +14,7 @@ _CF: Final = ("compactflash", "compact flash", "cf card", "cfast")
 
 
 def compatible(root: Path = ROOT) -> list[str]:
-    """The strings by which the device tree names the board; empty on a machine without one."""
+    """Return the device tree's compatible strings for the board; empty without a device tree."""
     return [text for text in _text(root / "sys/firmware/devicetree/base/compatible").split("\0") if text]
 
 
@@ -29,14 +29,14 @@ _DMI: Final = ("sys_vendor", "product_name")
 
 @final
 class Disk:
-    """A whole block device. ``name`` as below /sys/block."""
+    """A whole block device. ``name`` is its name in /sys/block."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self.name = folder.name
 
     def storage(self) -> str:
-        """Its class, a key of ``boards.CLASSES``."""
+        """Return the storage class, a key of ``boards.CLASSES``."""
         kind = _text(self._folder / "device/type")
         if self.name.startswith("mmcblk"):
             return "emmc" if kind == "MMC" else "sd"
@@ -97,7 +97,7 @@ def disk_of(path: Path, root: Path = ROOT) -> Disk | None:
 
 
 def _source(path: Path, root: Path) -> int:
-    """The number of the device whose file system is mounted there; 0 = none."""
+    """Return the number of the device on which the path's file system is stored; 0 = none."""
     here, best, source = str(path.resolve()), "", ""
     for line in _text(root / "proc/self/mountinfo").splitlines():
         fields, _, more = line.partition(" - ")

@@ -35,7 +35,10 @@ Meta = Mapping[str, int | str]
 
 @final
 class Wear:
-    """``now`` is gateway time in ms. Without a disk of its own only this process is counted."""
+    """Tracks writes to the data disk, or only those of this process if there is no disk.
+
+    ``now`` is gateway time in ms.
+    """
 
     def __init__(self, disk: Disk | None, board: Board | None, smart: Path = SMART, io: Path | None = None) -> None:
         self._disk = disk

@@ -69,7 +69,7 @@ def as_root_for(file: Path) -> Iterator[None]:
 
 
 def refuse_planted_links(path: Path, depth: int = 0) -> None:
-    """As root, raise OSError if a user's link on the way leads to something that is not that user's.
+    """As root, raise OSError if a user's symbolic link in the path points to something that the user does not own.
 
     This is for work that needs root's own permissions, such as restoring a backup with root's key files.
     """

@@ -24,7 +24,7 @@ LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
-    """uvloop's event loop; the standard one where uvloop has no build."""
+    """Return uvloop's event loop factory, or select the standard loop if uvloop is unavailable."""
     try:
         import uvloop
     except ImportError:

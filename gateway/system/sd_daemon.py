@@ -24,7 +24,7 @@ class InheritedSockets:
     """Listening sockets inherited from systemd, which stay open across restarts."""
 
     def __init__(self, sockets: list[tuple[str, socket.socket]]) -> None:
-        """Each with its name in the socket unit (``FileDescriptorName``)."""
+        """Each socket comes with its name in the socket unit (``FileDescriptorName``)."""
         self._sockets = sockets
 
     def take(self, family: int, address: object) -> socket.socket | None:
@@ -88,7 +88,9 @@ class Systemd:
         self.tell("STOPPING=1", f"STATUS={status}")
 
     def beat(self, through: Callable[[Callable[[], None]], None]) -> None:
-        """Feed the watchdog via the event loop and the thread behind ``through``: a hang in either trips it."""
+        """Feed the watchdog via the event loop and the thread that ``through`` calls, so that a hang in either trips
+        it.
+        """
         if self.beat_s:
             through(self._alive)
             asyncio.get_running_loop().call_later(self.beat_s, self.beat, through)

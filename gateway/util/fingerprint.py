@@ -1,4 +1,4 @@
-"""Certificate fingerprints, as the console, the card and ``forebay login`` show them."""
+"""Certificate fingerprints, as shown on the console, on the SD card and by ``forebay login``."""
 
 import hashlib
 

@@ -29,7 +29,7 @@ _EXPECTED: Final = "expected certificates, a private key or revocation lists as 
 
 
 class PemError(ValueError):
-    """The message names what is wrong with the file."""
+    """An invalid certificate or key file. The message names the fault."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -46,7 +46,7 @@ class Bundle:
 
 
 def read(path: Path) -> Bundle:
-    """Raises OSError and PemError."""
+    """Read and parse a certificate, key or revocation list file. Raises OSError and PemError."""
     with path.open("rb") as file:
         return parse(file.read(BYTES_MAX + 1))
 

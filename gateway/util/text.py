@@ -27,7 +27,9 @@ class TextError(ValueError):
 
 
 class Text(NamedTuple):
-    """``content`` has no byte order mark, and its lines end with LF. The other fields describe the file."""
+    """A decoded text file. ``content`` has no byte order mark, and its lines end with LF. The other fields describe the
+    file.
+    """
 
     content: str
     encoding: str = "utf-8"

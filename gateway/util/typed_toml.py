@@ -34,7 +34,9 @@ _ASSIGNMENT: Final = re.compile(r"\s*([\w.-]+)\s*=\s*(.*)")
 
 
 class Document(NamedTuple):
-    """``toml`` is the repaired text. ``doubts`` maps each string that may not be what was meant to the reason."""
+    """A parsed TOML file. ``toml`` is the repaired text. ``doubts`` maps each string that may have been misread to the
+    reason.
+    """
 
     table: dict[str, Any]
     toml: str
@@ -43,7 +45,7 @@ class Document(NamedTuple):
 
 
 def parse(data: bytes) -> Document:
-    """Raises TextError."""
+    """Repair and parse hand-typed TOML. Raises TextError."""
     source = decode(data)
     doubts: dict[str, str] = {}
     toml = _repair(source, doubts)
@@ -51,7 +53,7 @@ def parse(data: bytes) -> Document:
 
 
 def load(data: bytes) -> dict[str, Any]:
-    """Return a file's tables. Raises TextError, also for a value that may not be what was meant."""
+    """Return a file's tables. Raises TextError, also for a value that may have been misread."""
     return _table(repaired(data))
 
 

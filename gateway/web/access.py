@@ -33,11 +33,11 @@ ENDED_MAX: Final = 1000
 
 
 class KeyFileError(Exception):
-    """The key file cannot be used; one line that names it."""
+    """The key file cannot be used. The message is one line that names the file."""
 
 
 class Visitor(NamedTuple):
-    """``user`` is empty before login; ``session`` is a random ID."""
+    """A web UI visitor. ``user`` is empty before login; ``session`` is a random ID."""
 
     user: str
     session: str
@@ -61,7 +61,7 @@ def read_key(path: Path) -> bytes:
 
 @final
 class Access:
-    """``roles`` provides user permissions; ``clock`` returns monotonic seconds."""
+    """Authenticates web UI visitors. ``roles`` provides user permissions; ``clock`` returns monotonic seconds."""
 
     def __init__(
         self, passwords: Passwords, roles: Roles, key: bytes, always: bool, clock: Callable[[], float]
@@ -106,7 +106,7 @@ class Access:
         return not visitor.fresh and hmac.compare_digest(self.form_token(visitor).encode(), token.encode())
 
     async def login(self, address: str, user: str, password: str) -> Visitor | None:
-        """A visitor with that name, or None. Raises BusyError before anything is hashed."""
+        """Check the credentials and return the logged-in visitor, or None. Raises BusyError before hashing."""
         if not await self.knows(address, user, password, self._roles.operates):
             return None
         self._lockout.right(address, user)
@@ -164,7 +164,9 @@ class Access:
         return self._passwords.mark(user) if user and not self._is_spent_code(user) else ""
 
     def _is_spent_code(self, user: str) -> bool:
-        """The setup code ends with the first admin, even one who was written into the files by hand."""
+        """Tell whether this is the setup code's user and another admin exists, even one added to the files by hand. The
+        code is then invalid.
+        """
         if user != setup_code.USER or self.role_of(user) != ADMIN:
             return False
         return any(name != user and self.role_of(name) == ADMIN for name in self._passwords.names())

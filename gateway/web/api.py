@@ -182,7 +182,9 @@ async def _json_body(request: Request, when_empty: str = "") -> dict[str, Any]:
 
 
 def _query(request: Request, operation: Operation[Any, Any]) -> dict[str, Any]:
-    """Convert query parameters to the types of the schema. What does not convert stays text, and fails validation."""
+    """Convert query parameters to the types of the schema. A value that cannot be converted stays text, and fails
+    validation.
+    """
     arguments: dict[str, Any] = dict(request.query_params)
     for name, text in arguments.items():
         if "string" not in operation.schema["properties"].get(name, {}).get("type", "string"):

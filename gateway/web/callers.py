@@ -27,7 +27,7 @@ class HttpError(Exception):
 
 @final
 class Callers:
-    """Its methods raise HttpError. ``clock`` returns monotonic seconds."""
+    """Identifies API callers. Its methods raise HttpError. ``clock`` returns monotonic seconds."""
 
     def __init__(self, access: Access, tokens: Tokens, log: Log, clock: Callable[[], float] = time.monotonic) -> None:
         self._access = access

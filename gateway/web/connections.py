@@ -49,7 +49,9 @@ class Connection:
 
 @final
 class Connections:
-    """At a limit, the oldest connection without a login gives way: refusing new ones would keep an admin out."""
+    """The open HTTP connections. At a limit, the oldest unauthenticated one is closed, since refusing new ones would
+    lock an admin out.
+    """
 
     def __init__(self) -> None:
         self._open: dict[Connection, None] = {}  # oldest first

@@ -25,7 +25,7 @@ class Control:
         self._writer: asyncio.StreamWriter | None = None
 
     async def ask(self, request: dict[str, Any]) -> Any:
-        """The broker's result. Raises NoBrokerError and RefusedError."""
+        """Send a request and return the broker's result. Raises NoBrokerError and RefusedError."""
         async with self._lock:
             try:
                 async with asyncio.timeout(ANSWER_S) as limit:

@@ -31,7 +31,9 @@ HERE: Final = "/settings"
 
 @final
 class Editing:
-    """GET shows, POST /settings/review shows what would change, POST /settings/save changes it."""
+    """The settings page. GET shows the settings, POST /settings/review previews a change, and POST /settings/save
+    applies it.
+    """
 
     def __init__(self, site: Site, pages: PageHandlers) -> None:
         self._site = site
@@ -91,9 +93,9 @@ class Editing:
         return path
 
     def _overruled(self, now: Settings, was: Settings, own: Settings, changes: dict[str, str]) -> list[str]:
-        """Settings that the environment or the command line decides, whatever the file says.
+        """Return the changed settings that the environment or the command line overrides.
 
-        ``was`` and ``own`` are what the file makes with the environment, before and after.
+        ``was`` and ``own`` are the settings from the file and the environment, before and after the change.
         """
         wanted = {name: TABLE[name].kind.show(TABLE[name].kind.parse(value)) for name, value in meant(changes).items()}
         return [n for n in changes if value_of(own, n) != wanted[n] or value_of(now, n) != value_of(was, n)]

@@ -1,4 +1,4 @@
-"""Keep a service's management reachable after an edit that would cut it off, and tell the broker why."""
+"""Keep management reachable after a settings edit that would cut it off, and report the reason to the broker."""
 
 import asyncio
 import contextlib
@@ -21,7 +21,9 @@ LOOK_S: Final = 2.0
 
 @final
 class Fallback:
-    """``restart`` ends this process, which its parent then starts with the settings of that time."""
+    """Keeps management reachable. ``restart`` ends this process, which its parent then restarts with the current
+    settings.
+    """
 
     def __init__(self, settings: Settings, serving: Serving, log: Log, restart: Callable[[], None]) -> None:
         self._settings = settings
@@ -42,7 +44,7 @@ class Fallback:
             settings_faults.note_management([f"{key}: {text}" for key, text in self._faults.items() if text])
 
     async def _watch_users(self) -> None:
-        """Report that ``last_good`` chose the earlier password file, until it no longer would."""
+        """Report that ``last_good`` chose the previous password file, for as long as that choice applies."""
         own = self._settings
         while True:
             with contextlib.suppress(SettingsError):
@@ -75,7 +77,7 @@ class Fallback:
             served_https.record(settings.sources.config, settings.http_listen_tls)
 
     async def _serve_meanwhile(self, earlier: list[served_https.Address]) -> None:
-        """Serve until a configured address is open, or these may be what keeps it from opening."""
+        """Serve on the earlier addresses until a configured one is open, or until they may be blocking its port."""
         rivals = [one for one in self._settings.http_listen_tls if one[1] in {port for _, port in earlier}]
         tasks = [asyncio.create_task(self._serving.serve(*address, self._serving.context)) for address in earlier]
         try:

@@ -18,7 +18,9 @@ REALM: Final = {"www-authenticate": 'Basic realm="forebay", charset="UTF-8"'}
 
 @final
 class Health:
-    """``anyone``: metrics need no login. ``sessions``: how many sessions get their own gauges."""
+    """The health and metrics endpoints. With ``anyone``, metrics need no login. ``sessions`` is how many sessions get
+    their own gauges.
+    """
 
     def __init__(self, access: Access, poll: Poll, anyone: bool, sessions: int) -> None:
         self._access = access
@@ -60,7 +62,9 @@ class Health:
 
 
 def _public(error: NoBrokerError, request: Request) -> str:
-    """The cause of a failed start quotes the settings, so other machines learn it only after a login."""
+    """Return the error text for this client. The cause of a failed start quotes the settings, so remote clients must
+    log in to see it.
+    """
     is_private = str(error).startswith(NOT_STARTED) and not is_local(request)
     return f"{NOT_STARTED}: log in to see the cause" if is_private else str(error)
 

@@ -25,7 +25,7 @@ class BusyError(Exception):
 
 @final
 class LoginLockout:
-    """``clock`` returns monotonic seconds."""
+    """Counts failed logins per address. ``clock`` returns monotonic seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -47,7 +47,9 @@ class LoginLockout:
             self._failures.popitem(last=False)
 
     def undo(self, address: str, user: str) -> None:
-        """Take back this user's last attempt only, so that a scraper does not reset the count for a guesser."""
+        """Remove only this user's last attempt, so that a metrics scraper does not reset the count for a password
+        guesser.
+        """
         failures = self._current(address)
         own = [failure for failure in failures if failure[0] == user]
         if own:

@@ -35,7 +35,9 @@ NICENESS: Final = 10  # messages have priority over the status page
 
 
 def main(told: str) -> int:
-    """Serve with the sources that the broker was given; exit status 0, 1 with a line on stderr, 2 for bad settings."""
+    """Serve with the broker's settings sources. The exit status is 0, 1 for an error (with a line on stderr), or 2 for
+    invalid settings.
+    """
     config, sets, options = json.loads(told)
     sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
     try:
@@ -47,7 +49,10 @@ def main(told: str) -> int:
 
 
 def run(settings: Settings, companion: bool = False) -> int:
-    """Serve until SIGTERM, SIGINT or, as a companion, the end of the standard input; the exit status."""
+    """Serve until SIGTERM, SIGINT or, as the broker's child process, the end of standard input.
+
+    Return the exit status.
+    """
     os.umask(0o077)
     if companion:
         # Ctrl-C is for the broker, which ends this. In a session of its own Linux would give it a full share of a core.

@@ -172,7 +172,7 @@ class ManagePages:
         await self._site.runner.run(login.setup, self._site.callers.of_visitor(request, visitor), arguments)
 
     async def _read(self, operation: Operation[Any, Any], caller: Caller, **arguments: object) -> Any:
-        """Return None if this caller or this gateway cannot have the result."""
+        """Return an operation's result, or None if it is unavailable to this caller or on this gateway."""
         try:
             return (await self._site.runner.run(operation, caller, arguments)).result
         except HttpError:

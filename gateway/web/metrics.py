@@ -332,9 +332,9 @@ class Exposition(Collector):
 
 
 def encode(report: Report, accept: str, sessions: int) -> tuple[bytes, str]:
-    """The text and its content type, in the format that ``accept`` (a header) asks for.
+    """Return the metrics text and its content type, in the format that the ``accept`` header asks for.
 
-    At most ``sessions`` have gauges of their own. Both processes are measured, the broker's and this one.
+    At most ``sessions`` sessions get their own gauges. Both the broker process and this one are measured.
     """
     registry = CollectorRegistry(auto_describe=False)
     registry.register(Exposition(report, sessions))

@@ -76,7 +76,7 @@ class Guard:
 
 
 async def read_form(request: Request) -> Form | None:
-    """The fields of a form, the last of each name; None when it is too large."""
+    """Return a form's fields, with the last value for each name; None if the form is too large."""
     body = bytearray()
     try:
         async for part in request.stream():

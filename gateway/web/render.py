@@ -37,7 +37,7 @@ class Room:
         self._bytes = int(share * LISTS_BYTES)
 
     def row(self, caller: Callable[[], str]) -> str:
-        """For ``{% call %}``: the row, or nothing."""
+        """Return the rendered row, or nothing once the limit is reached. Used with ``{% call %}``."""
         row = caller() if self._bytes > 0 else ""
         size = len(row.encode())
         if size <= ROW_BYTES_MAX:

@@ -11,7 +11,7 @@ READERS: Final = (APPLICATION, OPERATOR)  # an application may read every topic:
 
 @final
 class Roles:
-    """The roles of one file, read again when it changes."""
+    """The user roles from one file, which is reloaded when it changes."""
 
     def __init__(self, access: Access) -> None:
         self._access = access

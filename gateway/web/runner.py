@@ -43,7 +43,7 @@ class Runner:
         self._trial = ""
 
     async def run(self, operation: Operation[Any, Any], caller: Caller, arguments: Mapping[str, Any]) -> Outcome:
-        """Raises HttpError for every expected failure."""
+        """Run an operation. Raises HttpError for every expected failure."""
         if operation.slow and self._slow >= SLOW_MAX:
             raise HttpError(429, f"{SLOW_MAX} long operations are running: try again later", {"retry-after": "5"})
         warnings: list[str] = []

@@ -28,7 +28,7 @@ LEAVE_S: Final = 1  # grace period for responses at shutdown
 
 @final
 class Server(uvicorn.Server):
-    """Leaves signal handling to the process."""
+    """A uvicorn server that leaves signal handling to the process."""
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
@@ -37,7 +37,7 @@ class Server(uvicorn.Server):
 
 @final
 class Serving:
-    """The listeners of the settings. Each address is served as soon as it can be bound."""
+    """The configured HTTP listeners. Each address is served as soon as it can be bound."""
 
     def __init__(self, settings: Settings, app: ASGIApp, log: Log) -> None:
         """Raises TlsError."""

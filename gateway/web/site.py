@@ -35,7 +35,7 @@ Values = dict[str, Any]
 
 @final
 class Site:
-    """``control`` serves requests outside the regular poll. Raises TokenError."""
+    """The state shared by the pages. ``control`` serves requests outside the regular poll. Raises TokenError."""
 
     def __init__(self, settings: Settings, access: Access, poll: Poll, control: Control, log: Log) -> None:
         self.settings = settings
@@ -73,7 +73,7 @@ class Site:
         return made
 
     def state(self) -> Markup:
-        """The line at the top of each page."""
+        """Return the status line at the top of each page."""
         return self.pages.fragment("live/state", status.state(self.poll.report, self.poll.error, self._errors))
 
     async def check_findings(self) -> None:

@@ -1,4 +1,6 @@
-"""Interpret a stored message against a node's cache: which birth names its metrics, and whether it is live."""
+"""Interpret a stored message against a node's cache: find the birth that defines its metrics, and
+whether it is live.
+"""
 
 from enum import Enum, auto
 from typing import Final, NamedTuple
@@ -25,9 +27,10 @@ class Kind(Enum):
 
 
 class Interpreted(NamedTuple):
-    """``birth`` names the metrics of ``message``. ``fault`` says why all or part of the message had to be left out.
+    """An interpreted message. ``birth`` defines the metrics of ``message``. ``fault`` says why all or part of it was
+    left out.
 
-    ``doubt`` says why a birth calls the names of earlier messages into question.
+    ``doubt`` says why a birth makes the metric names of earlier messages uncertain.
     """
 
     kind: Kind
@@ -85,7 +88,7 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
 
 
 def is_late(record: Record, message: Pb) -> bool:
-    """Tell whether a message is late. One that is only flagged for a historical first metric is not."""
+    """Tell whether a message is late. A late flag that is due only to a historical first metric does not count."""
     if record.origin is not Origin.UNKNOWN:
         return True
     return record.late and not (message.metrics and message.metrics[0].is_historical)
@@ -99,7 +102,7 @@ def resolve(birth: Birth, epoch: Birth, message: Pb, record: Record, historical:
 
 
 def resolve_birth(birth: Birth, own: Birth, message: Pb, record: Record) -> tuple[list[int], list[str]]:
-    """Do the same for the values of the birth ``own``, which become historical data."""
+    """Like ``resolve``, for the values of the birth ``own``, which become historical data."""
     as_data(message)
     unknown = [] if own.shape == birth.shape else birth.adopt(message, own)
     indexes, others = birth.resolve(message, message.timestamp or record.received, True)
@@ -116,7 +119,9 @@ def describe(unknown: list[str]) -> str:
 
 
 def _doubt(source: SourceCache, birth: Birth, topic: str) -> str:
-    """A node may have changed its aliases offline, and sent its queue before the birth that shows it."""
+    """Check whether a node may have changed its aliases offline, and sent its queue before the birth that shows the
+    change.
+    """
     count, source.unverified = source.unverified, 0
     if not count or agree([source.values.birth, birth]):
         return ""

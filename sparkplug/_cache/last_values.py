@@ -29,7 +29,9 @@ TOTAL_BYTES_MAX: Final = 16_777_216
 
 @final
 class Budget:
-    """Limits the updated values of many sources. The sources that exceed their births most lose values first."""
+    """Limits the memory for updated values across sources. Sources that have grown most beyond their births lose values
+    first.
+    """
 
     def __init__(self) -> None:
         self.members: WeakSet[Values] = WeakSet()
@@ -127,10 +129,12 @@ class Values:
 
 @final
 class SourceCache:
-    """A node or device. ``last``: the offset of its last values or death. ``died_at``: the time of that death, or 0.
+    """The cache of a node or device. ``last`` is the offset of its last values or death. ``died_at`` is the time of
+    that death, or 0.
 
-    ``epochs`` lists the offsets at which its shape changed or a late birth arrived, each with the birth in force. None
-    begins a range whose births have to be reread; until then, the entry before it applies, which may be None too.
+    ``epochs`` lists the offsets at which its shape (metric definitions) changed or a late birth arrived, each with the
+    birth that applied. None begins a range whose births must be reread; until then the previous entry applies, which
+    may also be None.
     """
 
     __slots__ = ("alive", "died_at", "epochs", "last", "missed", "unverified", "values")
@@ -155,7 +159,7 @@ class SourceCache:
         return self.epochs[-1][1] or self.values.birth
 
     def birth_at(self, offset: int) -> Birth | None:
-        """Return a birth of the shape that was in force at this offset, if it is known."""
+        """Return a birth with the metric definitions that applied at this offset, if known."""
         for since, birth in reversed(self.epochs):
             if since <= offset:
                 return birth
@@ -167,14 +171,14 @@ class SourceCache:
         return any(birth is None for _, birth in self.epochs[:-1])
 
     def at_cursor(self, offset: int) -> Birth | None:
-        """Like ``birth_at``, where the history cursor has passed all earlier messages to ``reread`` or ``skip``."""
+        """Like ``birth_at``, once the history cursor has passed all earlier messages to ``reread`` or ``skip``."""
         at = bisect_right(self.epochs, offset, key=_since) - 1
         if at < 0:
             return None
         return self.epochs[at][1] or (self.epochs[at - 1][1] if 0 < at < len(self.epochs) - 1 else None)
 
     def reread(self, birth: Birth) -> None:
-        """Take a birth from the history cursor, if it had to be dropped."""
+        """Restore a birth that was dropped from the cache, when the history cursor reads it again."""
         before = self.at_cursor(birth.offset)
         if before is None:
             if not birth.late:
@@ -261,7 +265,7 @@ class NodeCache:
             source.epochs += [(offset, None), (offset + 1, None)]
 
     def prune(self, offset: int) -> None:
-        """Forget what only messages up to ``offset`` needed, and devices that have missed two NBIRTHs."""
+        """Drop the entries that only messages up to ``offset`` needed, and devices that have missed two NBIRTHs."""
         for device, source in list(self.sources.items()):
             epochs = source.epochs
             while len(epochs) > 1 and epochs[1][0] <= offset:

@@ -1,7 +1,7 @@
-"""Find the birth that names a late message, and rewrite the message for the birth that is in force.
+"""Find the birth that defines a late message's metrics, and rewrite the message for the current birth.
 
-Each birth of a source remembers the few before it, and the late ones after it. Nothing is guessed: if the births that
-may apply disagree about an alias, only the metrics that carry their names are kept.
+Each birth of a source records the few before it, and the late ones after it. Nothing is guessed: if the candidate
+births disagree about an alias, only the metrics that carry their names are kept.
 """
 
 from copy import copy
@@ -17,7 +17,9 @@ AMBIGUOUS: Final = "it arrived late, and it is not certain which birth defines i
 
 
 def succeeded(previous: Birth, birth: Birth) -> Birth:
-    """Return what is in force after ``birth``: that birth, or ``previous`` if it is late, with the other remembered."""
+    """Return the current birth after ``birth`` arrives: ``birth``, or ``previous`` if ``birth`` is late. The other is
+    added to its earlier births.
+    """
     current, other = (copy(previous), birth) if birth.late else (birth, copy(previous))
     other.earlier = []
     current.earlier = sorted([*previous.earlier, other], key=_offset)[-EARLIER_MAX:]
@@ -63,7 +65,9 @@ def agree(births: list[Birth]) -> bool:
 
 
 def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
-    """Return the births that may name a message of this timestamp; none if the right one may be forgotten."""
+    """Return the births that may define a message with this timestamp; none if the right one may have
+    been discarded.
+    """
     if record.origin is Origin.UNSEEN:
         return []
     known = sorted([*epoch.earlier, epoch], key=_offset)

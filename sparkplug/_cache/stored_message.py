@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 
 class Origin(Enum):
-    """Which births may name a late message, as far as the gateway could tell when it arrived."""
+    """Which births may define a late message's metrics, as far as the gateway could tell when it arrived."""
 
     UNKNOWN = 0  # only its timestamp can tell
     CURRENT = 1
@@ -16,7 +16,9 @@ class Origin(Enum):
 
 
 class Record(NamedTuple):
-    """``offset`` increases in order of arrival. ``received``: UTC in ms, or 0. ``late``: not in the live stream."""
+    """A stored message. ``offset`` increases in order of arrival. ``received`` is UTC in ms, or 0. ``late`` means not
+    in the live stream.
+    """
 
     offset: int
     topic: str

@@ -57,7 +57,7 @@ class Birth:
 
     @property
     def former(self) -> "Birth | None":
-        """The source's last birth of another shape."""
+        """The source's last birth with different metric definitions."""
         return next((birth for birth in reversed(self.earlier) if birth.shape != self.shape), None)
 
     def meanings(self) -> dict[int, tuple[str, int]]:

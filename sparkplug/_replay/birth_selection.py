@@ -12,7 +12,8 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 @final
 class BirthSelector:
-    """One session. It is ``live`` while the host has the current births; otherwise it has those of the history.
+    """Selects the births for one session. It is ``live`` while the host has the current births; otherwise the host has
+    those of the history.
 
     ``told`` has the offsets of the stored births whose values were sent. ``too_large`` is called for a birth that
     cannot be sent.
@@ -47,7 +48,7 @@ class BirthSelector:
         self._birth(device, values.birth, values.message(), now)
 
     def show_past(self, offset: int, now: int, known: dict[str | None, Birth] | None = None) -> None:
-        """Send, with historical values, the births in force at an offset. ``known`` overrides the cache."""
+        """Send the births that applied at an offset, with historical values. ``known`` overrides the cache."""
         births = {
             device: source.at_cursor(offset) or source.epochs[0][1] or source.epoch
             for device, source in self._cache.sources.items()
@@ -119,7 +120,9 @@ class BirthSelector:
             self._too_large(device, birth)
 
     def _report_deaths(self, now: int) -> None:
-        """Precede an NBIRTH, after which a host may still show a device that is not born again as online."""
+        """Report device deaths before an NBIRTH. Otherwise a host may still show a device without a new DBIRTH as
+        online.
+        """
         for device in list(self.announcer.announced):
             source = self._cache.sources.get(device)
             if device is not None and (source is None or not source.alive):

@@ -1,4 +1,4 @@
-"""Repeat the current values that history has overtaken. Many hosts show whichever value they received last.
+"""Resend current values after historical ones were sent, because many hosts show whichever value they received last.
 
 A repeat has its original timestamp and is flagged historical, so it is a duplicate to a historian, and a host that
 ignores history keeps the value that it has.

@@ -13,9 +13,10 @@ PERIODS_MAX: Final = 1000  # of a node; further silences are not replayed, and d
 
 @final
 class Downtime:
-    """A silence is an offline period without an NDEATH, so the stored stream has no trace of it.
+    """A node's offline periods. A "silence" is one without an NDEATH, so the stored stream has no trace of it.
 
-    ``silences`` maps the offset of the message that ended one to its beginning. ``silent_since``: of an open one, or 0.
+    ``silences`` maps the offset of the message that ended a silence to its start time. ``silent_since`` is the start of
+    an ongoing silence, or 0.
     """
 
     def __init__(self) -> None:
@@ -35,7 +36,9 @@ class Downtime:
             self._skews[offset] = self._skew
 
     def time_of(self, record: Record, device: str | None) -> int:
-        """Return the time of a death, or 0 if it is none. An NDEATH, being a will, is dated at the connect."""
+        """Return the time of a death, or 0 if it has none. An NDEATH's own timestamp is the connect time, because it is
+        a will.
+        """
         if device is not None:
             try:
                 if at := compression.read(record.payload).timestamp:
@@ -67,7 +70,7 @@ class Downtime:
         }  # fmt: skip
 
     def restore(self, snapshot: dict[str, Any]) -> None:
-        """Raises ValueError or TypeError."""
+        """Restore the saved offline periods. Raises ValueError or TypeError."""
         self.silences = {int(end): int(began) for end, began in snapshot.get("silences", ())}
         self._skews = {int(death): int(skew) for death, skew in snapshot.get("skews", ())}
         self.silent_since, self._skew = int(snapshot.get("silent_since", 0)), int(snapshot.get("skew", 0))

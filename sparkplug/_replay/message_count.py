@@ -1,4 +1,6 @@
-"""Count a node's stored messages, since offsets do not: they are shared with all other traffic, and they jump."""
+"""Count a node's stored messages. Offsets cannot be used for this: they are shared with all other traffic, and have
+gaps.
+"""
 
 from collections import deque
 from typing import final
@@ -6,7 +8,9 @@ from typing import final
 
 @final
 class MessageCount:
-    """How many messages were ``taken``, are ``sent`` and are ``safe``; ``end``: taken when the session went live."""
+    """Counts of messages ``taken`` from the stream, ``sent``, and ``safe`` (delivered). ``end`` is ``taken`` when the
+    session went live.
+    """
 
     __slots__ = ("_marks", "end", "safe", "sent", "taken")
 
@@ -15,7 +19,7 @@ class MessageCount:
         self._marks: deque[tuple[int, int]] = deque()  # the positions in the replay window, each with ``sent``
 
     def confirmed(self, position: int, sent: int, merged: bool) -> None:
-        """Follow ``ReplayWindow.confirmed``."""
+        """Update the counts to match ``ReplayWindow.confirmed``."""
         if merged and self._marks:
             position, sent = max(self._marks.pop(), (position, sent))
         self._marks.append((position, sent))

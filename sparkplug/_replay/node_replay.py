@@ -113,7 +113,7 @@ class NodeReplay:
 
     @property
     def stored(self) -> int:
-        """The same, with the replay window."""
+        """The number of messages that wait to be sent or are in the replay window."""
         return self.tally.taken - self.tally.safe if self.safe < self.last else 0
 
     @property
@@ -132,7 +132,7 @@ class NodeReplay:
 
     @property
     def outdated(self) -> bool:
-        """Whether the host has births of another shape than the current ones."""
+        """Whether the host has births whose metric definitions differ from the current ones."""
         session = self._session
         if session is None or session.live:
             return False
@@ -216,7 +216,7 @@ class NodeReplay:
         self._burst_at, self._probes = now, 0
 
     def passed(self, offset: int) -> None:
-        """Note that ``recall`` has had the whole backlog up to an offset."""
+        """Note that the whole backlog up to an offset has been passed to ``recall``."""
         if self._session is None or self._dying:
             return
         self.position = max(self.position, min(offset, self.backlog_end))
@@ -244,7 +244,7 @@ class NodeReplay:
         self.pinned = self.safe if any(source.incomplete for source in self.cache.sources.values()) else None
 
     def birth_refused(self, device: str | None, offset: int, now: int) -> None:
-        """Refuse a source's data from here on, since the birth that names its metrics could not be taken."""
+        """Refuse a source's data from now on, because the birth that defines its metrics could not be accepted."""
         self.stop_holding(now)
         if offset > self.seen and device in self.cache.sources:
             self.seen = offset
@@ -264,7 +264,7 @@ class NodeReplay:
             self._on_death(None, now)
 
     def stop_holding(self, now: int) -> None:
-        """Take the messages that waited for a session."""
+        """Process the messages that were buffered while waiting for a session."""
         held, self._held, self._held_bytes = self._held, [], 0
         for record, type, device in held:
             self.take(record, type, device, now)
@@ -428,7 +428,7 @@ class NodeReplay:
             self._extend(record.offset)
 
     def _extend(self, offset: int) -> bool:
-        """Note a message that the host has to get; return True if it can be sent at once."""
+        """Note a message that the host must receive; return True if it can be sent at once."""
         if self.safe >= self.last:
             self.safe = offset - 1
         if self.position >= self.last:
@@ -518,7 +518,7 @@ class NodeReplay:
         self, record: Record, device: str | None, birth: Birth, message: Pb | None, now: int,
         indexes: list[int] | None = None, always: bool = False,
     ) -> None:  # fmt: skip
-        """``always``: also if a birth has carried the record's values."""
+        """Send a record as historical data. With ``always``, send it even if a birth has carried its values."""
         session = self._session
         assert session is not None
         sources, was_live = self.cache.sources, session.live
@@ -540,7 +540,7 @@ class NodeReplay:
             self._refuse(record, TOO_LARGE)
 
     def _restate(self, session: BirthSelector, now: int) -> None:
-        """Follow history with the current values that it has overtaken."""
+        """Resend the current values after historical values of the same metrics."""
         self._restate_at = now
         for device, message in self._overtaken.take(self.cache):
             if not session.is_current(device):
@@ -578,7 +578,9 @@ class NodeReplay:
         session.show_current(now)
 
     def _rebirth(self, session: BirthSelector, now: int) -> None:
-        """A host asks because it has missed something. One that keeps asking gets only births."""
+        """Answer a rebirth request, which means that the host has missed data. A host that keeps asking gets only
+        births.
+        """
         self.host_missed = True
         if self._rewinds < REWINDS_MAX:
             self._rewinds += self.safe < self.last  # only if something is repeated

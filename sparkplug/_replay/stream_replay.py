@@ -26,8 +26,8 @@ _FULL: Final = "the replay has reached its limit of nodes, devices or birth data
 
 @final
 class Replay:
-    """``head``: the live cursor. ``expecting``: a node can get a session at once. ``burst``: history is being sent
-    in such amounts that the broker may drop some.
+    """The replay for one host. ``head`` is the live cursor. ``expecting``: a node can get a session at once. ``burst``:
+    so much history is being sent that the broker may drop some.
 
     ``touched`` collects the nodes that may have output or refusals, or need a session; the owner empties it,
     as well as ``refused``, ``failed``, ``forgotten`` and ``unknown``.
@@ -150,7 +150,9 @@ class Replay:
         self.touched.add(node)
 
     def missed(self, birth: Record, now: int) -> None:
-        """Add a birth that the stream has lost, in its place. Without a payload, the data after it is refused."""
+        """Insert a birth that the stream has lost, at its original offset. If it has no payload, the data after it is
+        refused.
+        """
         topic = self._topic(birth.topic)
         node = None if topic is None else self.nodes.get(topic.id)
         if topic is None or (node is not None and birth.offset <= node.seen):

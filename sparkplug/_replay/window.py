@@ -1,4 +1,5 @@
-"""The replay window: data that a broker has confirmed counts as delivered only once the host has outlived it.
+"""The replay window: data that a broker has confirmed counts as delivered only once the host has stayed online for the
+length of the window.
 
 A host that is lost silently stays online until its keep alive expires, and receives nothing meanwhile.
 """
@@ -42,7 +43,7 @@ class ReplayWindow:
         return self.safe
 
     def postpone(self, ms: int) -> None:
-        """Discount a period in which nothing was known about the host."""
+        """Exclude from the window a period in which the host's state was unknown."""
         self._marks = deque((due + ms, position) for due, position in self._marks)
 
     def clear(self) -> None:

@@ -1,4 +1,4 @@
-"""The birth history of one edge node and its devices. An alias is resolved by the birth that was in force when the
+"""The birth history of one edge node and its devices. An alias is resolved by the birth that was current when the
 message was sent.
 """
 
@@ -39,7 +39,7 @@ class BirthHistory:
     def add(
         self, device: str | None, at: int, topic: str, data: bytes, metrics: Iterable[Metric], *, current: bool
     ) -> Source:
-        """Add a birth. With ``current``, it is in force from now on, whatever its timestamp."""
+        """Add a birth. With ``current``, it becomes the current birth regardless of its timestamp."""
         births = self._births.setdefault(device, [])
         if not current and (known := next((one for one in births if one.data == data), None)):
             return known.source
@@ -59,11 +59,11 @@ class BirthHistory:
         return source
 
     def current(self, device: str | None) -> Birth | None:
-        """The birth in force."""
+        """The current birth."""
         return self._current.get(device)
 
     def then(self, device: str | None, at: int | None) -> Source | None:
-        """Return the birth in force at that time (None: now), or None if it is not known for certain."""
+        """Return the birth that was current at that time (None: now), or None if it is not known for certain."""
         births = self._births.get(device, [])
         if at is None:
             birth = self._current.get(device) or (births[-1] if births else None)
@@ -76,7 +76,7 @@ class BirthHistory:
         return None if set_back and current and _aliases(current) != _aliases(then) else then.source
 
     def follow(self, device: str | None, data: bytes) -> None:
-        """Let this known birth name the data that follows it, even if a later one is in force."""
+        """Use this known birth for the data that follows it, even if a later one is current."""
         birth = next((one for one in self._births.get(device, []) if one.data == data), None)
         if birth is None or birth is self._current.get(device):
             self._earlier.pop(device, None)
@@ -84,12 +84,12 @@ class BirthHistory:
             self._earlier[device] = birth
 
     def earlier(self, device: str | None) -> Source | None:
-        """Return what ``follow`` chose, unless that is the birth in force."""
+        """Return the birth that ``follow`` chose, unless it is the current one."""
         birth = self._earlier.get(device)
         return None if birth is None else birth.source
 
     def sources(self, device: str | None) -> list[Source]:
-        """Return all births that are kept of a source."""
+        """Return all stored births of a source."""
         return [birth.source for birth in self._births.get(device, [])]
 
     def completed(self, source: Source, data: bytes) -> bytes:

@@ -23,9 +23,10 @@ _BURST_S: Final = 0.25  # of the rate may go out at once
 
 @final
 class Destination:
-    """``rate``: backlog messages per second, 0 = unlimited. ``window_ms``: the replay window, 0 = none.
+    """The output side of the republisher. ``rate``: backlog messages per second, 0 = unlimited. ``window_ms``: the
+    replay window, 0 = none.
 
-    The queues of the nodes in ``blocked`` wait.
+    The queues of the nodes in ``blocked`` are paused.
     """
 
     def __init__(self, node: EdgeNode, rate: float, window_ms: int = 0) -> None:

@@ -16,7 +16,9 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 @final
 class DeviceValues:
-    """``datatypes`` and ``times`` are by name. ``outdated`` names the values that a birth must mark as historical."""
+    """The last values of one device. ``datatypes`` and ``times`` are by name. ``outdated`` names the values that a
+    birth must mark as historical.
+    """
 
     __slots__ = ("_budget", "_values", "datatypes", "outdated", "times")
 

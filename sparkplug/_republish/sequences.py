@@ -16,10 +16,10 @@ _SKIPPED: Final = -2
 
 @final
 class Sequence:
-    """The messages since one NBIRTH, or since a break. -1 stands for a missing seq or timestamp.
+    """The messages since one NBIRTH, or since a break in the sequence. -1 stands for a missing seq or timestamp.
 
-    ``sources`` has the births that are known to name it, by device. ``unseen``: it may follow a birth that never
-    arrived, and none has arrived since to compare it with.
+    ``sources`` has the births known to define its metrics, by device. ``unseen``: it may follow a birth that never
+    arrived, and no birth has arrived since to compare it with.
     """
 
     __slots__ = ("at", "next", "proven", "sources", "times", "unseen", "until")
@@ -74,7 +74,7 @@ class Sequences:
         return self.live
 
     def is_next(self, seq: int) -> bool:
-        """Tell whether a seq continues the live sequence, and not the running backlog too."""
+        """Tell whether a seq continues the live sequence and does not also continue the backlog being received."""
         running = self._running
         return 0 <= seq == self.live.next and (running is None or running is self.live or running.next != seq)
 

@@ -29,7 +29,9 @@ Output = Action | ToSource
 @final
 @dataclass(frozen=True, slots=True)
 class StoredBirth:
-    """A birth to write down. ``current``: in force, and then whether its source is ``alive``."""
+    """A birth to persist. ``current`` is set for a source's current birth; ``alive`` then tells whether the source is
+    online.
+    """
 
     topic: str
     data: bytes

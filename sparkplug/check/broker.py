@@ -1,4 +1,4 @@
-"""Requirements on the server: delivery, wills, retained messages, and the certificates of an aware one."""
+"""Requirements on the server: delivery, wills, retained messages, and the certificates of a Sparkplug-aware server."""
 
 from collections import OrderedDict
 from typing import Final, final

@@ -1,4 +1,4 @@
-"""MQTT topic filters, as far as an observer needs them."""
+"""The MQTT topic filter matching that the checker needs."""
 
 
 def matches(name: str, topic: str) -> bool:

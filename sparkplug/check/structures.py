@@ -1,4 +1,4 @@
-"""Requirements on what is inside of a metric: properties, data sets, templates."""
+"""Requirements on the contents of a metric: properties, data sets and templates."""
 
 from typing import Any, Final
 
@@ -72,7 +72,10 @@ def check_dataset(verdicts: Verdicts, dataset: Any, label: str) -> None:
 def check_template(
     verdicts: Verdicts, template: Any, label: str, type: MessageType, definitions: dict[str, Any] | None, depth: int = 0
 ) -> None:
-    """``definitions``: those of the NBIRTH, by name; None when that was not seen."""
+    """Check a template.
+
+    ``definitions`` has the NBIRTH's template definitions by name; None if the NBIRTH was not seen.
+    """
     if depth > _DEPTH_MAX:
         return
     verdicts.expect(template.HasField("is_definition"), f"{label}: no is_definition", "payloads-template-is-definition")

@@ -1,4 +1,6 @@
-"""``python tests/bench``: only ``tests`` comes from this tree, so that the installed broker is what is measured."""
+"""Entry point of ``python tests/bench``. Only ``tests`` is imported from this tree, so the installed broker is
+measured.
+"""
 
 import importlib.util
 import sys

@@ -12,7 +12,7 @@ from gateway.mqtt.packets import V311, Connect, Disconnect, Filter, Subscribe
 
 @final
 class Rig:
-    """Clients use MQTT 3.1.1. Output is sent only by ``take``, and stored only by ``commit``."""
+    """A broker core with MQTT 3.1.1 clients. Output is sent only by ``take``, and stored only by ``commit``."""
 
     def __init__(self, limits: Limits) -> None:
         self.now = 1_000_000

@@ -1,4 +1,5 @@
-"""How long periodic work holds the event loop, with 100 declared collectors and 10,000 sessions that have a queue.
+"""Measure how long periodic work blocks the event loop, with 100 declared collectors and 10,000 sessions that have a
+queue.
 
 ``python -m tests.bench.event_loop [SECONDS]`` pings an otherwise idle broker, and prints the most CPU time that its
 loop used in one round trip, which other load on the machine hardly changes. Exit status 1 above 50 ms.

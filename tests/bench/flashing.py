@@ -1,6 +1,6 @@
-"""``python -m tests.bench.flashing [MIB]``: writing an image to a loop device, beside dd, in turns.
+"""Compare writing an image to a loop device with dd, in alternating runs: ``python -m tests.bench.flashing [MIB]``.
 
-Both end with all of it flushed. Reading back, which dd does not do, is shown apart.
+Both flush all data. The read-back, which dd does not do, is reported separately.
 """
 
 import statistics

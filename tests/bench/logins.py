@@ -1,8 +1,8 @@
 """Measure the latency of paced QoS 1 traffic with and without a flood of failed logins.
 
 ``python -m tests.bench.logins [LOGINS_PER_S] [SECONDS]`` prints one line of JSON: microseconds from PUBLISH to delivery
-(p50, p99, p99.9) before, during and after, the reason codes, and the broker's CPU share. The broker, with what
-it hashes, has one core; the traffic and, behind it, the flood the other. Exit status 1 when the p99 reaches 5 ms.
+(p50, p99, p99.9) before, during and after, the reason codes, and the broker's CPU share. The broker and its password
+hashing share one core; the traffic and the background flood share the other. Exit status 1 when the p99 reaches 5 ms.
 """
 
 import json

@@ -27,7 +27,7 @@ def interpreted_modules() -> list[str]:
 
 
 def interpreted_copy(directory: Path) -> Path:
-    """A folder with the gateway but without its compiled modules."""
+    """Return a folder with a copy of the gateway without its compiled modules."""
     target = directory / "interpreted"
     if not target.exists():
         shutil.copytree(gateway_root() / "gateway", target / "gateway", ignore=shutil.ignore_patterns("*.so", "__pyc*"))
@@ -78,7 +78,7 @@ class Bench:
 
     @contextmanager
     def serving(self, kind: str, settings: Mapping[str, object], inflight: int) -> Iterator[Server]:
-        """A fresh broker on the first core; killed at the end, its data removed."""
+        """Run a fresh broker on the first core; kill it and remove its data at the end."""
         with tempfile.TemporaryDirectory(dir=self.directory, ignore_cleanup_errors=True) as fresh:
             broker = self.server(kind, Path(fresh), settings, inflight)
             with pinned(cores()[0]):
@@ -98,18 +98,18 @@ class Bench:
             return subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
     def run_load(self, broker: Server | None, load: Mapping[str, object], *prefix: str) -> Figures:
-        """One run of the load from begin to end."""
+        """Run the load generator to completion."""
         return finished(self.start_load(broker, load, *prefix))
 
     def measure(self, kind: str, row: Row, run_ms: int) -> Figures:
-        """One run of a row against a fresh broker."""
+        """Run one benchmark row against a fresh broker."""
         settings = row.mosquitto if kind in (MOSQUITTO, AUTOSAVE) else row.forebay
         with self.serving(kind, settings, row.inflight) as broker:
             found = self.run_load(broker, {**row.load, "run_ms": run_ms, "warm_ms": min(500, run_ms)})
             return {**found, "rss": broker.rss_bytes()}
 
     def syscalls(self, kind: str, row: Row) -> float | None:
-        """System calls of the broker for each message, in a run of its own; None where nothing can count them."""
+        """Count the broker's system calls per message in a separate run; None if no counting tool is available."""
         settings = row.mosquitto if kind in (MOSQUITTO, AUTOSAVE) else row.forebay
         with self.serving(kind, settings, row.inflight) as broker:
             report = self.directory / "syscalls"

@@ -1,4 +1,4 @@
-"""Nanoseconds per call of every hot function, compiled beside interpreted: ``python -m tests.bench.micro``."""
+"""Measure nanoseconds per call of every hot function, compiled and interpreted: ``python -m tests.bench.micro``."""
 
 import json
 import os

@@ -11,7 +11,7 @@ ROUNDS = 100
 
 
 def decode_ns(frame: bytes, version: int) -> float:
-    """Best time per packet when one read holds COUNT of them."""
+    """Return the best decode time per packet when one read contains COUNT packets."""
     chunk = frame * COUNT
     best = 1e18
     for _ in range(ROUNDS):
@@ -35,7 +35,7 @@ def call_ns(call: Callable[[], object]) -> float:
 
 
 def rows() -> list[tuple[str, float]]:
-    """Names and nanoseconds."""
+    """Return each benchmark's name and its time in nanoseconds."""
     topic = b"plant/line1/machine7/temperature"
     payload = bytes(64)
     properties = encode.publish_properties(b"\x01\x01\x26\x00\x01k\x00\x01v", 60, 0, None)[1:]

@@ -27,7 +27,7 @@ def rig() -> Rig:
 
 
 def best(rounds: Iterator[tuple[int, int]]) -> float:
-    """The least time per message of (nanoseconds, messages)."""
+    """Return the lowest time per message among (nanoseconds, messages) pairs."""
     return min(ns / count for ns, count in rounds)
 
 
@@ -47,7 +47,7 @@ def packets(r: Rig, name: str, data: bytes) -> list[Packet]:
 
 
 def to_core(r: Rig, name: str, data: bytes) -> int:
-    """Nanoseconds that the core takes for packets that are decoded already."""
+    """Return the nanoseconds that the core takes for already decoded packets."""
     client, router, now = r.clients[name], r.router, r.now
     waiting = packets(r, name, data)
     start = perf_counter_ns()
@@ -128,7 +128,9 @@ def stored() -> tuple[float, float, float, float]:
 
 
 def match() -> float:
-    """A topic against 1,000 subscriptions, a tenth with wildcards; one plain filter and three wildcards match."""
+    """Time matching a topic against 1,000 subscriptions, a tenth with wildcards; one plain filter and three wildcards
+    match.
+    """
     trie = Trie()
     for sid in range(1000):
         trie.add(Subscription(sid, f"plant/line{sid}/+" if sid % 10 == 0 else f"plant/line{sid}/temperature", 1))
@@ -144,7 +146,7 @@ def match() -> float:
 
 
 def rows() -> list[tuple[str, float]]:
-    """Names and nanoseconds."""
+    """Return each benchmark's name and its time in nanoseconds."""
     gc.collect()
     gc.freeze()
     memory, memory_ack = publish1(False)

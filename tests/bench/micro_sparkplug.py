@@ -32,7 +32,7 @@ KINDS: list[tuple[DataType, object]] = [
 
 
 def payload(named: bool) -> Payload:
-    """30 metrics of six datatypes; in NDATA by alias alone."""
+    """Build a payload with 30 metrics of six datatypes; NDATA uses only aliases."""
     found = Payload(1_700_000_000_123, [], 17)
     for index in range(METRICS):
         datatype, value = KINDS[index % len(KINDS)]
@@ -107,7 +107,7 @@ def birth() -> Payload:
 
 
 def rows() -> list[tuple[str, float]]:
-    """Names and nanoseconds."""
+    """Return each benchmark's name and its time in nanoseconds."""
     aliased, named = payload(False), payload(True)
     types = {index: KINDS[index % len(KINDS)][0] for index in range(METRICS)}
     by_alias, birth = encode(aliased, with_datatypes=False), encode(named)

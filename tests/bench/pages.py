@@ -1,9 +1,8 @@
 """Measure the cost of open status pages: full load with none, and with twenty.
 
-``python -m tests.bench.pages [ROUNDS] [MS]`` prints a line of JSON for each row: messages per second of both (medians),
-the median of the ratios of neighbouring runs, the share of a core that the page's process took, and events per second
-that came to one page. The status page's process runs where the system puts it; broker and load have a core each.
-Exit status 1 when a ratio is below 0.95.
+``python -m tests.bench.pages [ROUNDS] [MS]`` prints a line of JSON for each row: median messages per second in both
+cases, the median ratio of consecutive runs, the web process's share of a core, and the events per second that one page
+received. The web process is not pinned; broker and load have a core each. Exit status 1 when a ratio is below 0.95.
 """
 
 import contextlib

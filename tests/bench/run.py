@@ -46,7 +46,7 @@ def note(text: str) -> None:
 
 
 def summary(runs: Sequence[Figures]) -> Figures:
-    """Medians over the rounds."""
+    """Return the medians over all rounds."""
     rates = [one["messages"] / one["seconds"] for one in runs]
     messages = [max(one["messages"], 1) for one in runs]
     cpus = [one["cpu_s"] / n * 1e6 for one, n in zip(runs, messages, strict=True)]
@@ -140,7 +140,7 @@ def scales(bench: Bench, names: Sequence[str], kinds: Sequence[str], quick: bool
 
 
 def beside(bench: Bench, module: str, *arguments: str) -> Figures:
-    """The figures of a module that needs a process of its own."""
+    """Run a benchmark module in a separate process and return its figures."""
     env = {**beside_env(), "TMPDIR": str(bench.directory)}
     line = [sys.executable, "-m", f"tests.bench.{module}", *arguments]
     found: Figures = json.loads(subprocess.run(line, env=env, check=True, capture_output=True, text=True).stdout)

@@ -53,7 +53,7 @@ def cpu_between(figures: Figures, row: str, other: str) -> float:
 
 
 def latency(figures: Figures, row: str, what: str) -> float:
-    """The 99th percentile, microseconds."""
+    """Return the 99th percentile latency in microseconds."""
     return float(figures["rows"][row][FOREBAY][what][1])
 
 
@@ -76,7 +76,7 @@ def uplink_ratio(figures: Figures, one: str, other: str) -> float:
 
 
 def million_mb(group: str, figures: Figures) -> float:
-    """RSS of a broker with a million messages queued, from what each of them adds."""
+    """Extrapolate the RSS of a broker with a million queued messages from the growth per message."""
     found = figures["commits"][group]
     return float(found["each"] * 1e6 + IDLE_BYTES) / 1e6
 
@@ -157,7 +157,7 @@ TARGETS: Final = [
 
 
 def verdicts(figures: Figures) -> list[tuple[Target, float]]:
-    """The targets that were measured, with their values."""
+    """Return the measured targets with their values."""
     found = []
     for target in TARGETS:
         try:

@@ -23,7 +23,9 @@ DURABILITY: Final = {
 
 
 class Row(NamedTuple):
-    """``load`` are keys of load.c; ``forebay`` and ``mosquitto`` settings on top of the window."""
+    """One benchmark case. ``load`` has options for load.c; ``forebay`` and ``mosquitto`` have settings besides the
+    inflight window.
+    """
 
     name: str
     title: str
@@ -117,6 +119,6 @@ ROWS: Final = [*_memory(), *_durable(), *_sparkplug(), *_paced()]
 
 
 def selected(only: str) -> list[Row]:
-    """Rows by name or group, separated by commas; all when empty."""
+    """Select rows by comma-separated names or groups; all rows if empty."""
     wanted = [word for word in only.split(",") if word]
     return [row for row in ROWS if not wanted or row.name in wanted or row.group in wanted]

@@ -28,7 +28,7 @@ def binary() -> str | None:
 
 @contextmanager
 def running() -> Iterator[Any]:
-    """A browser; each of its contexts is a new visitor."""
+    """Run a browser; each of its contexts acts as a new visitor."""
     from playwright.sync_api import sync_playwright
 
     with sync_playwright() as tools:

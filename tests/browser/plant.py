@@ -17,7 +17,7 @@ _REBIRTH: Final = spb.chunk(1, b"Node Control/Rebirth") + spb.number(4, 11) + sp
 
 @final
 class Plant:
-    """Runs on threads of its own until closed; ``births`` counts those of the node."""
+    """A simulated plant that runs on its own threads until closed; ``births`` counts the node's births."""
 
     def __init__(self, port: int) -> None:
         self.births = 0

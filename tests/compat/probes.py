@@ -231,7 +231,7 @@ def python_names(released: Path) -> Iterator[str]:
 
 
 def import_paths(released: Path) -> Iterator[str]:
-    """Every module of the public packages, with the classes and functions that it defined."""
+    """List every module of the public packages, with the classes and functions that it defines."""
     if not (released / "docs/reference").exists():  # promised from 0.2.0 on
         return
     for package in PUBLIC_PACKAGES:
@@ -244,7 +244,7 @@ def import_paths(released: Path) -> Iterator[str]:
 
 
 def operations(gateway: Gateway, admin: str) -> Iterator[str]:
-    """The routes of the management API with their roles and arguments, and the JSON of those that only read."""
+    """List the management API's routes with their roles and arguments, and the JSON of the read-only ones."""
     from gateway.manage.catalog import catalog
 
     for one in catalog():
@@ -291,7 +291,7 @@ def metrics(gateway: Gateway) -> Iterator[str]:
 
 
 def routes(gateway: Gateway) -> Iterator[str]:
-    """A route exists if it answers with a redirect to the login, a refusal or a page."""
+    """List the routes that exist: those that respond with a login redirect, a refusal or a page."""
     for method, paths in ROUTES.items():
         for path in paths.split():
             status = gateway.page.ask(method, path).status

@@ -59,7 +59,9 @@ def configure(folder: Path) -> Path:
 
 
 class Gateway:
-    """The code in ``root`` on a directory from ``configure``. Leaving the context is a kill -9."""
+    """A gateway that runs the code in ``root`` on a directory from ``configure``. Leaving the context kills it with
+    SIGKILL.
+    """
 
     def __init__(self, root: Path, folder: Path, web: bool = False) -> None:
         self.folder = folder

@@ -1,4 +1,6 @@
-"""A flashed gateway's card, users, network and backups survive an update and a rollback."""
+"""A flashed gateway's card file (settings on the SD card), users, network and backups survive an update
+and a rollback.
+"""
 
 import json
 import os

@@ -1,4 +1,6 @@
-"""After a rollback the released code opens what today's code wrote, and a second upgrade loses nothing either."""
+"""After a rollback the released code opens data written by the current code, and a second upgrade loses
+nothing either.
+"""
 
 import shutil
 from pathlib import Path

@@ -72,14 +72,17 @@ class Link(Protocol):
         """Stop reading."""
 
     def end(self) -> None:
-        """No more will be sent."""
+        """End the client's side of the stream; nothing more will be sent."""
 
     def close(self) -> None: ...
 
 
 @final
 class Got:
-    """A packet that the broker sent; ``props`` by name, user properties and subscription identifiers as lists."""
+    """A packet from the broker.
+
+    ``props`` maps names to values; user properties and subscription identifiers are lists.
+    """
 
     def __init__(self, packet: mqtt.Packet) -> None:
         fields = packet.fields
@@ -111,7 +114,7 @@ class Got:
 
 @final
 class Builder:
-    """Packets of one protocol version as bytes."""
+    """Encodes the packets of one protocol version as bytes."""
 
     def __init__(self, version: int) -> None:
         self.version = version
@@ -120,7 +123,7 @@ class Builder:
         self, client_id: str, *, clean: bool = True, keep_alive: int = 0, expiry: int | None = None,
         will: tuple[Any, ...] | None = None, username: str | None = None, password: bytes | None = None, **props: Any,
     ) -> bytes:  # fmt: skip
-        """``will`` is (topic, payload, qos, retain[, properties by name])."""
+        """Encode a CONNECT. ``will`` is (topic, payload, qos, retain[, properties by name])."""
         made = None
         if will is not None:
             topic, payload, qos, retain = will[:4]
@@ -164,7 +167,7 @@ class Client:
         return WireError(why + "".join(f"\n  {line}" for line in self.history))
 
     def _fresh(self, wait_s: float) -> Got | None:
-        """The next packet from the connection; None on silence or close (``closed`` tells)."""
+        """Return the next packet from the connection; None on a timeout or a close, which ``closed`` distinguishes."""
         deadline = time.monotonic() + wait_s
         while True:
             size = mqtt.frame_size(self.data)
@@ -226,7 +229,7 @@ class Client:
         return [self.expect(kind) for _ in range(count)]
 
     def expect_nothing(self) -> None:
-        """No packet and no close."""
+        """Assert that no packet arrives and the connection stays open."""
         got = self._next(QUIET_S)
         if got is not None or self.closed or self.data:
             raise self.failure(f"expected silence, but {got or ('it was closed' if self.closed else 'a part came')}")
@@ -314,7 +317,7 @@ class Client:
         self.send(b"".join(self.wire.ack(kind, pid) for pid in pids))
 
     def take(self, **fields: Any) -> Got:
-        """The next packet is a PUBLISH with these fields; it is acknowledged to the end of its handshake."""
+        """Expect a PUBLISH with these fields as the next packet, and complete its handshake."""
         got = self.expect("PUBLISH", **fields)
         if got.qos == 1:
             self.ack("PUBACK", got.pid)
@@ -356,7 +359,7 @@ class Client:
         return self.wait_for("UNSUBACK", pid=pid).reasons
 
     def ping(self) -> Got:
-        """PINGREQ, PINGRESP: the connection lives, and what was sent before has been read."""
+        """Exchange PINGREQ and PINGRESP, which shows that the connection is open and earlier packets were read."""
         self.send(b"\xc0\x00")
         return self.wait_for("PINGRESP")
 
@@ -383,5 +386,5 @@ class Client:
 
 
 def _plain(options: dict[str, Any]) -> dict[str, Any]:
-    """Without properties, which 3.1.1 does not have."""
+    """Omit the properties, which MQTT 3.1.1 does not have."""
     return {name: value for name, value in options.items() if name not in PROPERTIES}

@@ -1,4 +1,4 @@
-"""``peer``: every test runs in memory and over TCP; tests with the same settings share a process.
+"""The ``peer`` fixture: every test runs in memory and over TCP; tests with the same settings share a process.
 
 ``@pytest.mark.settings({"mqtt.max_inflight": 4})`` gives a test a broker of its own settings. With
 MQTT_TARGET=mosquitto in the environment the TCP half runs against mosquitto: a check of the tests, not of the product.
@@ -26,7 +26,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @final
 class Processes:
-    """The broker processes by their settings; one that does not start fails all its tests at once."""
+    """The broker processes, keyed by their settings. If one does not start, all its tests fail at once."""
 
     def __init__(self, folders: pytest.TempPathFactory) -> None:
         self.folders = folders

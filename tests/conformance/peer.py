@@ -15,7 +15,7 @@ from tests.support.process.harness import Broker, Mosquitto
 
 
 class Host(Protocol):
-    """Where the broker runs."""
+    """The interface to the broker's runtime: in memory or a separate process."""
 
     kind: str
 
@@ -85,7 +85,7 @@ class TcpHost:
         self.server.restart()
 
     def check(self) -> None:
-        """The process lives and has printed no traceback since the last test."""
+        """Check that the process is running and has printed no traceback since the last test."""
         log = self.server.log()
         fresh, self.read = log[self.read :], len(log)
         if not self.server.running():
@@ -117,7 +117,7 @@ class TcpHost:
 
 @final
 class MemoryHost:
-    """Router, decoder and a store of dictionaries in this process; time is a number."""
+    """A router, decoder and dictionary-backed store in this process, with a simulated clock."""
 
     kind = "memory"
 
@@ -154,7 +154,9 @@ class MemoryHost:
 
 @final
 class Peer:
-    """One test's view: ``topic`` and the client ids are its own, so that tests may share a broker."""
+    """One test's access to the broker. ``topic`` and the client ids are unique to the test, so tests can share a
+    broker.
+    """
 
     def __init__(self, host: Host, prefix: str) -> None:
         self.host, self.prefix = host, prefix
@@ -163,17 +165,17 @@ class Peer:
         self.clients: list[Client] = []
 
     def open(self, version: int = 5) -> Client:
-        """A connection on which nothing was sent yet."""
+        """Open a connection without sending anything."""
         client = Client(self.host.open(), version)
         self.clients.append(client)
         return client
 
     def connect(self, name: str, **options: Any) -> Client:
-        """A client of the id ``prefix-name`` that was accepted; its CONNACK is ``client.connack``."""
+        """Connect a client with the id ``prefix-name`` and expect success; its CONNACK is ``client.connack``."""
         return self.connect_raw(f"{self.prefix}-{name}", **options)
 
     def connect_raw(self, client_id: str, *, version: int = 5, **options: Any) -> Client:
-        """As ``connect``, with the client id as it is."""
+        """Like ``connect``, but without a prefix on the client id."""
         client = self.open(version)
         if version != 5:
             options = {name: value for name, value in options.items() if name in _OLD}
@@ -191,7 +193,7 @@ class Peer:
             time.sleep(0.05)
 
     def restart(self) -> None:
-        """The broker is killed and started again on what it had committed; every connection is gone."""
+        """Kill the broker and restart it from its committed data; all connections are lost."""
         self.host.restart()
         self.close()
 

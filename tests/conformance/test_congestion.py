@@ -14,7 +14,7 @@ drops = pytest.mark.settings({"mqtt.mqueue_store_qos0": False, "mqtt.max_infligh
 
 
 def stalled(peer: Peer, *, persistent: bool = False, qos: int = 1) -> Client:
-    """A subscriber that has stopped to read and is congested."""
+    """Return a subscriber that has stopped reading and is congested."""
     client = peer.connect("s", expiry=100 if persistent else None)
     client.subscribe(f"{peer.prefix}/#", qos=qos)
     client.stall()
@@ -85,7 +85,7 @@ def test_qos_0_flows_past_a_full_window(peer: Peer, persistent: bool) -> None:
 
 @keeps
 def test_messages_queued_during_congestion_are_delivered_in_order(peer: Peer) -> None:
-    """Per topic and QoS; QoS 0 is stored (mqueue_store_qos0), and nothing is lost."""
+    """Order is kept per topic and QoS; QoS 0 is stored (mqueue_store_qos0), and nothing is lost."""
     client = stalled(peer)
     for number in range(3):
         put(peer, "one", str(number).encode(), 1)
@@ -100,7 +100,7 @@ def test_messages_queued_during_congestion_are_delivered_in_order(peer: Peer) ->
 
 @drops
 def test_qos_0_is_dropped_and_counted_if_storing_it_is_disabled(peer: Peer) -> None:
-    """mqueue_store_qos0 = false: QoS 1 waits all the same."""
+    """With mqueue_store_qos0 = false, QoS 1 is still queued."""
     client = stalled(peer)
     put(peer, "one", b"kept", 1)
     put(peer, "zero", b"lost", 0)
@@ -124,7 +124,7 @@ def test_persistent_session_does_not_store_qos_0_by_default(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.mqueue_store_qos0_persistent": True, "sys_interval": 0})
 def test_persistent_session_stores_qos_0_if_configured(peer: Peer) -> None:
-    """While congested, and in order with what comes after."""
+    """QoS 0 is stored during congestion and stays in order with later messages."""
     client = stalled(peer, persistent=True)
     read_on(client)
     got = client.take_all()

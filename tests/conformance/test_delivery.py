@@ -15,7 +15,7 @@ def subscriber(peer: Peer, *, qos: int = 1, version: int = 5, receive_maximum: i
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_a_reconnect_resends_at_once_with_the_same_id(peer: Peer, version: int) -> None:
-    """DUP 1 and the original packet id, not after a timer [MQTT-4.4.0-1], [MQTT-3.3.1-1]."""
+    """The resend is immediate, with DUP 1 and the original packet id [MQTT-4.4.0-1], [MQTT-3.3.1-1]."""
     client = subscriber(peer, qos=2, version=version)
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/a", b"one", qos=1)
@@ -69,7 +69,7 @@ def test_the_order_survives_a_crash(peer: Peer) -> None:
 
 @pytest.mark.parametrize("crash", [False, True])
 def test_after_pubrec_the_pubrel_is_resent_never_the_publish(peer: Peer, crash: bool) -> None:
-    """[MQTT-4.3.3-6], [MQTT-4.4.0-1]; QoS 2 keeps its ids over a crash."""
+    """QoS 2 keeps its packet ids across a crash [MQTT-4.3.3-6], [MQTT-4.4.0-1]."""
     client = subscriber(peer, qos=2)
     peer.connect("p").put(f"{peer.topic}/a", b"once", qos=2)
     pid = client.expect("PUBLISH", qos=2).pid
@@ -105,7 +105,9 @@ def test_qos_2_in_flight_keeps_its_id_over_a_crash(peer: Peer) -> None:
 
 
 def test_a_duplicate_qos_2_publish_is_delivered_once(peer: Peer) -> None:
-    """PUBREC each time, before and after a reconnect; after PUBCOMP the id is new [MQTT-4.3.3-10], [MQTT-4.3.3-12]."""
+    """Each duplicate gets a PUBREC, also after a reconnect; after PUBCOMP the id is free [MQTT-4.3.3-10],
+    [MQTT-4.3.3-12].
+    """
     client = subscriber(peer, qos=2)
     publisher = peer.connect("p", expiry=1000)
     for dup in (False, True, True):
@@ -157,7 +159,7 @@ def test_a_completed_qos_2_id_stays_completed_after_a_crash(peer: Peer) -> None:
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_pubrel_for_an_unknown_id_is_answered(peer: Peer, version: int) -> None:
-    """PUBCOMP (5.0: 0x92), and the connection is kept [MQTT-4.3.3-11]."""
+    """The broker sends PUBCOMP (5.0: 0x92) and keeps the connection [MQTT-4.3.3-11]."""
     client = peer.connect("s", version=version)
     client.ack("PUBREL", 99)
     client.expect("PUBCOMP", pid=99, reason=0x92 if version == 5 else 0)
@@ -166,7 +168,9 @@ def test_pubrel_for_an_unknown_id_is_answered(peer: Peer, version: int) -> None:
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_acknowledgements_of_unknown_ids_do_no_harm(peer: Peer, version: int) -> None:
-    """PUBACK and PUBCOMP are ignored, PUBREC is answered (5.0: PUBREL 0x92) so that the peer can end [MQTT-4.3.3-4]."""
+    """PUBACK and PUBCOMP are ignored; PUBREC is answered (5.0: PUBREL 0x92) so that the client can finish
+    [MQTT-4.3.3-4].
+    """
     client = peer.connect("s", version=version)
     client.ack("PUBACK", 99)
     client.ack("PUBCOMP", 99)
@@ -178,7 +182,7 @@ def test_acknowledgements_of_unknown_ids_do_no_harm(peer: Peer, version: int) ->
 
 @pytest.mark.parametrize(("qos", "wrong"), [(2, "PUBACK"), (1, "PUBREC")])
 def test_the_wrong_acknowledgement_is_a_protocol_error(peer: Peer, qos: int, wrong: str) -> None:
-    """A PUBACK for a QoS 2 message, a PUBREC for a QoS 1 message [MQTT-3.3.4-1], section 4.13."""
+    """Covers a PUBACK for a QoS 2 message and a PUBREC for a QoS 1 message [MQTT-3.3.4-1], section 4.13."""
     client = subscriber(peer, qos=2)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=qos)
     pid = client.expect("PUBLISH", qos=qos).pid
@@ -188,7 +192,7 @@ def test_the_wrong_acknowledgement_is_a_protocol_error(peer: Peer, qos: int, wro
 
 
 def test_pubrec_with_an_error_ends_the_delivery(peer: Peer) -> None:
-    """No PUBREL, the id and the window are free, no resend [MQTT-4.3.3-4], [MQTT-4.4.0-2]."""
+    """The broker sends no PUBREL, frees the packet id and slot, and does not resend [MQTT-4.3.3-4], [MQTT-4.4.0-2]."""
     client = subscriber(peer, qos=2, receive_maximum=1)
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/a", b"refused", qos=2)
@@ -202,7 +206,7 @@ def test_pubrec_with_an_error_ends_the_delivery(peer: Peer) -> None:
 
 
 def test_puback_with_an_error_counts_as_acknowledged(peer: Peer) -> None:
-    """It is not resent [MQTT-4.4.0-2]."""
+    """The message is not resent [MQTT-4.4.0-2]."""
     client = subscriber(peer, receive_maximum=1)
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/a", b"refused")
@@ -216,7 +220,7 @@ def test_puback_with_an_error_counts_as_acknowledged(peer: Peer) -> None:
 
 
 def test_nothing_is_resent_on_a_live_connection(peer: Peer) -> None:
-    """However long the acknowledgement takes [MQTT-4.4.0-1]."""
+    """This holds however long the acknowledgement takes [MQTT-4.4.0-1]."""
     client = subscriber(peer, qos=2)
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/a", b"one", qos=1)
@@ -254,7 +258,7 @@ def test_inflight_packet_ids_are_skipped_after_wraparound(peer: Peer) -> None:
 
 @pytest.mark.parametrize(("publish", "subscribe"), [(1, 0), (2, 0), (2, 1), (0, 2), (1, 2)])
 def test_the_lower_qos_is_delivered(peer: Peer, publish: int, subscribe: int) -> None:
-    """The minimum of the published and the granted QoS [MQTT-3.8.4-8]."""
+    """The delivery QoS is the minimum of the published and the granted QoS [MQTT-3.8.4-8]."""
     client = peer.connect("s")
     assert client.subscribe(peer.topic, qos=subscribe) == [subscribe]
     peer.connect("p").put(peer.topic, b"x", qos=publish)
@@ -319,7 +323,8 @@ def test_a_subscription_is_kept_once_it_was_acknowledged(peer: Peer) -> None:
 def test_late_acknowledgement_does_not_match_another_message(peer: Peer, answer: str) -> None:
     """An acknowledgement from before a crash must not match another message after it [MQTT-2.2.1-4].
 
-    The client still holds the ids of before the crash; its answers leave in one segment with its CONNECT.
+    The client still has the packet ids from before the crash, and sends their acknowledgements in one TCP segment with
+    its CONNECT.
     """
     qos = 1 if answer == "PUBACK" else 2
     client = subscriber(peer, qos=qos)
@@ -367,7 +372,7 @@ def test_packet_ids_are_not_reused_after_a_crash(peer: Peer) -> None:
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_acknowledgements_are_sent_in_publish_order(peer: Peer, version: int) -> None:
-    """One order for PUBACK, one for PUBREC; mixed targets do not change it [MQTT-4.6.0-2], [MQTT-4.6.0-3]."""
+    """PUBACKs and PUBRECs are each sent in order, whichever subscribers match [MQTT-4.6.0-2], [MQTT-4.6.0-3]."""
     subscriber(peer).disconnect()
     publisher = peer.connect("p", version=version)
     data = b""
@@ -390,7 +395,7 @@ def test_dup_flag_of_the_publisher_is_not_forwarded(peer: Peer) -> None:
 
 
 def test_qos_2_handshake_continues_after_message_expiry(peer: Peer) -> None:
-    """A message that was sent is not expired any more: PUBREL follows its PUBREC [MQTT-4.3.3-7]."""
+    """A message that was already sent no longer expires: PUBREL follows its PUBREC [MQTT-4.3.3-7]."""
     client = subscriber(peer, qos=2)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=2, message_expiry_interval=1)
     pid = client.expect("PUBLISH").pid

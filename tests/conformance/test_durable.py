@@ -37,7 +37,9 @@ def subscriber(peer: Peer, qos: int = 2, **options: int) -> Client:
 def test_the_publisher_waits_for_the_commit(
     peer: Peer, broker: MemoryBroker, qos: int, answer: str, online: bool
 ) -> None:
-    """PUBACK and PUBREC when a persistent session must get the message [MQTT-4.3.2-4], [MQTT-4.3.3-8]."""
+    """PUBACK and PUBREC wait for the commit if a persistent session must get the message [MQTT-4.3.2-4],
+    [MQTT-4.3.3-8].
+    """
     client = subscriber(peer)
     if not online:
         client.drop()
@@ -119,7 +121,7 @@ def test_a_repeated_publish_waits_for_the_same_commit(peer: Peer, broker: Memory
 
 
 def test_pubcomp_waits_for_the_removal_of_the_id(peer: Peer, broker: MemoryBroker) -> None:
-    """After PUBCOMP the id is free for good [MQTT-4.3.3-12]."""
+    """After PUBCOMP the packet id stays free, even after a crash [MQTT-4.3.3-12]."""
     publisher = peer.connect("p", expiry=1000)
     publisher.publish(peer.topic, b"x", qos=2, pid=7)
     publisher.expect("PUBREC", pid=7)
@@ -143,7 +145,7 @@ def test_qos_2_publish_is_sent_after_its_packet_id_is_durable(peer: Peer, broker
 
 
 def test_pubrel_is_sent_after_pubrec_is_durable(peer: Peer, broker: MemoryBroker) -> None:
-    """So that a crash never sends the PUBLISH again [MQTT-4.3.3-6]."""
+    """This ensures that the PUBLISH is not resent after a crash [MQTT-4.3.3-6]."""
     client = subscriber(peer)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=2)
     pid = client.expect("PUBLISH").pid
@@ -155,7 +157,7 @@ def test_pubrel_is_sent_after_pubrec_is_durable(peer: Peer, broker: MemoryBroker
 
 
 def test_a_crash_between_pubrec_and_its_commit_sends_the_publish_again(peer: Peer, broker: MemoryBroker) -> None:
-    """PUBREL did not leave, so the client still holds the id: it drops the duplicate [MQTT-4.3.3-10]."""
+    """PUBREL was not sent, so the client still has the packet id and drops the duplicate [MQTT-4.3.3-10]."""
     client = subscriber(peer)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=2)
     pid = client.expect("PUBLISH").pid
@@ -196,7 +198,7 @@ def test_connack_of_a_clean_start_waits_until_the_old_session_is_gone(peer: Peer
 
 @pytest.mark.parametrize("expiry", [1000, None])
 def test_suback_and_unsuback_wait_for_the_commit(peer: Peer, broker: MemoryBroker, expiry: int | None) -> None:
-    """For a persistent session; a memory session is answered at once [MQTT-3.8.4-1], [MQTT-3.10.4-4]."""
+    """Only a persistent session waits; a non-persistent one is answered at once [MQTT-3.8.4-1], [MQTT-3.10.4-4]."""
     client = peer.connect("s", expiry=expiry)
     for packet, answer in (("8206000100", "SUBACK"), ("a205000200", "UNSUBACK")):
         topic = b"\x00\x01a" + (b"\x01" if answer == "SUBACK" else b"")
@@ -225,7 +227,7 @@ def test_one_publisher_does_not_wait_for_another(peer: Peer, broker: MemoryBroke
 
 
 def test_pending_pubrec_does_not_delay_a_puback(peer: Peer, broker: MemoryBroker) -> None:
-    """PUBACK and PUBREC have each their own order [MQTT-4.6.0-2], [MQTT-4.6.0-3]."""
+    """PUBACK and PUBREC are ordered independently [MQTT-4.6.0-2], [MQTT-4.6.0-3]."""
     publisher = peer.connect("p", expiry=1000)
     broker.hold()
     publisher.publish("nobody", b"x", qos=2, pid=1)  # waits: its id must be durable
@@ -256,7 +258,9 @@ def test_a_failed_commit_acknowledges_nothing_and_is_tried_again(peer: Peer, bro
 @pytest.mark.settings({"store.error_hold_s": 5})
 @pytest.mark.parametrize("version", [4, 5])
 def test_lasting_disk_failure_refuses_the_publish(peer: Peer, broker: MemoryBroker, version: int) -> None:
-    """After store.error_hold_s: 5.0 gets 0x97, 3.1.1 is closed so that it sends again; never an acknowledgement."""
+    """After store.error_hold_s, a 5.0 client gets 0x97 and a 3.1.1 client is disconnected so that it resends. Neither
+    is told of success.
+    """
     subscriber(peer).drop()
     publisher = peer.connect("p", version=version, clean=True)
     bystander = peer.connect("b")
@@ -275,7 +279,7 @@ def test_lasting_disk_failure_refuses_the_publish(peer: Peer, broker: MemoryBrok
 
 
 def test_will_is_published_and_removed_in_one_transaction(peer: Peer, broker: MemoryBroker) -> None:
-    """Whichever commit is the last before a crash: the will is sent exactly once [MQTT-3.1.2-10]."""
+    """The will is sent exactly once, whichever commit is the last before a crash [MQTT-3.1.2-10]."""
     for commits in range(4):
         subscriber(peer).drop()
         mortal = peer.connect("m", expiry=1000, will=(f"{peer.topic}/w", b"gone", 1, False, {"will_delay_interval": 1}))
@@ -322,7 +326,7 @@ def test_packet_ids_are_not_used_before_their_reservation_is_committed(peer: Pee
 
 @pytest.mark.settings({"mqtt.receive_maximum": 3})
 def test_reading_from_a_311_client_pauses_while_its_window_is_full(peer: Peer, broker: MemoryBroker) -> None:
-    """Reading pauses at the receive maximum and goes on with the commit."""
+    """Reading pauses at the receive maximum and resumes after the commit."""
     subscriber(peer).drop()
     publisher = peer.connect("p", version=4)
     broker.hold()
@@ -336,7 +340,7 @@ def test_reading_from_a_311_client_pauses_while_its_window_is_full(peer: Peer, b
 
 
 def test_only_fully_acknowledged_segments_are_deleted(peer: Peer, broker: MemoryBroker) -> None:
-    """Settled segments are deleted, and only those."""
+    """Log segments are deleted once all their messages are acknowledged or dropped, and not before."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")
     for number in range(300):

@@ -6,7 +6,7 @@ from tests.conformance.peer import Peer
 
 
 def test_receive_maximum_of_one_allows_one_inflight_message(peer: Peer) -> None:
-    """Strictly, for QoS 1 and for QoS 2 until PUBCOMP [MQTT-3.3.4-9], [MQTT-4.9.0-2]."""
+    """The limit holds for QoS 1, and for QoS 2 until PUBCOMP [MQTT-3.3.4-9], [MQTT-4.9.0-2]."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=2)
     publisher = peer.connect("p")
@@ -62,7 +62,7 @@ def test_max_inflight_bounds_every_client(peer: Peer, version: int) -> None:
 
 
 def test_acknowledgements_out_of_order_open_the_window(peer: Peer) -> None:
-    """Each PUBACK frees its own place, whichever it is [MQTT-4.9.0-2]."""
+    """Each PUBACK frees its own inflight slot, in any order [MQTT-4.9.0-2]."""
     client = peer.connect("s", receive_maximum=3)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -92,7 +92,7 @@ def test_other_packets_flow_at_a_full_window(peer: Peer) -> None:
 
 
 def test_a_slow_subscriber_does_not_slow_others(peer: Peer) -> None:
-    """One acknowledges nothing, one reads nothing at all, the third gets everything at once."""
+    """One subscriber never acknowledges and one never reads; the third gets everything at once."""
     slow = peer.connect("slow", receive_maximum=1)
     stalled = peer.connect("stalled")
     quick = peer.connect("quick")
@@ -110,7 +110,7 @@ def test_a_slow_subscriber_does_not_slow_others(peer: Peer) -> None:
 
 
 def test_receive_maximum_of_zero_is_refused(peer: Peer) -> None:
-    """[MQTT-3.1.2.11.3]: a protocol error."""
+    """A Receive Maximum of 0 is a protocol error [MQTT-3.1.2.11.3]."""
     client = peer.open(version=5)
     client.send_connect(f"{peer.prefix}-s", receive_maximum=0)
     client.expect_refused(0x82)
@@ -152,7 +152,7 @@ def test_a_311_client_over_the_receive_maximum_is_only_paused(peer: Peer, qos: i
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_a_message_too_large_for_one_client_is_dropped_for_it_alone(peer: Peer, qos: int) -> None:
-    """As if it had been sent; the queue goes on [MQTT-3.1.2-24], [MQTT-3.1.2-25]."""
+    """The message is treated as sent, and the queue continues [MQTT-3.1.2-24], [MQTT-3.1.2-25]."""
     small = peer.connect("small", maximum_packet_size=200, receive_maximum=1)
     large = peer.connect("large")
     for client in (small, large):
@@ -212,7 +212,7 @@ def test_packet_above_the_broker_size_limit_closes_the_connection(peer: Peer) ->
 
 @pytest.mark.settings({"mqtt.max_packet_size": 1000})
 def test_oversized_connect_is_refused_without_waiting_for_its_body(peer: Peer) -> None:
-    """256 MB announced as the first packet: closed at once."""
+    """A first packet that announces 256 MB closes the connection at once."""
     client = peer.open(version=5)
     client.send(b"\x10\xff\xff\xff\x7f\x00\x04MQTT\x05")
     client.expect_refused(0x95)
@@ -220,7 +220,7 @@ def test_oversized_connect_is_refused_without_waiting_for_its_body(peer: Peer) -
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 3})
 def test_a_full_queue_drops_the_oldest(peer: Peer) -> None:
-    """The default policy of a memory session; the newest three are left."""
+    """This is the default policy of a non-persistent session; the newest three messages remain."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -232,7 +232,7 @@ def test_a_full_queue_drops_the_oldest(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 3, "mqtt.mqueue_policy": "drop_newest"})
 def test_full_queue_drops_the_newest_if_configured(peer: Peer) -> None:
-    """mqueue_policy drop_newest: what came first stays."""
+    """With mqueue_policy drop_newest, the oldest messages remain."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -255,7 +255,7 @@ def test_full_queue_applies_backpressure_if_configured(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": "unlimited"})
 def test_unlimited_keyword_disables_the_queue_limit(peer: Peer) -> None:
-    """More than the default limit waits, and nothing is dropped."""
+    """More messages than the default limit are queued, and none is dropped."""
     queue_beyond_the_default(peer)
 
 
@@ -282,7 +282,7 @@ def publish_numbers(peer: Peer, count: int) -> None:
 
 
 def test_a_persistent_session_has_no_count_limit(peer: Peer) -> None:
-    """Its queue is on disk: 1,500 messages wait while the client is away, in order."""
+    """The queue is on disk: 1,500 messages wait in order while the client is offline."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(peer.topic, qos=1)
     client.disconnect()
@@ -306,7 +306,7 @@ def test_server_keep_alive_overrides_the_client_value(peer: Peer) -> None:
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_silent_client_is_closed_at_one_and_a_half_times_keep_alive(peer: Peer, version: int) -> None:
-    """As if the network had failed: the will is sent [MQTT-3.1.2-22]."""
+    """The close counts as a network failure, so the will is sent [MQTT-3.1.2-22]."""
     watcher = peer.connect("w")
     watcher.subscribe(f"{peer.topic}/will", qos=0)
     client = peer.connect("s", version=version, keep_alive=1, will=(f"{peer.topic}/will", b"dead", 0, False))
@@ -332,7 +332,7 @@ def test_only_packets_from_the_client_reset_keep_alive(peer: Peer) -> None:
 
 
 def test_keep_alive_zero_never_times_out(peer: Peer) -> None:
-    """[MQTT-3.1.2.10]."""
+    """A Keep Alive of 0 disables the timeout [MQTT-3.1.2.10]."""
     client = peer.connect("s", keep_alive=0)
     peer.advance(100_000, tcp=2)
     client.expect_nothing()

@@ -17,7 +17,7 @@ FORWARDED: dict[str, Any] = {
 
 @pytest.mark.parametrize("alias", [0, "above", 65_535])
 def test_out_of_range_topic_alias_disconnects_with_0x94(peer: Peer, alias: int | str) -> None:
-    """0, or more than the Topic Alias Maximum of CONNACK [MQTT-3.3.2-8], [MQTT-3.3.2-9]."""
+    """The alias is 0, or above the CONNACK's Topic Alias Maximum [MQTT-3.3.2-8], [MQTT-3.3.2-9]."""
     client = peer.connect("p")
     top = client.connack.props["topic_alias_maximum"]
     client.publish(peer.topic, b"x", topic_alias=top + 1 if alias == "above" else alias)
@@ -26,7 +26,7 @@ def test_out_of_range_topic_alias_disconnects_with_0x94(peer: Peer, alias: int |
 
 @pytest.mark.settings({"mqtt.max_topic_alias": 0})
 def test_topic_alias_is_refused_if_the_broker_offers_none(peer: Peer) -> None:
-    """Topic Alias Maximum absent or 0 [MQTT-3.2.2-18]."""
+    """The CONNACK's Topic Alias Maximum is absent or 0 [MQTT-3.2.2-18]."""
     client = peer.connect("p")
     assert client.connack.props.get("topic_alias_maximum", 0) == 0
     client.publish(peer.topic, b"x", topic_alias=1)
@@ -42,7 +42,9 @@ def test_an_unknown_alias_is_a_protocol_error(peer: Peer) -> None:
 
 
 def test_aliases_can_be_set_used_and_redefined(peer: Peer) -> None:
-    """All values up to the maximum are accepted; both QoS; the subscriber sees topics [MQTT-3.3.2-12]."""
+    """All aliases up to the maximum are accepted, at both QoS levels; the subscriber sees full topics
+    [MQTT-3.3.2-12].
+    """
     watcher = peer.connect("w")
     watcher.subscribe(f"{peer.topic}/#", qos=1)
     client = peer.connect("p")
@@ -71,7 +73,9 @@ def test_topic_aliases_end_with_the_connection(peer: Peer) -> None:
 
 
 def test_the_broker_assigns_aliases_when_the_client_offers_them(peer: Peer) -> None:
-    """Set with the topic, then used instead of it; never above what was offered [MQTT-3.1.2-26]."""
+    """An alias is sent with its topic first, then replaces it; it never exceeds the client's maximum
+    [MQTT-3.1.2-26].
+    """
     client = peer.connect("s", topic_alias_maximum=2)
     client.subscribe(f"{peer.topic}/#", qos=1)
     publisher = peer.connect("p")
@@ -90,7 +94,7 @@ def test_the_broker_assigns_aliases_when_the_client_offers_them(peer: Peer) -> N
 
 
 def test_no_alias_is_sent_to_a_client_that_offers_none(peer: Peer) -> None:
-    """Topic Alias Maximum absent or 0 in CONNECT [MQTT-3.1.2-27]."""
+    """The CONNECT's Topic Alias Maximum is absent or 0 [MQTT-3.1.2-27]."""
     for maximum in (None, 0):
         client = peer.connect(f"s{maximum}", topic_alias_maximum=maximum)
         client.subscribe(f"{peer.topic}/{maximum}", qos=0)
@@ -130,7 +134,7 @@ def test_resent_and_queued_messages_carry_their_topic_after_a_reconnect(peer: Pe
 
 @pytest.mark.parametrize("way", ["live", "queued", "retained", "restart"])
 def test_properties_are_passed_on_unaltered(peer: Peer, way: str) -> None:
-    """Order and repeats of user properties too [MQTT-3.3.2-4], [-15], [-16], [-17], [-18], [-20]."""
+    """User properties keep their order and duplicates [MQTT-3.3.2-4], [-15], [-16], [-17], [-18], [-20]."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=2)
     if way in ("queued", "restart"):
@@ -149,7 +153,7 @@ def test_properties_are_passed_on_unaltered(peer: Peer, way: str) -> None:
 
 
 def test_properties_do_not_reach_a_311_client(peer: Peer) -> None:
-    """And its own messages reach a 5.0 client with none."""
+    """A 3.1.1 client's own messages reach a 5.0 client without properties."""
     old, new = peer.connect("old", version=4), peer.connect("new")
     for client in (old, new):
         client.subscribe(peer.topic, qos=1)
@@ -181,7 +185,7 @@ def test_problem_information_is_omitted_if_the_client_declines_it(peer: Peer) ->
 
 
 def test_response_information_is_omitted_unless_requested(peer: Peer) -> None:
-    """Absent or 0 [MQTT-3.1.2-28]."""
+    """Request Response Information is absent or 0 [MQTT-3.1.2-28]."""
     for asked in (None, 0):
         assert "response_information" not in peer.connect("s", request_response_information=asked).connack.props
 
@@ -207,14 +211,14 @@ def test_connack_announces_available_features(peer: Peer) -> None:
 
 
 def test_an_unknown_authentication_method_is_refused(peer: Peer) -> None:
-    """CONNACK 0x8C and close [MQTT-4.12.0-1]."""
+    """The broker sends CONNACK 0x8C and closes the connection [MQTT-4.12.0-1]."""
     client = peer.open()
     client.send_connect(f"{peer.prefix}-s", authentication_method="SCRAM-SHA-1", authentication_data=b"x")
     client.expect_refused(0x8C)
 
 
 def test_auth_without_a_method_is_a_protocol_error(peer: Peer) -> None:
-    """[MQTT-4.12.0-7]."""
+    """AUTH is not allowed if the CONNECT had no Authentication Method [MQTT-4.12.0-7]."""
     client = peer.connect("s")
     client.send(b"\xf0\x00")
     client.expect_closed(0x82)

@@ -21,10 +21,10 @@ def cases() -> list[Any]:
 
 @pytest.mark.parametrize("case", cases())
 def test_raw_byte_cases_get_the_expected_response_or_close(peer: Peer, case: dict[str, Any]) -> None:
-    """``send`` on a connection of ``version`` (0 = nothing sent before): ``expect`` comes, or ``close``.
+    """Send ``send`` on a connection of ``version`` (0 = no CONNECT yet); expect the bytes in ``expect``, or a close.
 
-    ``close`` is the list of the reasons that are right in a DISCONNECT, or in the CONNACK that refuses; [] is a close
-    without a packet.
+    ``close`` lists the acceptable reason codes of the DISCONNECT or the refusing CONNACK; [] means a close without a
+    packet.
     """
     assert case["clauses"]
     data = bytes.fromhex(case["send"])
@@ -46,7 +46,7 @@ def test_raw_byte_cases_get_the_expected_response_or_close(peer: Peer, case: dic
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_packets_sent_byte_by_byte_are_parsed(peer: Peer, version: int) -> None:
-    """A packet may come in any pieces."""
+    """A packet may arrive in any number of fragments."""
     client = peer.open(version)
     data = client.wire.connect(f"{peer.prefix}-s", will=("w", b"will", 1, False))
     data += client.wire.publish(peer.topic, b"x" * 150, 2, pid=300)
@@ -58,7 +58,7 @@ def test_packets_sent_byte_by_byte_are_parsed(peer: Peer, version: int) -> None:
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_many_packets_in_one_tcp_segment_are_all_handled(peer: Peer, version: int) -> None:
-    """CONNECT and everything behind it may come at once, before CONNACK is out [MQTT-3.1.4-5]."""
+    """CONNECT and the following packets may arrive together, before CONNACK is sent [MQTT-3.1.4-5]."""
     client = peer.open(version)
     data = client.wire.connect(f"{peer.prefix}-s")
     data += b"".join(client.wire.publish(peer.topic, str(n).encode(), 1, pid=n) for n in range(1, 501))
@@ -70,7 +70,7 @@ def test_many_packets_in_one_tcp_segment_are_all_handled(peer: Peer, version: in
 
 
 def test_packets_split_at_any_byte_are_parsed(peer: Peer) -> None:
-    """Two pieces, cut at each byte of each packet."""
+    """Each packet is sent in two parts, split at every byte in turn."""
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=0)
     publisher = peer.connect("p")
@@ -83,7 +83,7 @@ def test_packets_split_at_any_byte_are_parsed(peer: Peer) -> None:
 
 
 def test_garbage_closes_the_connection(peer: Peer) -> None:
-    """Whatever it is: an HTTP request, a TLS hello, zeros."""
+    """Covers an HTTP request, a TLS hello and zeros."""
     for data in (b"GET / HTTP/1.1\r\n\r\n", bytes.fromhex("1603010200010001fc0303"), bytes(64), b"\xff" * 64):
         client = peer.open()
         client.send(data)

@@ -7,7 +7,7 @@ from tests.conformance.peer import Peer
 
 @pytest.mark.settings({"mqtt.retry_interval": "1s", "mqtt.await_rel_timeout": "1s"})
 def test_only_311_clients_get_retransmissions(peer: Peer) -> None:
-    """PUBLISH with DUP until PUBREC, then PUBREL; a 5.0 client gets each once [MQTT-4.4.0-1]."""
+    """PUBLISH is resent with DUP until PUBREC, then PUBREL is resent; a 5.0 client gets each once [MQTT-4.4.0-1]."""
     old, new = peer.connect("old", version=4), peer.connect("new", version=5)
     for client in (old, new):
         client.subscribe(peer.topic, qos=2)

@@ -17,7 +17,7 @@ def test_a_second_connect_takes_over(peer: Peer, version: int) -> None:
 
 
 def test_takeover_resends_what_was_not_acknowledged(peer: Peer) -> None:
-    """Neither what was in flight nor what arrives around the takeover is lost [MQTT-4.4.0-1], [MQTT-4.5.0-1]."""
+    """Inflight messages and those that arrive during the takeover are not lost [MQTT-4.4.0-1], [MQTT-4.5.0-1]."""
     old = peer.connect("s", expiry=100)
     old.subscribe(f"{peer.topic}/#", qos=1)
     publisher = peer.connect("p")
@@ -38,7 +38,7 @@ def test_takeover_resends_what_was_not_acknowledged(peer: Peer) -> None:
 
 
 def test_takeover_with_clean_start_drops_the_session(peer: Peer) -> None:
-    """Clean Start 1 discards what was held: queue, subscriptions, window [MQTT-3.1.2-4], [MQTT-3.2.2-2]."""
+    """Clean Start 1 discards the queue, subscriptions and inflight messages [MQTT-3.1.2-4], [MQTT-3.2.2-2]."""
     old = peer.connect("s", expiry=100)
     old.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -52,7 +52,7 @@ def test_takeover_with_clean_start_drops_the_session(peer: Peer) -> None:
 
 
 def test_session_present_is_set_only_if_a_session_exists(peer: Peer) -> None:
-    """Also over a restart of the broker [MQTT-3.2.2-3], [MQTT-3.1.2-5], [MQTT-3.1.2-6]."""
+    """This also holds across a broker restart [MQTT-3.2.2-3], [MQTT-3.1.2-5], [MQTT-3.1.2-6]."""
     kept = peer.connect("kept", clean=False, expiry=1000)
     assert not kept.connack.session_present
     gone = peer.connect("gone", clean=False, expiry=0)
@@ -72,7 +72,7 @@ def test_session_present_is_set_only_if_a_session_exists(peer: Peer) -> None:
 
 @pytest.mark.parametrize("expiry", [None, 0])
 def test_a_session_without_expiry_ends_at_the_close(peer: Peer, expiry: int | None) -> None:
-    """Session Expiry Interval absent or 0 [MQTT-3.1.2.11.2]."""
+    """The Session Expiry Interval is absent or 0 [MQTT-3.1.2.11.2]."""
     client = peer.connect("s", clean=False, expiry=expiry)
     client.subscribe(peer.topic, qos=1)
     client.drop()
@@ -81,7 +81,7 @@ def test_a_session_without_expiry_ends_at_the_close(peer: Peer, expiry: int | No
 
 
 def test_a_311_clean_session_ends_at_the_close(peer: Peer) -> None:
-    """Clean Session 1 leaves nothing behind, 0 keeps [MQTT-3.1.2-6] of 3.1.1."""
+    """Clean Session 1 discards the session and 0 keeps it: [MQTT-3.1.2-6] of 3.1.1."""
     for clean, present in ((True, False), (False, True)):
         name = f"s{clean}"
         first = peer.connect(name, version=4, clean=clean)
@@ -91,7 +91,7 @@ def test_a_311_clean_session_ends_at_the_close(peer: Peer) -> None:
 
 
 def test_session_with_expiry_0xffffffff_never_expires(peer: Peer) -> None:
-    """0xFFFFFFFF is no number of seconds [MQTT-3.1.2.11.2]."""
+    """0xFFFFFFFF means "never", not a number of seconds [MQTT-3.1.2.11.2]."""
     client = peer.connect("s", expiry=0xFFFFFFFF)
     client.subscribe(peer.topic, qos=1)
     client.disconnect()
@@ -102,7 +102,7 @@ def test_session_with_expiry_0xffffffff_never_expires(peer: Peer) -> None:
 
 
 def test_a_session_expires_on_time(peer: Peer) -> None:
-    """Not before its interval has passed and not after [MQTT-4.1.0-2]."""
+    """A session expires when its interval has passed, neither earlier nor later [MQTT-4.1.0-2]."""
     peer.connect("short", expiry=1).drop()
     peer.connect("long", expiry=100).drop()
     peer.advance(0.6)
@@ -123,7 +123,7 @@ def test_disconnect_must_not_raise_expiry_from_zero(peer: Peer) -> None:
 
 
 def test_disconnect_changes_expiry(peer: Peer) -> None:
-    """Shorter and longer, and 0 ends the session at once [MQTT-3.14.2.2.2]."""
+    """DISCONNECT can shorten or lengthen the interval, and 0 ends the session at once [MQTT-3.14.2.2.2]."""
     peer.connect("longer", expiry=1).disconnect(expiry=100)
     peer.connect("shorter", expiry=100).disconnect(expiry=1)
     peer.connect("ended", expiry=100).disconnect(expiry=0)
@@ -145,7 +145,7 @@ def test_session_expiry_keeps_counting_across_a_restart(peer: Peer) -> None:
 
 
 def test_a_session_that_was_connected_at_the_crash_expires_after_it(peer: Peer) -> None:
-    """A crash closes the connection: the interval begins there, it neither ends at once nor never [MQTT-4.1.0-2]."""
+    """A crash counts as closing the connection, so the expiry interval starts then [MQTT-4.1.0-2]."""
     peer.connect("short", expiry=1)
     peer.connect("long", expiry=100)
     peer.restart()
@@ -180,7 +180,7 @@ def test_session_is_resumed_with_another_protocol_version(peer: Peer, before: in
 
 
 def test_a_clean_session_between_two_persistent_ones_leaves_nothing(peer: Peer) -> None:
-    """No stale queue, no stale window, packet ids start at 1 again [MQTT-3.1.2-4]."""
+    """No queued or inflight messages remain, and packet ids start at 1 again [MQTT-3.1.2-4]."""
     publisher = peer.connect("p")
     first = peer.connect("s", expiry=1000, receive_maximum=2)
     first.subscribe(peer.topic, qos=1)
@@ -204,14 +204,14 @@ def test_a_clean_session_between_two_persistent_ones_leaves_nothing(peer: Peer) 
 
 @pytest.mark.parametrize("version", [3, 4, 5])
 def test_a_second_connect_on_one_connection_closes_it(peer: Peer, version: int) -> None:
-    """[MQTT-3.1.0-2]."""
+    """A second CONNECT is a protocol error [MQTT-3.1.0-2]."""
     client = peer.connect("s", version=version)
     client.send_connect("other", clean=True)
     client.expect_closed(0x82 if version == 5 else None)
 
 
 def test_311_refuses_an_empty_identifier_without_clean_session(peer: Peer) -> None:
-    """CONNACK 0x02 and close [MQTT-3.1.3-8] of 3.1.1."""
+    """The broker sends CONNACK 0x02 and closes the connection: [MQTT-3.1.3-8] of 3.1.1."""
     client = peer.open(version=4)
     client.send_connect("", clean=False)
     client.expect("CONNACK", reason=2, session_present=False)
@@ -219,14 +219,14 @@ def test_311_refuses_an_empty_identifier_without_clean_session(peer: Peer) -> No
 
 
 def test_311_accepts_an_empty_identifier_with_clean_session(peer: Peer) -> None:
-    """[MQTT-3.1.3-6] of 3.1.1."""
+    """Each such client is treated as having a unique id: [MQTT-3.1.3-6] of 3.1.1."""
     one, two = peer.connect_raw("", version=4, clean=True), peer.connect_raw("", version=4, clean=True)
     one.ping()
     two.ping()
 
 
 def test_mqtt_5_client_with_an_empty_id_is_assigned_one(peer: Peer) -> None:
-    """An Assigned Client Identifier that is new and works as one [MQTT-3.2.2-16], [MQTT-3.1.3-7]."""
+    """The Assigned Client Identifier is unique and can resume the session [MQTT-3.2.2-16], [MQTT-3.1.3-7]."""
     one = peer.connect_raw("", version=5, clean=True, expiry=100)
     two = peer.connect_raw("", version=5, clean=True, expiry=100)
     assigned = [str(c.connack.props["assigned_client_identifier"]) for c in (one, two)]
@@ -248,7 +248,7 @@ def test_assigned_identifiers_stay_unique_over_a_restart(peer: Peer) -> None:
 
 
 def test_the_first_packet_must_be_connect(peer: Peer) -> None:
-    """Anything else closes without an answer [MQTT-3.1.0-1], [MQTT-3.14.0-1]."""
+    """Any other packet closes the connection without a response [MQTT-3.1.0-1], [MQTT-3.14.0-1]."""
     for packet in ("c000", "8206000100016101", "300500016178" + "78", "e000"):
         client = peer.open(version=5)
         client.send(bytes.fromhex(packet))
@@ -256,7 +256,7 @@ def test_the_first_packet_must_be_connect(peer: Peer) -> None:
 
 
 def test_nothing_is_processed_after_a_refused_connect(peer: Peer) -> None:
-    """Data behind a CONNECT that was refused is not acted upon [MQTT-3.1.4-6]."""
+    """Data that follows a refused CONNECT is ignored [MQTT-3.1.4-6]."""
     watcher = peer.connect("w")
     watcher.subscribe(peer.topic, qos=0)
     client = peer.open(version=4)
@@ -267,7 +267,7 @@ def test_nothing_is_processed_after_a_refused_connect(peer: Peer) -> None:
 
 
 def test_mqtt_31_clients_are_accepted(peer: Peer) -> None:
-    """MQIsdp, protocol level 3: a persistent session, both QoS handshakes, a will."""
+    """Covers MQIsdp, protocol level 3, with a persistent session, both QoS handshakes and a will."""
     watcher = peer.connect("w")
     watcher.subscribe(f"{peer.topic}/will", qos=1)
     client = peer.connect("old", version=3, clean=False, will=(f"{peer.topic}/will", b"gone", 1, False))
@@ -285,7 +285,7 @@ def test_mqtt_31_clients_are_accepted(peer: Peer) -> None:
 
 
 def test_mqtt_31_connack_has_no_session_present_flag(peer: Peer) -> None:
-    """Byte 1 is reserved in MQTT 3.1, table 'CONNACK variable header': 0."""
+    """Byte 1 is reserved in MQTT 3.1 (table 'CONNACK variable header'), so it is 0."""
     peer.connect("old", version=3, clean=False).disconnect()
     assert not peer.connect("old", version=3, clean=False).connack.session_present
 
@@ -302,7 +302,7 @@ def test_311_sessions_expire_by_the_setting(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.max_session_expiry_interval": 50})
 def test_capped_session_expiry_is_announced_in_connack(peer: Peer) -> None:
-    """The server may use another value than asked, and says so [MQTT-3.2.2.3.2]."""
+    """The server may grant another interval than requested, and reports it in CONNACK [MQTT-3.2.2.3.2]."""
     assert peer.connect("a", expiry=100).connack.props["session_expiry_interval"] == 50
     assert "session_expiry_interval" not in peer.connect("b", expiry=20).connack.props
 
@@ -323,7 +323,7 @@ def test_min_session_expiry_gives_a_collector_a_session(peer: Peer) -> None:
 
 @pytest.mark.settings({"min_session_expiry": "*-collector-?=600"})
 def test_min_session_expiry_does_not_affect_other_clients(peer: Peer) -> None:
-    """Another id, a clean start, and a client that asks for more keep what they asked for."""
+    """Clients with another id, a clean start or a longer interval keep their requested expiry."""
     other = peer.connect("other", clean=False, expiry=None)
     assert "session_expiry_interval" not in other.connack.props
     other.disconnect()

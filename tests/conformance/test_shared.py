@@ -1,4 +1,4 @@
-"""Shared subscriptions: one receiver for each message, and what happens when it goes away."""
+"""Shared subscriptions: one receiver for each message, and what happens when that receiver disconnects."""
 
 import itertools
 
@@ -22,7 +22,7 @@ def payloads(client: Client) -> list[bytes]:
 
 @pytest.mark.parametrize("expiry", [None, 1000])
 def test_each_message_goes_to_one_member(peer: Peer, expiry: int | None) -> None:
-    """And every member gets some; another group and a plain subscription get them all [MQTT-4.8.2-1]."""
+    """Every member gets some messages; another group and a plain subscription get all of them [MQTT-4.8.2-1]."""
     members = [member(peer, name, expiry=expiry) for name in "abc"]
     other = peer.connect("other")
     other.subscribe(f"$share/h/{peer.topic}", qos=1)
@@ -68,7 +68,7 @@ def test_connected_members_are_preferred(peer: Peer) -> None:
 
 @pytest.mark.parametrize("restart", [False, True])
 def test_messages_are_queued_while_all_members_are_offline(peer: Peer, restart: bool) -> None:
-    """A group with a persistent member is durable; the first that comes back gets them."""
+    """A group with a persistent member is durable; the first member to reconnect gets the messages."""
     member(peer, "a").disconnect()
     member(peer, "b").disconnect()
     publisher = peer.connect("p")
@@ -102,7 +102,7 @@ def test_disconnect_keeps_an_inflight_message_with_its_member(peer: Peer) -> Non
 
 
 def test_a_takeover_keeps_the_delivery_with_its_member(peer: Peer) -> None:
-    """The session goes on."""
+    """The session continues on the new connection."""
     first = member(peer, "a")
     peer.connect("p").put(peer.topic, b"x")
     pid = first.expect("PUBLISH").pid
@@ -114,7 +114,7 @@ def test_a_takeover_keeps_the_delivery_with_its_member(peer: Peer) -> None:
 
 @pytest.mark.parametrize("expiry", [None, 1000])
 def test_qos_1_of_a_session_that_ended_goes_to_another_member(peer: Peer, expiry: int | None) -> None:
-    """Section 4.8.2 recommends this."""
+    """Section 4.8.2 recommends redelivery to another member."""
     first = member(peer, "a", expiry=expiry)
     publisher = peer.connect("p")
     publisher.put(peer.topic, b"1")
@@ -129,7 +129,7 @@ def test_qos_1_of_a_session_that_ended_goes_to_another_member(peer: Peer, expiry
 
 
 def test_inflight_qos_2_of_an_ended_session_is_not_redelivered(peer: Peer) -> None:
-    """Sent and not received by PUBREC: no other member gets it [MQTT-4.8.2-5]."""
+    """A message that was sent but has no PUBREC goes to no other member [MQTT-4.8.2-5]."""
     first = member(peer, "a", qos=2)
     peer.connect("p").put(peer.topic, b"x", qos=2)
     first.expect("PUBLISH", qos=2)
@@ -140,7 +140,7 @@ def test_inflight_qos_2_of_an_ended_session_is_not_redelivered(peer: Peer) -> No
 
 @pytest.mark.parametrize(("qos", "answer"), [(1, "PUBACK"), (2, "PUBREC")])
 def test_a_refused_message_is_discarded(peer: Peer, qos: int, answer: str) -> None:
-    """A reason of 0x80 or more: no other member gets it, nor this one again [MQTT-4.8.2-6]."""
+    """After a reason code of 0x80 or more, the message is not sent to any member again [MQTT-4.8.2-6]."""
     first = member(peer, "a", qos=qos)
     peer.connect("p").put(peer.topic, b"x", qos=qos)
     first.ack(answer, first.expect("PUBLISH").pid, reason=0x83)
@@ -151,7 +151,9 @@ def test_a_refused_message_is_discarded(peer: Peer, qos: int, answer: str) -> No
 
 
 def test_durable_group_keeps_messages_unacknowledged_by_a_transient_member(peer: Peer) -> None:
-    """A message given to a non-persistent member stays until that member acknowledges: over its end and a crash."""
+    """A message sent to a non-persistent member is kept until acknowledged, even after that session ends and the broker
+    crashes.
+    """
     memory = member(peer, "memory", expiry=None)
     member(peer, "persistent").disconnect()
     publisher = peer.connect("p")
@@ -178,7 +180,9 @@ def test_overlapping_shared_and_plain_subscriptions_deliver_two_copies(peer: Pee
 
 @pytest.mark.parametrize("name", ["$share/g", "$share//x", "$share/a+b/x", "$share/a#/x", "$share/g/"])
 def test_a_bad_share_name_is_refused(peer: Peer, name: str) -> None:
-    """One character at least, no wildcard, a filter behind it [MQTT-4.8.2-1], [MQTT-4.8.2-2]."""
+    """A share name has at least one character and no wildcard, and is followed by a filter [MQTT-4.8.2-1],
+    [MQTT-4.8.2-2].
+    """
     client = peer.connect("s")
     data = name.encode()
     body = b"\x00\x01\x00" + len(data).to_bytes(2, "big") + data + b"\x01"

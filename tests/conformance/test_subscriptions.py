@@ -8,7 +8,7 @@ from tests.conformance.peer import Peer
 
 @pytest.mark.parametrize("filter", ["#", "+/x", "+/broker/#", "+/#"])
 def test_a_leading_wildcard_does_not_match_dollar_topics(peer: Peer, filter: str) -> None:
-    """[MQTT-4.7.2-1], for live and for retained messages."""
+    """Applies to live and retained messages [MQTT-4.7.2-1]."""
     client = peer.connect("s")
     client.subscribe(filter, qos=0)
     publisher = peer.connect("p")
@@ -66,7 +66,9 @@ def test_client_cannot_publish_to_sys_topics(peer: Peer) -> None:
     ],
 )
 def test_filters_match_topics_as_specified(peer: Peer, filter: str, topic: str, matches: bool) -> None:
-    """Levels, empty levels, parents of #, no normalisation [MQTT-4.7.1-1], [MQTT-4.7.1-2], [MQTT-4.7.3-4]."""
+    """Covers levels, empty levels, the parent level of #, and no normalisation [MQTT-4.7.1-1], [MQTT-4.7.1-2],
+    [MQTT-4.7.3-4].
+    """
     client = peer.connect("s")
     client.subscribe(f"{peer.prefix}/{filter}", qos=0)
     peer.connect("p").put(f"{peer.prefix}/{topic}", b"x", qos=0)
@@ -85,7 +87,7 @@ def test_a_leading_separator_is_an_empty_level(peer: Peer, filter: str) -> None:
 
 
 def test_overlapping_subscriptions_deliver_one_copy(peer: Peer) -> None:
-    """With the highest QoS and every identifier [MQTT-3.3.4-2], [MQTT-3.3.4-3], [MQTT-3.3.4-4]."""
+    """The copy has the highest QoS and every subscription identifier [MQTT-3.3.4-2], [MQTT-3.3.4-3], [MQTT-3.3.4-4]."""
     client = peer.connect("s")
     client.subscribe(f"{peer.topic}/#", qos=1, identifier=1)
     client.subscribe(f"{peer.topic}/+", qos=2, identifier=268_435_455)
@@ -99,7 +101,7 @@ def test_overlapping_subscriptions_deliver_one_copy(peer: Peer) -> None:
 
 
 def test_subscription_identifiers_survive_queueing_and_a_restart(peer: Peer) -> None:
-    """They belong to the subscription, and go along with queued messages [MQTT-3.3.4-3]."""
+    """Identifiers belong to the subscription and are sent with queued messages [MQTT-3.3.4-3]."""
     client = peer.connect("s", expiry=100)
     client.subscribe(f"{peer.topic}/#", qos=1, identifier=7)
     client.subscribe(f"{peer.topic}/a", qos=1, identifier=9)
@@ -113,7 +115,7 @@ def test_subscription_identifiers_survive_queueing_and_a_restart(peer: Peer) -> 
 
 
 def test_retained_messages_carry_the_identifier(peer: Peer) -> None:
-    """[MQTT-3.3.4-3]; and those of the subscription that asked for them."""
+    """A retained message carries the identifier of the subscription that requested it [MQTT-3.3.4-3]."""
     peer.connect("p").put(peer.topic, b"kept", retain=True)
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=1, identifier=3)
@@ -121,7 +123,7 @@ def test_retained_messages_carry_the_identifier(peer: Peer) -> None:
 
 
 def test_a_new_subscription_replaces_the_old_one(peer: Peer) -> None:
-    """QoS, options and identifier; over a restart too [MQTT-3.8.4-3]."""
+    """QoS, options and identifier are replaced, and stay so after a restart [MQTT-3.8.4-3]."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=2, identifier=1, as_published=True)
     client.subscribe(peer.topic, qos=1, identifier=2)
@@ -153,7 +155,7 @@ def test_no_message_is_lost_while_a_subscription_is_replaced(peer: Peer) -> None
 
 
 def test_unsubscribe_stops_new_messages_and_completes_inflight_ones(peer: Peer) -> None:
-    """0x11 for what was not there [MQTT-3.10.4-2], [MQTT-3.10.4-3], [MQTT-3.11.3-1]."""
+    """An unknown filter gets reason code 0x11 [MQTT-3.10.4-2], [MQTT-3.10.4-3], [MQTT-3.11.3-1]."""
     client = peer.connect("s", receive_maximum=10)
     client.subscribe(f"{peer.topic}/a", f"{peer.topic}/+", qos=2)
     publisher = peer.connect("p")
@@ -177,7 +179,7 @@ def test_suback_answers_each_filter_in_order(peer: Peer, version: int) -> None:
 
 
 def test_retain_handling_controls_when_retained_messages_are_sent(peer: Peer) -> None:
-    """0 always, 1 only for a new subscription, 2 never [MQTT-3.3.1-9], [-10], [-11]."""
+    """0 always sends them, 1 only for a new subscription, 2 never [MQTT-3.3.1-9], [-10], [-11]."""
     peer.connect("p").put(peer.topic, b"kept", retain=True)
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=1, handling=2)
@@ -195,7 +197,7 @@ def test_retain_handling_controls_when_retained_messages_are_sent(peer: Peer) ->
 
 
 def test_retain_handling_1_recognizes_subscriptions_from_before_a_restart(peer: Peer) -> None:
-    """The subscription did exist [MQTT-3.3.1-10]."""
+    """A restored subscription is not new [MQTT-3.3.1-10]."""
     peer.connect("p").put(peer.topic, b"kept", retain=True)
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=1, handling=2)
@@ -237,7 +239,7 @@ def test_no_local_suppresses_the_messages_of_the_client_itself(peer: Peer, qos: 
 
 
 def test_no_local_survives_takeover_and_restart(peer: Peer) -> None:
-    """It goes by the client id, not by the connection [MQTT-3.8.3-3]."""
+    """No Local depends on the client id, not on the connection [MQTT-3.8.3-3]."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=1, no_local=True)
     peer.restart()
@@ -312,7 +314,7 @@ def test_empty_retained_payload_clears_the_retained_message(peer: Peer) -> None:
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_retained_messages_survive_a_crash(peer: Peer, qos: int) -> None:
-    """At QoS > 0 from the acknowledgement on; nobody needs to subscribe [MQTT-3.3.1-5]."""
+    """At QoS > 0 a retained message is durable once acknowledged, even without subscribers [MQTT-3.3.1-5]."""
     publisher = peer.connect("p")
     publisher.put(peer.topic, b"kept", qos=qos, retain=True)
     peer.advance(2, tcp=1.5 if qos == 0 else 0)
@@ -341,7 +343,7 @@ def test_message_expiry_counts_down_in_the_queue(peer: Peer) -> None:
 
 
 def test_messages_expire_while_waiting_for_a_full_inflight_window(peer: Peer) -> None:
-    """Also while the client is connected and busy [MQTT-3.3.2-5]."""
+    """Expiry also applies while the client is connected and busy [MQTT-3.3.2-5]."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
@@ -355,7 +357,7 @@ def test_messages_expire_while_waiting_for_a_full_inflight_window(peer: Peer) ->
 
 
 def test_message_expiry_continues_across_a_restart(peer: Peer) -> None:
-    """In the queue and in the retained store [MQTT-3.3.2-6]."""
+    """Applies to queued and retained messages [MQTT-3.3.2-6]."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(f"{peer.topic}/#", qos=1)
     client.disconnect()

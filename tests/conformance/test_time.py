@@ -1,6 +1,6 @@
-"""Expiry over restarts of the process and of the machine, with clocks that are synchronised or not, or jump.
+"""Expiry across process restarts and reboots, with synchronised, unsynchronised and jumping clocks.
 
-The broker runs in memory, on the clocks of a machine that the test turns.
+The broker runs in memory, on simulated clocks that the test controls.
 """
 
 from collections.abc import Iterator
@@ -66,7 +66,7 @@ def peer(machine: Machine) -> Iterator[Peer]:
 
 
 def queue(peer: Peer, machine: Machine, seconds: int) -> None:
-    """A message, a retained message, a session and a will that all have so many seconds left."""
+    """Create a message, a retained message, a session and a will that each have the given seconds left."""
     watcher = peer.connect("watcher", expiry=0xFFFFFFFF)
     watcher.subscribe("c/w", qos=1)
     watcher.drop()

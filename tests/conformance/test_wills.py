@@ -1,4 +1,4 @@
-"""Wills: when they are sent, when not, and that a pending one is kept."""
+"""Wills: when they are sent, when they are not, and persistence of a pending will."""
 
 from typing import Any
 
@@ -41,7 +41,7 @@ def test_a_normal_disconnect_drops_the_will(peer: Peer, version: int) -> None:
 
 @pytest.mark.parametrize("reason", [0x04, 0x80, 0x81, 0x93])
 def test_a_disconnect_with_another_reason_sends_the_will(peer: Peer, reason: int) -> None:
-    """0x04 asks for it, and only 0x00 drops it [MQTT-3.14.4-3], [MQTT-3.1.2-8]."""
+    """Reason 0x04 requests the will, and only 0x00 discards it [MQTT-3.14.4-3], [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     mortal(peer).disconnect(reason)
     watcher.take(payload=b"gone")
@@ -57,7 +57,9 @@ def test_a_protocol_error_sends_the_will(peer: Peer) -> None:
 
 
 def test_a_will_is_retained_and_expires_as_asked(peer: Peer) -> None:
-    """[MQTT-3.1.2-15], [MQTT-3.1.2-16] of the will flags; its properties go along (section 3.1.3.2)."""
+    """The will's retain flag applies [MQTT-3.1.2-15], [MQTT-3.1.2-16], and its properties are forwarded (section
+    3.1.3.2).
+    """
     watcher = watch(peer)
     properties = {"message_expiry_interval": 1, "content_type": "c", "user_property": [("k", "v"), ("k", "v")]}
     mortal(peer, retain=True, will=properties).drop()
@@ -95,7 +97,7 @@ def test_a_reconnect_cancels_a_delayed_will(peer: Peer) -> None:
 
 
 def test_session_expiry_cuts_the_will_delay_short(peer: Peer) -> None:
-    """The earlier of the two counts; expiry 0 is at once [MQTT-3.1.2-8]."""
+    """The will is sent at the earlier of will delay and session expiry; expiry 0 sends it at once [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     mortal(peer, expiry=0, will={"will_delay_interval": 100}).drop()
     watcher.take(payload=b"gone")
@@ -115,7 +117,7 @@ def test_disconnect_with_expiry_0_sends_a_delayed_will_at_once(peer: Peer) -> No
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_a_takeover_sends_the_will_of_the_old_connection(peer: Peer, version: int) -> None:
-    """Without a delay: the connection was closed, not by the client (section 3.1.4)."""
+    """A will without a delay is sent, since the broker closed the connection (section 3.1.4)."""
     watcher = watch(peer)
     mortal(peer, version=version, clean=False, expiry=100)
     peer.connect("m", version=version, clean=False, expiry=100)
@@ -124,7 +126,7 @@ def test_a_takeover_sends_the_will_of_the_old_connection(peer: Peer, version: in
 
 
 def test_a_takeover_within_the_delay_sends_no_will(peer: Peer) -> None:
-    """The new connection is there before the delay has passed [MQTT-3.1.3-9]."""
+    """The new connection arrives before the delay has passed [MQTT-3.1.3-9]."""
     watcher = watch(peer)
     mortal(peer, clean=False, expiry=100, will={"will_delay_interval": 1})
     peer.connect("m", clean=False, expiry=100)
@@ -134,7 +136,9 @@ def test_a_takeover_within_the_delay_sends_no_will(peer: Peer) -> None:
 
 @pytest.mark.parametrize("connected", [True, False])
 def test_a_clean_start_sends_a_delayed_will_at_once(peer: Peer, connected: bool) -> None:
-    """The session ends with it, taken over or pending [MQTT-3.1.2-8], [MQTT-3.1.2-4]."""
+    """Clean Start ends the old session, whether it is still connected or its will is pending [MQTT-3.1.2-8],
+    [MQTT-3.1.2-4].
+    """
     watcher = watch(peer)
     client = mortal(peer, clean=False, expiry=100, will={"will_delay_interval": 100})
     if not connected:
@@ -153,7 +157,7 @@ def test_the_new_connection_has_its_own_will(peer: Peer) -> None:
 
 
 def test_a_pending_will_survives_a_restart(peer: Peer) -> None:
-    """And its delay runs on meanwhile [MQTT-3.1.2-8]."""
+    """The will delay keeps running during the restart [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     mortal(peer, expiry=100, will={"will_delay_interval": 2}).drop()
     watcher.expect_nothing()
@@ -167,7 +171,7 @@ def test_a_pending_will_survives_a_restart(peer: Peer) -> None:
 
 
 def test_a_cancelled_will_stays_cancelled_after_a_restart(peer: Peer) -> None:
-    """The reconnect is as durable as the will was [MQTT-3.1.3-9]."""
+    """The cancellation by a reconnect is persisted like the will itself [MQTT-3.1.3-9]."""
     watch(peer).disconnect()
     mortal(peer, expiry=100, will={"will_delay_interval": 1}).drop()
     peer.connect("m", clean=False, expiry=100).disconnect()
@@ -178,7 +182,7 @@ def test_a_cancelled_will_stays_cancelled_after_a_restart(peer: Peer) -> None:
 
 @pytest.mark.parametrize(("expiry", "delay"), [(100, 1), (100, 0), (0, 0)])
 def test_a_crash_of_the_broker_sends_the_will(peer: Peer, expiry: int, delay: int) -> None:
-    """It closed the connection, and the client may never come back; exactly one is sent [MQTT-3.1.2-8]."""
+    """The crash closed the connection and the client may never return, so exactly one will is sent [MQTT-3.1.2-8]."""
     watch(peer).disconnect()
     mortal(peer, clean=False, expiry=expiry, will={"will_delay_interval": delay})
     peer.restart()
@@ -189,7 +193,7 @@ def test_a_crash_of_the_broker_sends_the_will(peer: Peer, expiry: int, delay: in
 
 
 def test_will_reaches_an_offline_persistent_session(peer: Peer) -> None:
-    """It is a message like any other: kept until its receiver comes [MQTT-4.5.0-1]."""
+    """A will is queued like any other message until its subscriber reconnects [MQTT-4.5.0-1]."""
     watch(peer).disconnect()
     mortal(peer, qos=1).drop()
     peer.advance(1.5, tcp=0.3)

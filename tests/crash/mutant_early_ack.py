@@ -1,4 +1,4 @@
-"""The broker with a store that reports each commit before it makes it: the crash tests must catch it."""
+"""A faulty broker whose store reports each commit before making it. The crash tests must catch it."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The data directory as it would be after a power cut, rebuilt from the shim's log.
+"""The data directory as it would be after a power cut, rebuilt from the I/O shim's log.
 
 What a completed sync covers is there. The rest is lost in one of these ways (each file on its own):
 
@@ -58,7 +58,7 @@ class Disk:
                 self.pending[fresh] = self.pending.pop(old, [])
 
     def files(self, mode: str, chance: random.Random) -> dict[str, bytes]:
-        """Every file after a cut at this moment."""
+        """Return the content of every file after a power cut at this moment."""
         found = {name: lose(content, self.pending[name], mode, chance) for name, content in self.safe.items()}
         for name, content in self.ghosts.items():
             if mode != "keep" and name not in found and chance.random() < 0.5:
@@ -114,7 +114,9 @@ def lose(content: bytearray, changes: list[Record], mode: str, chance: random.Ra
 def rebuild(
     records: list[Record], upto: int, target: Path, mode: str, chance: random.Random, base: Path | None = None
 ) -> None:
-    """Write to ``target`` what a cut behind the first ``upto`` records leaves; ``base``: the directory before them."""
+    """Write to ``target`` the files left by a power cut after the first ``upto`` records. ``base`` is the initial
+    directory.
+    """
     disk = Disk(base)
     for record in records[:upto]:
         disk.play(record)

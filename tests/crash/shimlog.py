@@ -38,7 +38,7 @@ def shim_env(data_dir: Path, **options: object) -> dict[str, str]:
 
 
 def read_log(path: Path) -> list[Record]:
-    """All whole records; a last one that was cut off by a kill is left out."""
+    """Return all complete records, omitting a last one that a kill truncated."""
     raw = path.read_bytes()
     records: list[Record] = []
     at = 0

@@ -1,4 +1,4 @@
-"""Power cuts and failing disks: what was acknowledged outlives them, and no acknowledgement comes before its fsync.
+"""Power cuts and failing disks: acknowledged messages survive them, and no acknowledgement precedes its fsync.
 
 FOREBAY_CUTS (8; a full run takes 50), FOREBAY_FAILS (calls that fail, one run each, spread over the first 200; 6; a
 full run takes 200), FOREBAY_SEED.
@@ -45,7 +45,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def record(shim: Path, directory: Path, batches: int, entry: tuple[str, ...]) -> tuple[Traffic, list[Record]]:
-    """Traffic on a broker under the shim, killed at its end."""
+    """Run traffic on a broker whose I/O the shim logs, then kill the broker."""
     log = directory / "shim.log"
     env = shim_env(directory / "data", log=log, sync_delay_ms=3)
     with Broker(directory / "data", env=env, preload=[shim], entry=entry) as broker:
@@ -103,7 +103,9 @@ def test_a_power_cut_keeps_the_sparkplug_data_that_a_pingresp_has_confirmed(shim
 @pytest.mark.timeout(120 + 15 * CUTS)
 @pytest.mark.parametrize("release", [3, 4])
 def test_data_survives_power_cuts_during_the_store_migration(shim: Path, tmp_path: Path, release: int) -> None:
-    """A released format gets its tables, the new format and a journal. Its own release reads all or refuses."""
+    """The migration gives a released store new tables, the new format and a journal. After a cut, the old release reads
+    everything or refuses the store.
+    """
     base, data, log = tmp_path / "base", tmp_path / "data", tmp_path / "shim.log"
     backlog = [payload("old", number) for number in range(20)]
     with Broker(base, {"store.format": "compatible"}) as broker:

@@ -31,7 +31,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def killed(broker: Broker, chance: random.Random, first: int) -> Window:
-    """Traffic until a kill at a random moment."""
+    """Run traffic and kill the broker at a random moment."""
     window = Window(broker, chance, first)
     window.run(AT_LEAST)
     timer = kill_after(broker, chance.uniform(0.05, 1.0))
@@ -60,7 +60,7 @@ def test_kill_9_in_the_commit_window_loses_no_acknowledged_message(tmp_path: Pat
 
 
 def record(shim: Path, directory: Path, count: int, entry: tuple[str, ...]) -> tuple[Window, list[Record]]:
-    """Traffic on a broker under the shim, killed at its end."""
+    """Run traffic on a broker whose I/O the shim logs, then kill the broker."""
     log = directory / "shim.log"
     env = shim_env(directory / "data", log=log, sync_delay_ms=3)
     with Broker(directory / "data", env=env, preload=[shim], entry=entry) as broker:
@@ -79,7 +79,7 @@ def answers(records: list[Record], window: Window) -> list[int]:
 
 @pytest.mark.timeout(120 + 30 * ROUNDS)
 def test_power_cut_in_the_commit_window_loses_no_acknowledged_message(shim: Path, tmp_path: Path) -> None:
-    """Cut right behind an acknowledgement, or anywhere between the first and the last."""
+    """Cut the power right after an acknowledgement, or anywhere between the first and the last."""
     window, records = record(shim, tmp_path, 300, SANE)
     told = answers(records, window)
     chance = random.Random(SEED)

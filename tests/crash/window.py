@@ -26,7 +26,7 @@ def payload(number: int) -> bytes:
 
 @final
 class Collector:
-    """A persistent session; ``acknowledged`` is what it has sent a PUBACK for, over all its connections."""
+    """A persistent session. ``acknowledged`` has the messages it sent a PUBACK for, across all its connections."""
 
     def __init__(self, broker: Broker, name: str) -> None:
         self.name = name
@@ -55,7 +55,7 @@ class Collector:
 
 @final
 class Window:
-    """One publisher and the collectors, until the broker is gone or ``count`` are acknowledged."""
+    """Runs one publisher and the collectors until the broker exits or ``count`` messages are acknowledged."""
 
     def __init__(self, broker: Broker, chance: random.Random, first: int = 1) -> None:
         self.chance = chance
@@ -82,7 +82,7 @@ class Window:
         return self._answers()
 
     def _answers(self) -> bool:
-        """False when the broker has closed."""
+        """Return False when the broker has closed the connection."""
         while True:
             try:
                 packet = self.publisher.read_packet(GAP_S)

@@ -1,4 +1,4 @@
-"""``python tests/drill``: only ``tests`` comes from this tree, so that the installed gateway is what is drilled."""
+"""``python tests/drill``: only ``tests`` is imported from this tree, so that the drill tests the installed gateway."""
 
 import importlib.util
 import sys

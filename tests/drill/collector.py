@@ -1,7 +1,7 @@
-"""A persistent QoS 1 collector of spBv1.0/# as a process: PORT CLIENT_ID FILE. It ends when its input does.
+"""A persistent QoS 1 collector of spBv1.0/# as a process: PORT CLIENT_ID FILE. It exits when its input closes.
 
-Each message with an envelope becomes a record in the file, and only then its PUBACK leaves; commands have none. It
-comes back after each loss, and prints READY when it has subscribed.
+Each message with ingest properties is written to the file before its PUBACK is sent; commands have no such properties.
+It reconnects after each connection loss, and prints READY when it has subscribed.
 """
 
 import select
@@ -40,7 +40,7 @@ def record(packet: mqtt.Packet, now: int) -> bytes:
 
 
 def collect(link: socket.socket, file: BinaryIO) -> bool:
-    """Until the connection (True) or the input (False) ends."""
+    """Collect messages until the connection ends (True) or the input ends (False)."""
     data = bytearray()
     while True:
         ready, _, _ = select.select([link, sys.stdin], [], [])

@@ -109,7 +109,7 @@ class Drill:
         return self._round * self.plan.interval_s / 3600
 
     async def run(self) -> Observations:
-        """From the first birth to the last death. Raises AssertionError when it does not get that far."""
+        """Run from the first birth to the last death. Raises AssertionError if the drill does not finish."""
         plan, running = self.plan, []
         with self._broker as broker:
             self._nodes = [
@@ -180,7 +180,7 @@ class Drill:
             await self._step()
 
     async def _step(self) -> None:
-        """A round: every device of every node changes."""
+        """Run one round, in which every device of every node changes its values."""
         self._round += 1
         now = self.started_ms + int(self._round * self.plan.interval_s * 1000)
         for node in self._nodes:

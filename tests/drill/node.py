@@ -1,4 +1,4 @@
-"""An edge node with devices that publishes at QoS 0 and writes down what it sent."""
+"""An edge node with devices that publishes at QoS 0 and records what it sent."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ def utc_ms() -> int:
 
 
 def values(count: int, metrics: int) -> dict[str, Value]:
-    """What ``metrics`` metrics are at step ``count``; each differs from the step before."""
+    """Return the values of ``metrics`` metrics at step ``count``; each differs from the previous step."""
     kinds: tuple[Value, ...] = (count, 20 + count % 100 / 10, count * 7 % 1000, count % 2 == 1, f"state {count % 4}")
     return {f"Signals/{KINDS[i % 5].name} {i}": kinds[i % 5] for i in range(metrics)}
 
@@ -141,7 +141,7 @@ class Node:
                 self._write(mqtt.frame(0xC0, b""))
 
     def lost(self, link: Link) -> None:
-        """The connection is gone; with a dead link the node does not know."""
+        """Handle the loss of the connection. On a dead link the node does not notice it."""
         if link is self._link and not self.dead:
             self._link = None
             self.machine.disconnected(self.now)

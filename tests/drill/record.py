@@ -11,7 +11,7 @@ HISTORICAL, SKIPPED, NBIRTH = 1, 2, 4
 
 
 def digest(topic: str, payload: bytes) -> int:
-    """64 bits of topic and bytes."""
+    """Return a 64-bit hash of topic and payload."""
     return int.from_bytes(hashlib.blake2b(topic.encode() + b"\0" + payload, digest_size=8).digest(), "little")
 
 
@@ -49,7 +49,7 @@ def first(records: list[Delivered]) -> list[Delivered]:
 
 @final
 class Session:
-    """One connection of a node, from its CONNECT on. ``run``: of the gateway, counts from 0."""
+    """One connection of a node, starting at its CONNECT. ``run`` is the number of the gateway run, from 0."""
 
     def __init__(self, will: int, run: int) -> None:
         self.will = will

@@ -1,4 +1,4 @@
-"""The whole drill, a table, and exit status 1 when a line of the verdict fails."""
+"""Run the full drill and print a table. Exit with status 1 if any check fails."""
 
 import argparse
 import asyncio

@@ -13,7 +13,7 @@ SHOWN_MAX = 5  # faults of a line
 
 
 def show(told: Observations, found: Sequence[Account], lines: Sequence[Line], figures: dict[str, float]) -> None:
-    """The nodes, the loss windows, the figures, and the verdict."""
+    """Print the nodes, the loss windows, the measurements and the verdict."""
     console = Console(highlight=False, markup=False, width=120)
     console.print(_nodes(told, found))
     console.print(_windows(found))
@@ -28,7 +28,7 @@ def show(told: Observations, found: Sequence[Account], lines: Sequence[Line], fi
 
 
 def _nodes(told: Observations, found: Sequence[Account]) -> Table:
-    """A line for each node: sent and deaths by will are what was delivered and what was lost."""
+    """Format a line for each node. Sent messages plus will deaths equal delivered plus lost messages."""
     table = Table(box=None, pad_edge=False)
     table.add_column("node")
     headings = ("sent", "deaths by will", "ingested", "delivered", "late", "lost before", "windows", "rebirths")

@@ -1,4 +1,4 @@
-"""The drill in short: three nodes, fewer and longer rounds. ``make drill`` is the whole of it."""
+"""A short drill: three nodes, with fewer and longer rounds. ``make drill`` runs the full one."""
 
 from pathlib import Path
 

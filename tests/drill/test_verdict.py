@@ -21,7 +21,9 @@ def session(number: int, run: int, flags: list[int], goodbye: bool = False) -> S
 
 
 def got(*numbers: int, late: tuple[int, ...] = ()) -> list[Delivered]:
-    """Each received 1 ms after it was sent, a will half a second after the first of its session."""
+    """Build received messages: each arrives 1 ms after it was sent, and a will 0.5 s after its session's
+    first message.
+    """
     return [
         Delivered(
             10 + at, T + 1000 * (number // 100) + (500 if number % 100 == 99 else 10 * (number % 100) + 1), number, at,

@@ -210,7 +210,7 @@ def _all(found: Sequence[Account], kind: str) -> list[str]:
 
 
 def _lost_after_ingest(told: Observations) -> Iterator[str]:
-    """An id that one collector has seen was on disk."""
+    """Find messages lost after ingest. An id that one collector received must have been on disk."""
     there, away = {one.id: one.digest for one in told.there}, {one.id: one.digest for one in told.away}
     for id in sorted(there.keys() - away.keys())[:5]:
         yield f"id {id} did not come to the collector that was away"

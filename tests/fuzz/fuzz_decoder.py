@@ -2,9 +2,8 @@
 
     PYTHONPATH=. python tests/fuzz/fuzz_decoder.py CORPUS_DIRECTORY -max_total_time=60
 
-The interpreted files are instrumented: what a compiler made of them gives no
-coverage. The first byte of an input chooses the version, the second the size
-of the chunks, the third the size limit.
+The interpreted files are instrumented, since compiled modules give no coverage. The first byte of an input chooses the
+version, the second the chunk size, the third the size limit.
 """
 
 import sys
@@ -28,7 +27,7 @@ LIMITS = (16, 100, 1000, 1_000_000)
 
 
 def packets_of(decoder: Decoder, chunks: list[bytes], limit: int) -> list[Packet]:
-    """The packets up to the first error; what waits to be decoded stays below the size limit."""
+    """Decode packets up to the first error, checking that buffered bytes stay below the size limit."""
     found: list[Packet] = []
     try:
         for chunk in chunks:

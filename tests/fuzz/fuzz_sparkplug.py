@@ -2,8 +2,8 @@
 
     PYTHONPATH=. python tests/fuzz/fuzz_sparkplug.py CORPUS_DIRECTORY -max_total_time=60
 
-A finding is any exception but PayloadError, a payload that takes more than 50 ms of CPU, and one that says something
-else when it is encoded again. The inputs to start from are the vectors.
+A finding is any exception but PayloadError, a payload that takes more than 50 ms of CPU, or one whose meaning changes
+when it is encoded again. The test vectors are the seed inputs.
 """
 
 import sys
@@ -27,7 +27,7 @@ TYPES: dict[int | str, int] = {**{alias: alias % 36 for alias in range(64)}, "v"
 
 
 def decoded(raw: bytes) -> Payload | None:
-    """None when it was refused."""
+    """Return the decoded payload, or None if it is refused."""
     try:
         return decode(raw, types=TYPES)
     except PayloadError:

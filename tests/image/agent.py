@@ -56,7 +56,7 @@ class Done(NamedTuple):
 
 
 def with_agent(initrd: bytes, init: str, units: Mapping[str, str], files: Mapping[str, str] | None = None) -> bytes:
-    """The initrd with the agent in it; ``init`` is the script in it.
+    """Return the initrd with the agent added. ``init`` is the initrd's script.
 
     ``units`` go to /etc/systemd/system, ``files`` to /etc/agent.
     """

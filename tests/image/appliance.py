@@ -23,7 +23,9 @@ STICK: Final = "/run/stick"
 
 
 class Appliance:
-    """``expected``: the acknowledged messages that are queued for an offline collector."""
+    """A flashed appliance in QEMU. ``expected`` has the acknowledged messages that are queued for an
+    offline collector.
+    """
 
     def __init__(self, vm: Machine, agent: Agent) -> None:
         self.vm, self.agent = vm, agent

@@ -41,7 +41,7 @@ MASKED: Final = "systemd.mask=forebay.service systemd.mask=forebay.socket"
 
 
 class Bundles:
-    """In a folder, from the output of ``forebay image build --board x86-64``."""
+    """Makes update bundles in a folder, from the output of ``forebay image build --board x86-64``."""
 
     def __init__(self, folder: Path, built: Path) -> None:
         self.folder = folder
@@ -91,7 +91,7 @@ class Bundles:
         return bundle
 
     def stick(self) -> Path:
-        """A USB stick with all of them, and the index of a web server."""
+        """Make a USB stick with all bundles, and the index for a web server."""
         path = self.folder / "stick.img"
         with path.open("wb") as out:
             out.truncate(STICK_MIB << 20)

@@ -1,4 +1,6 @@
-"""The image that ``make image`` has built; the tests here boot it, so they run by ``make image TASK=test`` alone."""
+"""Fixtures for the image that ``make image`` built. These tests boot it, so they run only with ``make image
+TASK=test``.
+"""
 
 import json
 import os
@@ -13,7 +15,7 @@ from tests.system.netspace import Namespace, possible
 
 
 class Built(NamedTuple):
-    """``image``: the compressed one."""
+    """A built image. ``image`` is the compressed file."""
 
     folder: Path
     image: Path

@@ -19,7 +19,7 @@ _CELLS: Final = {  # property with references -> property of what is referred to
 
 @final
 class Node:
-    """``values``: its properties as bytes."""
+    """A device tree node. ``values`` has its properties as bytes."""
 
     def __init__(self, name: str, up: "Node | None" = None) -> None:
         self.name = name
@@ -46,7 +46,7 @@ class Node:
 
 
 def read(data: bytes) -> Node:
-    """The root. Raises ValueError where it is no device tree, or not whole."""
+    """Return the root node. Raises ValueError if the data is not a complete device tree."""
     if len(data) < 40 or struct.unpack_from(">2I", data) != (MAGIC, len(data)):
         raise ValueError("no device tree, or not whole")
     at, texts = struct.unpack_from(">2I", data, 8)

@@ -1,6 +1,7 @@
-"""An image in QEMU: without KVM, with UEFI firmware and a disk that keeps what was flushed.
+"""Runs an image in QEMU without KVM, with UEFI firmware and a disk that keeps flushed writes.
 
-A Raspberry Pi 3 has no firmware there: what that would read is taken from the disk's boot partition at each start.
+QEMU has no firmware for a Raspberry Pi 3, so the files it would load are read from the disk's boot partition at each
+start.
 """
 
 import json
@@ -68,7 +69,7 @@ class Machine:
         self._process: subprocess.Popen[bytes] | None = None
 
     def grow(self, size: int) -> None:
-        """As if the image had been written to a disk of that many bytes."""
+        """Enlarge the disk, as if the image had been written to a disk of that many bytes."""
         with open(self.disk, "r+b") as disk:
             disk.truncate(size)
 
@@ -155,7 +156,7 @@ class Machine:
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
     def wait_for(self, text: str, since: int = 0, timeout_s: float = BOOT_S) -> str:
-        """What the console shows from ``since`` on, once it has shown ``text``."""
+        """Wait until the console shows ``text``, and return its output from ``since`` on."""
         end = time.monotonic() + timeout_s
         while text not in (found := self.said()[since:]):
             assert time.monotonic() < end, f"no {text!r} on the console, its end: {found[-3000:]}"
@@ -201,7 +202,7 @@ def unpack(image: Path, disk: Path) -> None:
 
 @contextmanager
 def machine(folder: Path, image: Path, arch: str, manifest: dict[str, Any]) -> Iterator[Machine]:
-    """A machine with a disk of its own; it is ended when the test is."""
+    """Provide a machine with its own disk, stopped at the end of the test."""
     folder.mkdir(parents=True, exist_ok=True)
     unpack(image, folder / "disk.img")
     found = Machine(folder, arch, manifest)

@@ -1,7 +1,7 @@
-"""What a Raspberry Pi reads from its boot partition before Linux runs, file by file, as its vendor documents it.
+"""The files that a Raspberry Pi reads from its boot partition before Linux runs, as its vendor documents them.
 
-Models up to the 3 load ``bootcode.bin``, then ``start.elf``; from the 4 on the former is in the board, and the latter
-is ``start4.elf``. That reads ``config.txt`` and loads what it names.
+Models up to the 3 load ``bootcode.bin``, then ``start.elf``. From the 4 on, the former is on the board and the latter
+is ``start4.elf``, which reads ``config.txt`` and loads the files named there.
 """
 
 import re
@@ -23,7 +23,7 @@ SETTINGS: Final = "config.txt"
 
 
 class Model(NamedTuple):
-    """``tree``: the file that the firmware looks for on it; ``compatible``: one of these it must be for."""
+    """A Pi model. ``tree`` is the device tree file that its firmware loads, which must match one of ``compatible``."""
 
     board: str
     tree: str
@@ -109,7 +109,7 @@ def _bytes(path: Path) -> bytes:
 
 
 def mbr_faults(disk: bytes) -> list[str]:
-    """Why no model would find the boot partition on a disk that begins like this."""
+    """List the reasons why no model would find the boot partition on a disk that starts with these bytes."""
     found = []
     status, kind, start = disk[446], disk[450], struct.unpack_from("<I", disk, 454)[0]
     if disk[510:512] != b"\x55\xaa":

@@ -55,7 +55,7 @@ SERVER_UNAVAILABLE, QUOTA_EXCEEDED = 0x88, 0x97
 
 @final
 class Box:
-    """The gateway, from outside and inside."""
+    """Access to the gateway as an external client and from inside the guest."""
 
     def __init__(self, vm: Machine, agent: Agent) -> None:
         self.vm, self.agent = vm, agent
@@ -86,7 +86,7 @@ class Box:
 
     def connect(self, client_id: str, code: int = 0, present: int | None = None, user: str = USER,
                 password: str = PASSWORD) -> Wire:  # fmt: skip
-        """A session of a day for those with a client id."""
+        """Connect a client. With a client id, its session expires after one day."""
         return Wire.connect(
             self.vm.ports[1883], client_id, 5, clean=not client_id, props=DAY if client_id else (), timeout=HELD_S,
             username=user, password=password, code=code, present=present, keepalive=0,
@@ -128,7 +128,7 @@ def test_gateway_recovers_from_each_fault(box: Box) -> None:
 
 
 def test_a_clock_that_falls_behind_the_build_is_advanced(box: Box, built: Built) -> None:
-    """As after a late driver has read a hardware clock without a battery."""
+    """Simulates a driver that loads late and reads a hardware clock without a battery."""
     box.ok("date -s 2010-01-01; systemctl restart forebay-time.service")
     box.ok(f"until [ $(date +%s) -ge {built.manifest['epoch']} ]; do sleep 1; done", HELD_S)
 

@@ -1,4 +1,4 @@
-"""The image for Raspberry Pis as built: what the firmware reads, and what Linux needs until it has a root.
+"""The built Raspberry Pi image: the files that the firmware reads, and the drivers that Linux needs to mount its root.
 
 ``make image TASK=test BOARD=rpi`` runs it, and so does ``BOARD=rpi5``.
 """

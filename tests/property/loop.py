@@ -15,7 +15,9 @@ from tests.support.mqtt import wire_format as mqtt
 
 
 class Loop:
-    """Commits and reads go through at once, or when the walk says so (``holding``, ``reading_late``, ``failing``)."""
+    """Commits and reads complete at once, or as the random walk decides (``holding``, ``reading_late``,
+    ``failing``).
+    """
 
     def __init__(self, limits: Limits, seed: int) -> None:
         self.rng = random.Random(seed)
@@ -159,7 +161,7 @@ class Loop:
         self._decode(link)
 
     def cut(self, link: Link) -> None:
-        """The connection is gone, for both sides."""
+        """Drop the connection on both sides."""
         if link.closed:
             return
         link.closed = True

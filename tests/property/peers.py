@@ -38,7 +38,7 @@ class Link:
 
 @final
 class Post:
-    """A message of a sender: ``copies`` are its PUBLISH packets, each with a number of its own in the payload."""
+    """A sender's message. ``copies`` are its PUBLISH packets, each with a unique number in the payload."""
 
     def __init__(self, number: int, topic: str, qos: int, retain: bool, expiry: int, size: int) -> None:
         self.number = number

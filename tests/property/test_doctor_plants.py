@@ -166,7 +166,7 @@ def _acknowledged(link: MemoryLink, version: int) -> Iterator[mqtt.Packet]:
 
 @pytest.fixture(scope="module")
 def status(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
-    """The status of a healthy gateway, for the parts of it that the broker in memory lacks."""
+    """Return a healthy gateway's status for the components that the in-memory broker lacks."""
     folder: Path = tmp_path_factory.mktemp("status") / "data"
     with Broker(folder):
         found = ask(folder / "control.sock", {"cmd": "status"})

@@ -77,7 +77,7 @@ class Publisher:
         self.station = TimedClient(broker, self.name, self.version, persistent=False)
 
     def look(self) -> list[int]:
-        """The numbers that were acknowledged since the last look."""
+        """Return the message numbers acknowledged since the last call."""
         assert self.station is not None
         told = []
         for packet in self.station.come():

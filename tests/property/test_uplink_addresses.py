@@ -1,4 +1,6 @@
-"""An address or client id that leaves the settings keeps no subscription, and what it had queued arrives."""
+"""Removing an address or client id from the settings removes its subscriptions, and its queued messages
+still arrive.
+"""
 
 import asyncio
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The checks that the walk's clients apply to the packets that they receive."""
+"""The checks that the random walk's clients apply to the packets that they receive."""
 
 from gateway.core.base.limits import Limits
 from gateway.core.log.priority_queues import drops

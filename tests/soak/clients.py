@@ -20,7 +20,7 @@ TCP_ESTABLISHED: Final = 1
 
 
 class PahoClient:
-    """A persistent MQTT 5 session that reconnects by itself."""
+    """A paho client with a persistent MQTT 5 session that reconnects automatically."""
 
     def __init__(self, name: str, port: int) -> None:
         self.name, self.port = name, port

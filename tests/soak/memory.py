@@ -32,7 +32,7 @@ def peak_rss(pid: int) -> int:
 
 
 def _create_cgroup() -> Path | None:
-    """Create it below the cgroup of this process, so that the limits of that one still apply."""
+    """Create a cgroup below that of this process, so that the parent's limits still apply."""
     own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
     if "memory" in own:
         parent, memory, swap, swap_limit = "/memory" + own["memory"], "limit_in_bytes", "memsw.limit_in_bytes", LIMIT

@@ -1,1 +1,1 @@
-"""A seeded model of a plant, which knows the true history of every metric. See ``world``."""
+"""A seeded model of an industrial plant that records the true history of every metric. See ``world``."""

@@ -54,7 +54,9 @@ class Edge:
         return self.world.utc() + self.skew
 
     def alias(self, device, name):
-        """Each change swaps two aliases and moves the others, so no birth equals an earlier one."""
+        """Return a metric's alias. Each change swaps two aliases and moves the others, so no birth equals an earlier
+        one.
+        """
         at = NAMES[device].index(name) + self.changes
         return (1 if device is None else 2) + 2 * at
 
@@ -130,7 +132,7 @@ class Edge:
         self.skews.add(self.skew)
 
     def listen(self):
-        """Answer rebirth requests. The acknowledgements of its messages have arrived by now."""
+        """Answer rebirth requests. By now the node's messages have been acknowledged."""
         if self.online:
             self.unacknowledged = []
             if any(b"Rebirth" in packet.payload for packet in self.peer.receive()):
@@ -139,7 +141,9 @@ class Edge:
     # Messages
 
     def births(self, queue=()):
-        """The first seq is arbitrary, and often such that the queue meets the new sequence."""
+        """Publish the births. The first seq is arbitrary, and often chosen so that queued messages line up with the new
+        sequence.
+        """
         if self.world.ordinary and not self.online:
             return
         self.seq = self.random.choice([0, 0, 250, self.random.randrange(256)])

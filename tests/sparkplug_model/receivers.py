@@ -1,4 +1,4 @@
-"""What the gateway's receivers record. Each checks every value against the truth when it arrives."""
+"""Models of the gateway's receivers. Each checks every arriving value against the true history."""
 
 import json
 import re
@@ -36,7 +36,9 @@ class Receiver:
 
 
 class Collector(Receiver):
-    """A persistent session on the original stream. It has no aliases after a reconnect, and names only live data."""
+    """A persistent session on the original topics. It forgets aliases on a reconnect, and resolves them only for live
+    data.
+    """
 
     def __init__(self, world):
         super().__init__(world, "collector")
@@ -74,7 +76,9 @@ class Collector(Receiver):
 
 
 class Republished(Receiver):
-    """The republisher. It comes and goes with the collector, and restarts at every third connection."""
+    """The Sparkplug republisher. It connects and disconnects with the collector, and restarts at every third
+    connection.
+    """
 
     def __init__(self, world):
         super().__init__(world, "republish")
@@ -136,7 +140,7 @@ class JsonReader(Receiver):
 
 
 class Host(Receiver):
-    """A Sparkplug host. ``offline`` has the source and time of each death or null value that it was told."""
+    """A Sparkplug host. ``offline`` has the source and time of each death or null value that it received."""
 
     def __init__(self, world, name):
         super().__init__(world, name)

@@ -118,7 +118,7 @@ class World:
         return []
 
     def commit(self):
-        """Close the crash window of QoS 0, which the store's own tests cover."""
+        """Commit pending QoS 0 messages so that a crash cannot lose them; the store's own tests cover that case."""
         self.broker.router.core.commit.urgent = True
         self.broker.pump()
 
@@ -193,7 +193,7 @@ class World:
         self.bridge.run(self.broker.now)
 
     def reconfigure(self, edge):
-        """Change the births more often than the cache keeps them."""
+        """Change the births more times than the birth cache can hold."""
         for _ in range(10 if edge.online else 0):
             self.broker.now += 1
             edge.change_aliases()

@@ -24,7 +24,7 @@ FOREVER = [(mqtt.SESSION_EXPIRY, 0xFFFFFFFF)]
 
 @contextlib.contextmanager
 def small_disk(folder: Path, size_bytes: int) -> Iterator[Path]:
-    """A tmpfs of that size at ``folder``; the test is skipped where the machine lets nobody mount one."""
+    """Mount a tmpfs of that size at ``folder``; skip the test if mounting is not permitted."""
     folder.mkdir()
     line = ["mount", "-t", "tmpfs", "-o", f"size={size_bytes}", "tmpfs", str(folder)]
     made = subprocess.run(line, capture_output=True, text=True, check=False)
@@ -61,7 +61,7 @@ def until(true: Callable[[], object], what: str, timeout: float = 30.0) -> None:
 
 
 def status(broker: Broker) -> dict[str, Any]:
-    """What ``forebay status --json`` prints."""
+    """Return the output of ``forebay status --json``."""
     answer: dict[str, Any] = ask(broker.data_dir / "control.sock", {"cmd": "status"})
     return answer
 
@@ -82,7 +82,7 @@ def sys_value(broker: Broker, topic: str) -> str:
 
 
 def collector(broker: Broker, present: int | None = None, name: str = "collector") -> Wire:
-    """The persistent session for which messages are kept."""
+    """Connect the persistent session for which messages are queued."""
     return Wire.connect(broker.port, name, 5, clean=False, props=FOREVER, present=present)
 
 
@@ -94,7 +94,7 @@ def leave_behind(broker: Broker, filter: str = "t/#", name: str = "collector") -
 
 
 def drain(broker: Broker, wire: Wire, name: str = "collector") -> list[bytes]:
-    """Take and acknowledge whatever comes, until the broker has nothing left for it."""
+    """Receive and acknowledge messages until the session's queue is empty."""
     taken = []
     for packet in until_settled(broker, wire, name):
         assert packet.type == mqtt.PUBLISH, packet
@@ -104,7 +104,7 @@ def drain(broker: Broker, wire: Wire, name: str = "collector") -> list[bytes]:
 
 
 def publish_until_stuck(broker: Broker, wire: Wire, payload_bytes: int, first: int = 0) -> int:
-    """Publish one at a time until one is not acknowledged for want of room; its number, which is still pending."""
+    """Publish one at a time until the full store leaves a message unacknowledged; return that message's number."""
     for number in range(first, first + 10_000):
         pid = wire.publish("t/q", numbered(number, payload_bytes), 1)
         packet = answer_or_full(broker, wire)

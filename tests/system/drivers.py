@@ -1,9 +1,9 @@
-"""Real MQTT clients as processes: started, followed by what they print, stopped.
+"""Start and stop real MQTT clients as processes, and follow their output.
 
-Each prints one line an event: ``C present code`` connected, ``READY`` subscribed, ``S n`` submitted, ``A n``
-acknowledged by the broker, ``R name n`` received (``D``: marked as a duplicate), ``DONE`` everything acknowledged,
-``E n why`` the client gave it up.
-They reconnect by themselves, and subscribe only when the broker held no session for them.
+Each prints one line per event: ``C present code`` connected, ``READY`` subscribed, ``S n`` submitted, ``A n``
+acknowledged by the broker, ``R name n`` received (``D``: marked as a duplicate), ``DONE`` everything acknowledged, ``E
+n why`` the client abandoned the message. They reconnect automatically, and subscribe only if the broker had no session
+for them.
 """
 
 import contextlib
@@ -30,7 +30,7 @@ def command(kind: str) -> list[str]:
 
 
 def missing(kind: str) -> str:
-    """Why this kind of client cannot run here, empty when it can."""
+    """Return why this kind of client cannot run here, or "" if it can."""
     if kind == "mosquitto":
         return "" if shutil.which("mosquitto_pub") and shutil.which("stdbuf") else "mosquitto-clients is not installed"
     if kind == "mqttjs":
@@ -51,7 +51,7 @@ def alone(folder: Path) -> Iterator[None]:
 
 
 def install_npm(package: str) -> str:
-    """Install what package.json names, where this package of it is not there yet; returns why not, or nothing."""
+    """Install the dependencies in package.json if this package is missing. Return the reason for a failure, if any."""
     with alone(NODE):
         return _install_npm(package)
 
@@ -127,7 +127,7 @@ class Driver:
         self.wait(start, lambda: any(line.startswith(start) for line in list(self.lines)), timeout)
 
     def wait_done(self, timeout: float = 60) -> None:
-        """A publisher: submit no more, and see the rest acknowledged."""
+        """Make a publisher stop submitting, and wait until its remaining messages are acknowledged."""
         self.stop_file.touch()
         self.wait_line("DONE", timeout)
 

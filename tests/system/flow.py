@@ -1,4 +1,4 @@
-"""A publisher that never gives up and a consumer that keeps count, each on a thread of its own, at QoS 1."""
+"""A publisher that always reconnects and a consumer that records messages, each on its own thread, at QoS 1."""
 
 import contextlib
 import socket
@@ -24,8 +24,9 @@ def numbered(number: int) -> bytes:
 
 @final
 class Source(threading.Thread):
-    """Publishes numbers on ``topic`` at ``rate`` per second until ``finish``; what a lost connection leaves
-    unacknowledged is sent again, in its order."""
+    """Publishes numbers on ``topic`` at ``rate`` per second until ``finish``. Unacknowledged messages are retransmitted
+    in order after a reconnect.
+    """
 
     def __init__(self, port: int, topic: str, rate: float) -> None:
         super().__init__(daemon=True)

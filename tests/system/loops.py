@@ -17,7 +17,7 @@ OPTIONS = "noatime,errors=remount-ro"
 
 @final
 class CountedDisk:
-    """``folder`` is where it is mounted."""
+    """A disk whose writes are counted. ``folder`` is its mount point."""
 
     def __init__(self, folder: Path, device: str) -> None:
         self.folder = folder
@@ -26,11 +26,11 @@ class CountedDisk:
         self._disk = Disk(Path("/sys/block") / self.name)
 
     def fail(self) -> None:
-        """The file system has found an error in itself, and turns read-only."""
+        """Trigger a file system error, which turns it read-only."""
         Path(f"/sys/fs/ext4/{self.name}/trigger_fs_error").write_text("1")
 
     def repair(self) -> None:
-        """Check it and mount it again; nobody may have it open."""
+        """Check and remount the file system. No process may have it open."""
         subprocess.run(["umount", str(self.folder)], check=True)
         subprocess.run(["e2fsck", "-fy", self._device], check=False, capture_output=True)
         subprocess.run(["mount", "-o", OPTIONS, self._device, str(self.folder)], check=True)
@@ -48,7 +48,7 @@ class CountedDisk:
 
 @contextlib.contextmanager
 def counted_disk(folder: Path, size_bytes: int) -> Iterator[CountedDisk]:
-    """An ext4 on a loop device; the test is skipped where nobody may make one."""
+    """Create an ext4 on a loop device, or skip the test without permission to do so."""
     image = folder.with_name(folder.name + ".img")
     with image.open("wb") as file:
         file.truncate(size_bytes)

@@ -19,7 +19,7 @@ _NOBODY: Final = "02:00:00:00:00:fe"  # a link-layer address that no interface h
 
 @functools.cache
 def possible() -> bool:
-    """Root in a container may still lack the right."""
+    """Tell whether a network namespace can be created. Root in a container may lack the permission."""
     if os.geteuid() != 0 or shutil.which("ip") is None:
         return False
     name = f"forebay-{os.getpid()}"
@@ -39,10 +39,12 @@ def _ip(*words: str) -> None:
 
 @final
 class Namespace:
-    """``with``: it is there, joined to this one by a pair of interfaces. ``host`` is its address."""
+    """A network namespace that exists inside a ``with`` block, joined to this one by a pair of interfaces. ``host`` is
+    its address.
+    """
 
     def __init__(self, number: int) -> None:
-        """``number``, from 0 to 16383, tells those apart that are there at the same time."""
+        """``number``, from 0 to 16383, distinguishes namespaces that exist at the same time."""
         net = f"10.213.{number >> 6}"
         low = (number & 63) * 4
         self.real = possible()

@@ -1,7 +1,7 @@
 """Third-party Sparkplug libraries as edge nodes. Each is a process that sends births, data and deaths.
 
-It reads a plan from its input: for ``birth`` and ``data`` a datatype and a value for each name, bytes in hex;
-``rounds`` of data, each with a pause of ``pause_s`` behind it.
+It reads a plan from stdin. ``birth`` and ``data`` give a datatype and a value for each name, with bytes in hex. It
+sends ``rounds`` of data, each followed by a pause of ``pause_s``.
 """
 
 import json
@@ -18,7 +18,9 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 
 
 class Peer(NamedTuple):
-    """``node``: its edge node id. ``folder``: where its libraries are, below build/peers; empty for npm."""
+    """A third-party edge node. ``node`` is its edge node id. ``folder`` holds its libraries, under build/peers; it is
+    empty for npm.
+    """
 
     node: str
     program: str
@@ -34,7 +36,7 @@ PEERS: Final = (
 
 
 def missing(peer: Peer) -> str:
-    """Why this peer cannot run here, empty when it can; what is not there yet is installed."""
+    """Install missing libraries, and return why this peer cannot run here, or an empty string if it can."""
     if not peer.folder:
         return install_npm("sparkplug-client")
     with alone(ROOT / "build" / "peers"):

@@ -16,7 +16,7 @@ CRASH_WINDOWS: Final = 4
 
 
 class Passed(NamedTuple):
-    """One connection, in the order in which it was made."""
+    """The recorded traffic of one connection. Connections are listed in the order they were made."""
 
     upwards: list[bytes]  # payloads of the PUBLISHes at QoS > 0 that the broker was sent
     acknowledged: list[bytes]  # of them, those that it acknowledged with success
@@ -36,7 +36,7 @@ class _Link:
 
 @final
 class Relay:
-    """Runs on a thread of its own from ``start`` to ``close``; the calls are for other threads.
+    """A relay that runs on its own thread from ``start`` to ``close``. Its methods are called from other threads.
 
     ``inside`` is entered by that thread, so that its sockets may belong to a network namespace.
     """
@@ -69,11 +69,11 @@ class Relay:
         self._thread.join(_PATIENCE_S)
 
     def cut(self) -> None:
-        """Every connection breaks."""
+        """Break every connection."""
         self._loop.call_soon_threadsafe(self._cut)
 
     def freeze(self, frozen: bool) -> None:
-        """While it is frozen nothing passes, and connections are accepted all the same."""
+        """Stop or resume forwarding. A frozen relay still accepts connections."""
         self._loop.call_soon_threadsafe(self._open.clear if frozen else self._open.set)
 
     @property
@@ -190,7 +190,7 @@ def faults(passed: Sequence[Passed], count: int, window: int, again: int, kills:
 
 
 def _frames(data: bytes) -> list[bytes]:
-    """The whole packets."""
+    """Return the complete packets."""
     found, at = [], 0
     while size := mqtt.frame_size(data[at : at + 5]):
         if at + size > len(data):

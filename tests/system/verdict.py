@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Published(NamedTuple):
-    """One publisher's account."""
+    """The record of the messages that one publisher sent."""
 
     name: str
     qos: int
@@ -16,7 +16,7 @@ class Published(NamedTuple):
 
 
 def missing(published: Published, received: Sequence[tuple[str, int]]) -> set[int]:
-    """Acknowledged and not received."""
+    """Return the messages that were acknowledged but not received."""
     return set(published.acknowledged) - {number for name, number in received if name == published.name}
 
 

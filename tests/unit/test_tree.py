@@ -31,7 +31,7 @@ def test_no_leftover_work_markers_are_in_the_code() -> None:
 
 
 def test_no_compiled_modules_are_in_the_source_tree() -> None:
-    """A compiled file in the tree would be imported in place of the source beside it, unseen."""
+    """A compiled file in the tree would silently be imported instead of the source beside it."""
     assert [str(path) for folder in PACKAGES for path in (ROOT / folder).rglob("*.so")] == []
 
 

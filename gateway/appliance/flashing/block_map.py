@@ -20,7 +20,7 @@ class BmapError(Exception):
 
 @dataclass(frozen=True)
 class Extent:
-    """Bytes ``start`` to ``end`` (not included) of the image; ``checksum`` of its content in hex, or empty."""
+    """Bytes ``start`` to ``end`` (exclusive) of the image. ``checksum`` is that of its content in hex, or empty."""
 
     start: int
     end: int
@@ -73,7 +73,7 @@ def read_bmap(path: Path) -> Bmap:
 
 
 def _parsed(root: ElementTree.Element, hash_name: str) -> Bmap:
-    """Raises ValueError."""
+    """Parse a block map. Raises ValueError."""
     image_bytes, block = int(root.findtext("ImageSize") or ""), int(root.findtext("BlockSize") or "")
     extents: list[Extent] = []
     end = 0

@@ -76,7 +76,7 @@ class _Target:
             self._syncing = self._pool.submit(os.fdatasync, self.descriptor)
 
     def write(self, offset: int, data: bytes) -> None:
-        """Raises FlashError if the target is full, and OSError for a disk error."""
+        """Write data to the target. Raises FlashError if the target is full, and OSError for a disk error."""
         if self.room is not None and offset + len(data) > self.room:
             raise FlashError(f"{self.path}: too small, {size(self.room)}: the image does not fit")
         rest = memoryview(data)

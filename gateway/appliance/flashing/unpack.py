@@ -26,7 +26,7 @@ class Unpacked:
     """
 
     def __init__(self, path: Path) -> None:
-        """Raises ImageError."""
+        """Open the image. Raises ImageError."""
         self.path = path
         self._process: subprocess.Popen[bytes] | None = None
         try:
@@ -63,7 +63,10 @@ class Unpacked:
         self._raw.close()
 
     def read(self, count: int) -> bytes:
-        """The next ``count`` bytes, fewer only at the end. Raises ImageError when the file is damaged or cut short."""
+        """Read the next ``count`` bytes, fewer only at the end.
+
+        Raises ImageError if the file is damaged or truncated.
+        """
         parts: list[bytes] = []
         try:
             while count and (part := self._source.read(count)):

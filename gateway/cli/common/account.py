@@ -17,7 +17,10 @@ from gateway.system.impersonate import as_user, is_root
 
 @contextlib.contextmanager
 def as_broker(sources: Sources) -> Iterator[None]:
-    """Do nothing unless this process is root and the broker is not."""
+    """Run with the permissions of the broker's account.
+
+    Does nothing unless this process is root and the broker is not.
+    """
     account = _account(sources) if is_root() else None
     with contextlib.ExitStack() as stack:
         if account is not None:

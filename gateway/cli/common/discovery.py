@@ -27,9 +27,9 @@ def local_file() -> Path | None:
 
 
 def discover(data_dir: str | None, running: bool = True) -> Sources:
-    """Return the settings of the gateway that is meant, and name their file on stderr.
+    """Find the settings of the intended gateway, and name their file on stderr.
 
-    Without ``running``, only the working directory counts. Raises UsageError if several gateways could be meant.
+    Without ``running``, only the working directory is searched. Raises UsageError if several gateways match.
     """
     file = local_file()
     found = _running(data_dir or os.environ.get("FOREBAY_DATA_DIR"), file) if running else None

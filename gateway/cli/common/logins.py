@@ -30,7 +30,7 @@ def check_name(name: str) -> None:
 
 
 def load(name: str) -> Remote:
-    """Raises UsageError."""
+    """Load a saved login. Raises UsageError."""
     check_name(name)
     path = folder() / f"{name}.json"
     try:

@@ -66,7 +66,7 @@ def run_client(work: Coroutine[object, object, None]) -> None:
 
 
 async def while_open(link: Client, work: Coroutine[object, object, None], retry_s: float) -> None:
-    """Run ``work``, reconnecting whenever the connection is lost. Raises what ends it early."""
+    """Run ``work``, reconnecting whenever the connection is lost. Raises the error that ends it early."""
 
     async def hold() -> None:
         while True:

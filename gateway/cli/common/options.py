@@ -63,7 +63,7 @@ def read_password(file: Path | None, prompt: str, twice: bool = False) -> bytes 
 
 @functools.lru_cache(1)
 def _first_line(stdin: TextIO) -> bytes:
-    """Read it once, so that each gateway of a fleet gets the same password."""
+    """Read the first line of stdin only once, so that each gateway of a fleet gets the same password."""
     return stdin.buffer.readline()
 
 

@@ -34,7 +34,7 @@ _OTHER_CA: Final = (2, 7, 18, 19, 20, 21)  # OpenSSL's codes for an unknown issu
 
 
 class UnauthorizedError(RefusedError):
-    """The gateway does not accept the credential. It blocks an address that keeps trying."""
+    """The gateway rejects the credential. It blocks an address after repeated failures."""
 
 
 _ERRORS: Final[dict[int, type[Exception]]] = {401: UnauthorizedError, 422: UsageError, 503: NoBrokerError}
@@ -61,7 +61,7 @@ class Remote:
         return f"https://[{self.host}]:{self.port}" if ":" in self.host else f"https://{self.host}:{self.port}"
 
     def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Raises UsageError, RefusedError and NoBrokerError."""
+        """Run an operation on the remote gateway. Raises UsageError, RefusedError and NoBrokerError."""
         arguments = operation.arguments(*args, **kwargs)
         json.dumps(arguments, ensure_ascii=False, default=str).encode()  # raises UnicodeEncodeError
         link = self._connect(_SLOW_ANSWER_S if operation.slow else _ANSWER_S)

@@ -30,7 +30,7 @@ class Target(Protocol):
 
 @final
 class Local:
-    """Whoever can open the gateway's files is its admin."""
+    """The gateway on this machine. Any user who can open its files has admin rights."""
 
     def __init__(self, gateway: Gateway) -> None:
         self.gateway = gateway

@@ -12,7 +12,7 @@ from gateway.util.units import size
 
 
 def open_upload(file: Path) -> BinaryIO:
-    """Raises UsageError."""
+    """Load a saved login. Raises UsageError."""
     try:
         source = file.open("rb")
     except OSError as error:
@@ -24,7 +24,7 @@ def open_upload(file: Path) -> BinaryIO:
 
 
 def require_new(*files: Path) -> None:
-    """Fail before the gateway does any work. Raises RefusedError."""
+    """Raise RefusedError if a file already exists or its folder is missing, before the gateway does any work."""
     for file in files:
         if os.path.lexists(file):
             raise RefusedError(f"{file}: already exists")

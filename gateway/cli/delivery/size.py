@@ -188,7 +188,7 @@ def measured(load: Load, before: Status, after: Status, seconds: float) -> Load:
 
 
 def _warnings(load: Load, board: Board, sized: Sized) -> list[str]:
-    """Name the costs that ``fits`` does not cover."""
+    """Return warnings for the costs that ``fits`` does not cover."""
     found = []
     if sized.years < LASTS_YEARS:
         advice = "Use storage with more endurance, such as an SSD (--endurance), or send fewer messages."

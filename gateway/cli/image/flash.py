@@ -91,7 +91,9 @@ def flash_command(
 
 
 def _flash(image: Path, target: Path, force: str, bmap: Path | None) -> tuple[Disk | None, Flashed]:
-    """Raises BmapError, DiskError, FlashError or ImageError, all but the last two before anything is written."""
+    """Write the image to the target. Raises BmapError or DiskError before anything is written, or FlashError or
+    ImageError.
+    """
     found = bmap or beside(image)
     blocks = read_bmap(found) if found is not None else None
     with Unpacked(image) as source:

@@ -1,4 +1,4 @@
-"""``forebay doctor``: is every flow buffered from end to end?"""
+"""``forebay doctor``: check that every message flow is buffered from end to end."""
 
 from typing import Annotated, Any, Final
 

@@ -34,7 +34,7 @@ _NODE, _OTHERS = "node", "others"  # who published what a subscriber sees is tol
 
 
 def _now() -> int:
-    """UTC in ms."""
+    """Return the UTC time in ms."""
     return time.time_ns() // 1_000_000
 
 

@@ -72,7 +72,7 @@ def decode_file(
 
 
 def _decoded(file: Path, hexadecimal: bool, types: dict[int | str, int]) -> Payload:
-    """The file's payload. Raises UsageError."""
+    """Decode the file's payload. Raises UsageError."""
     try:
         data = sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes()
     except OSError as error:

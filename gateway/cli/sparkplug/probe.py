@@ -119,7 +119,7 @@ def _plan(
 
 @contextlib.contextmanager
 def _probing(gateway: Target, node: str, client_id: str) -> Iterator[dict[str, Any]]:
-    """Hold a probe open, also while a question waits for its answer."""
+    """Keep a probe session alive, even while waiting for the operator's answer."""
     opened = gateway.call(probes.start, node, client_id)
     ended = threading.Event()
 
@@ -190,7 +190,7 @@ def _heading(text: str) -> str:
 
 
 def _is_unedited(path: Path) -> bool:
-    """Tell whether a file is as an earlier probe wrote it, so that replacing it loses nobody's work."""
+    """Tell whether a file is unchanged since an earlier probe wrote it, so that replacing it loses no manual edits."""
     try:
         heading, _, text = path.read_text(encoding="utf-8").partition("\n")
     except (OSError, ValueError):

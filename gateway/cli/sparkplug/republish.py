@@ -245,7 +245,7 @@ def _node_id(what: str, text: str) -> NodeId:
 
 
 def _filter(text: str) -> str:
-    """The topics of a group, or of one of its nodes."""
+    """Return the topic filter for a group, or for one of its nodes."""
     if "/" not in text:
         return f"{NAMESPACE}/{_check('--source', text)}/#"
     id = _node_id("--source", text)

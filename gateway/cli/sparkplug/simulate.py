@@ -36,7 +36,7 @@ _KINDS: Final = (DataType.Int64, DataType.Double, DataType.Int32, DataType.Boole
 
 
 def _now() -> int:
-    """UTC in ms."""
+    """Return the UTC time in ms."""
     return time.time_ns() // 1_000_000
 
 

@@ -98,7 +98,7 @@ def service_status(config: ConfigFile = Path(CONFIG), as_json: JsonOption = Fals
 
 
 def _is_standing_by(shown: dict[str, Any]) -> bool:
-    """systemd calls the service active even if only management runs."""
+    """Tell whether only management runs, without the broker. systemd reports the service as active in that case too."""
     return bool(shown["active"] == "active" and shown["text"].startswith(NOT_STARTED))
 
 

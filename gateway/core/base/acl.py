@@ -100,7 +100,9 @@ class Rights:
         return all(self._allows(source, shared) for source in sources_of(self.decoded_prefix, filter))
 
     def grants(self, filter: str, shared: bool) -> bool:
-        """Check a SUBSCRIBE. A shared group picks a member before the ACL applies, so it is never wide."""
+        """Check a SUBSCRIBE. A shared group picks a member before the ACL applies, so its filter may never be wider
+        than the ACL.
+        """
         return (self.wide and not shared) or self.may_subscribe(filter, shared)
 
     def may_subscribe(self, filter: str, shared: bool) -> bool:
@@ -190,7 +192,9 @@ class Acl:
         return Rights(username, client_id, rules)
 
     def of_unverified(self, username: str, client_id: str) -> Rights | None:
-        """Return the rights of a client that only stated its name: never more than those of an anonymous one."""
+        """Return the permissions of a client with an unverified user name: never more than those of an anonymous
+        client.
+        """
         if not username or self.of("", client_id) is None:
             return self.of(username, client_id)
         rules = [rule for rule in self.rules_of("", client_id) if rule.allow and "%u" not in rule.topic]
@@ -219,7 +223,7 @@ class Acl:
 def filters_of(rule: Rule, username: str, client_id: str) -> list[str]:
     """Return the filters of a rule for one client.
 
-    With a name that does not fit a topic level, an allow rule grants nothing and a deny rule holds for every name.
+    If a name is not a valid topic level, an allow rule grants nothing and a deny rule applies to every name.
     """
     topic = rule.topic
     filter = expand(topic, username, client_id)

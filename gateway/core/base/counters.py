@@ -9,15 +9,15 @@ DROPPED: Final = "dropped."  # prefix of stored drop counters
 class Ledger:
     """Counters of the broker and drops of each session.
 
-    The int attributes count since the start and are bumped in place; ``snapshot`` adds what ``load``
-    brought from before. Messages are PUBLISH packets with payload bytes, by QoS; packets and bytes
-    without a QoS are everything on the wire. Drops (by session and in total) are counted over the life
-    of the session, so that per session, at any time::
+    The int attributes count since start-up and are incremented in place; ``snapshot`` adds the stored values from
+    ``load``. Message counters cover PUBLISH packets and payload bytes, by QoS; packet and byte counters without a QoS
+    cover everything on the wire. Drops (by session and in total) are counted over the life of the session, so that per
+    session, at any time::
 
-        matched == acknowledged + in flight + queued + dropped(sid)
+    matched == acknowledged + in flight + queued + dropped(sid)
 
-    where the session itself counts all but the last. After a crash the counters are lower bounds,
-    except the drops, which commit with what was dropped.
+    The session itself counts all but the last. After a crash the counters are lower bounds, except the drop counts,
+    which are committed together with the drop.
     """
 
     def __init__(self) -> None:
@@ -74,7 +74,7 @@ class Ledger:
         return sum(self.drops(sid).values())
 
     def drops(self, sid: int) -> dict[str, int]:
-        """Reason -> messages, of a session (sid 0: of the broker)."""
+        """Return the drop counts by reason for a session (sid 0: for the broker)."""
         if sid == 0:
             return self._drops.copy()
         drops = self._session_drops.get(sid)
@@ -102,7 +102,7 @@ class Ledger:
         return len(self._changed) > 0
 
     def take_drops(self) -> list[tuple[int, str, int]]:
-        """The drop counters that changed since the last take, as (sid or 0, name, absolute value)."""
+        """Return the drop counters that changed since they were last taken, as (sid or 0, name, absolute value)."""
         rows: list[tuple[int, str, int]] = []
         for sid, reason in self._changed:
             drops = self._drops if sid == 0 else self._session_drops[sid]
@@ -111,7 +111,7 @@ class Ledger:
         return rows
 
     def take_changes(self) -> list[tuple[int, str, int]]:
-        """take_drops and every other counter that changed since the last take_changes."""
+        """Return the result of take_drops, and every other counter that changed since the last take_changes."""
         rows = self.take_drops()
         for name, value in self._counters().items():
             if value != self._taken.get(name, 0):

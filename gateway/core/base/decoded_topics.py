@@ -29,7 +29,9 @@ def _encoded(character: str) -> str:
 
 
 def sources_of(prefix: str, filter: str) -> list[str]:
-    """Return the Sparkplug filters with the births and data that a topic or filter reveals; none if it is outside."""
+    """Return the Sparkplug filters for the births and data that a decoded topic or filter reveals; none for other
+    topics.
+    """
     levels = filter.split("/")
     depth = prefix.count("/") + 1
     if "#" in levels:

@@ -30,7 +30,7 @@ class Users:
         self.reserved: dict[str, str] = {}  # client id -> the only user who may create its session
 
     def is_removed(self, user: str, proof: int) -> bool:
-        """Tell whether a user who once logged in with this proof no longer exists."""
+        """Tell whether a user who once logged in with this authentication method no longer exists."""
         if not user or proof == UNVERIFIED:
             return False
         passwords = self.passwords

@@ -42,7 +42,7 @@ def is_late(tail: i64) -> bool:
 
 
 def envelope(id: i64, received: i64, tail: i64) -> bytes:
-    """The encoded properties; ``received`` in UTC ms, ``tail`` of tail_of()."""
+    """Return the encoded properties. ``received`` is in UTC ms, and ``tail`` comes from tail_of()."""
     first = str(id).encode()
     second = str(received).encode()
     return b"%b%c%b%b%c%b%b" % (_ID, len(first), first, _RECEIVED, len(second), second, _TAILS[tail])

@@ -13,10 +13,11 @@ REALM_COUNTER: Final = "session.realm"  # the counter row that stores a session'
 
 @final
 class Realm:
-    """``acl`` includes the roles of the gateway's users; None = unrestricted.
+    """A realm's users and rules. ``acl`` includes the roles of the gateway's users; None = unrestricted.
 
     With ``foreign_users``, names do not come from the gateway's password file. They get ``foreign_acl`` instead, so
-    that nobody inherits the role of a namesake. With ``trusts_names``, a name counts without proof.
+    that nobody inherits the role of a gateway user with the same name. With ``trusts_names``, user names are accepted
+    without verification.
     """
 
     def __init__(self, users: Users, acl: Acl | None) -> None:

@@ -59,7 +59,7 @@ class Batch:
 
 @final
 class Snapshot:
-    """Everything but the records of the log, as read at the start."""
+    """All stored state except the log's records, as read at start-up."""
 
     def __init__(self) -> None:
         self.sessions: list[SessionRow] = []

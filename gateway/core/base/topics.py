@@ -1,4 +1,4 @@
-"""Topic names and filters: the checks, ``$share``, subscriptions and the trie that finds them."""
+"""Topic names and filters: validation, ``$share``, subscriptions and the trie that matches them."""
 
 from typing import Final, final
 
@@ -62,10 +62,10 @@ def check_filter(filter: str, max_levels: int) -> bool:
 
 
 def split_share(filter: str) -> tuple[str, str]:
-    """``$share/group/filter`` as (group, filter); any other filter as ("", filter).
+    """Split ``$share/group/filter`` into (group, filter); any other filter gives ("", filter).
 
-    Raises ValueError where the group or the filter is missing or the group contains a wildcard
-    [MQTT-4.8.2-1] [MQTT-4.8.2-2]. The filter that comes out is for check_filter to judge.
+    Raises ValueError if the group or the filter is missing, or the group contains a wildcard [MQTT-4.8.2-1]
+    [MQTT-4.8.2-2]. The resulting filter must still be validated with check_filter.
     """
     if filter != SHARE and not filter.startswith("$share/"):
         return "", filter
@@ -118,7 +118,7 @@ def overlap(one: str, other: str) -> bool:
 
 @final
 class _Node:
-    """One level of the filters with wildcards."""
+    """One topic level in the trie of wildcard filters."""
 
     def __init__(self) -> None:
         self.children: dict[str, _Node] = {}

@@ -190,7 +190,7 @@ def source_of(dead_queue: str) -> str:
 
 
 def renamed(topic: str, prefix: str, other: str) -> str:
-    """``topic`` with ``other`` in the place of ``prefix``."""
+    """Return ``topic`` with ``prefix`` replaced by ``other``."""
     return other + topic[len(prefix) :]
 
 

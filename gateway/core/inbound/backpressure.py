@@ -1,7 +1,7 @@
-"""Backpressure pauses a connection's PUBLISHes, and nothing else.
+"""Backpressure pauses only a connection's PUBLISH packets.
 
-They wait in a bounded buffer while acknowledgements, pings and subscriptions go on, so a client can drain the very
-queue that it waits for. When the buffer is full the socket is not read. If that would starve the connection (its
+They wait in a bounded buffer while acknowledgements, pings and subscriptions are processed, so a client can drain the
+queue that blocks it. When the buffer is full the socket is not read. If that would starve the connection (its
 acknowledgements or pings are stuck behind), reading resumes and further PUBLISHes are discarded and counted.
 """
 
@@ -28,7 +28,7 @@ STARVED_MS: Final = 3000  # without progress, while acknowledgements are due
 
 
 def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None:
-    """Take a PUBLISH, or keep it for later. Raises PacketError."""
+    """Process a PUBLISH, or buffer it under backpressure. Raises PacketError."""
     paused = c.paused
     if paused is None:
         _try(core, c, s, p, c.meter is not None, now)
@@ -93,7 +93,9 @@ def _gate(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> None:
 
 
 def retry(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> Packet | None:
-    """Take what can be taken now. Return the DISCONNECT that waited behind it, if any. Raises PacketError."""
+    """Process the buffered PUBLISHes that can be accepted now. Return the DISCONNECT that waited behind them, if any.
+    Raises PacketError.
+    """
     metered = paused.cause == RATE  # otherwise the first one has passed the rate limit
     if metered and now < paused.due:
         return None
@@ -124,7 +126,9 @@ def retry(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> Packe
 
 
 def defers_disconnect(core: Core, c: Channel, p: Packet) -> bool:
-    """A rate limit only delays: it neither loses the last messages nor lets them through early."""
+    """Defer a DISCONNECT behind rate-limited PUBLISHes, so that they are neither lost nor accepted early. Return True
+    if it was deferred.
+    """
     paused = c.paused
     if paused is None or paused.cause != RATE:
         return False
@@ -135,7 +139,7 @@ def defers_disconnect(core: Core, c: Channel, p: Packet) -> bool:
 
 
 def on_pubrel(core: Core, paused: Paused, packet_id: int) -> None:
-    """A PUBREL overtakes the retransmissions of its PUBLISH, which would then pass for a new message."""
+    """Discard the buffered retransmissions of a PUBREL's PUBLISH, which would otherwise be taken for a new message."""
     if not paused.duplicates:
         return
     rest: Fifo[Publish] = Fifo()
@@ -148,7 +152,7 @@ def on_pubrel(core: Core, paused: Paused, packet_id: int) -> None:
 
 
 def connection_ended(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> None:
-    """Publish the QoS 0 messages, which nobody will send again, ahead of the will. Count the others."""
+    """Publish the buffered QoS 0 messages before the will, since they will not be retransmitted. Count the others."""
     c.paused = None
     c.cut_off = True
     del core.paused_clients[c]

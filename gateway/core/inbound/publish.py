@@ -249,7 +249,9 @@ def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late:
 
 
 def _may_precede_commit(core: Core, route: Route) -> bool:
-    """Tell whether collectors may get a QoS 0 message that a crash could keep from the disk, and so from others."""
+    """Tell whether a QoS 0 message may be delivered before its commit. After a crash, other collectors could then miss
+    it.
+    """
     limits = core.limits
     if limits.commit_window_ms == 0 or limits.log_keep_bytes:
         return False
@@ -305,7 +307,9 @@ def needs_no_room(core: Core, route: Route, p: Publish) -> bool:
 
 
 def refuses_retained(core: Core, c: Channel, s: Session, route: Route, p: Publish) -> bool:
-    """Refuse it when retained messages are at their limit. Not from an uplink's remote, which would repeat it."""
+    """Refuse a retained PUBLISH if retained messages are at their limit. An uplink's remote is exempt, because it would
+    retransmit.
+    """
     if len(p.frame) == p.body or c.remote is not None or admits_retained(core, route.name, size_of(route, p)):
         return False
     core.ledger.drop(0, RETAINED_FULL, 1)
@@ -314,7 +318,10 @@ def refuses_retained(core: Core, c: Channel, s: Session, route: Route, p: Publis
 
 
 def refuse(core: Core, c: Channel, s: Session, p: Publish, why: str) -> None:
-    """Answer Quota Exceeded. MQTT 3.1.1 cannot: it is closed without an acknowledgement."""
+    """Respond with Quota Exceeded.
+
+    MQTT 3.1.1 has no such code, so its connection is closed without an acknowledgement.
+    """
     if c.version != V5:
         raise PacketError(QUOTA_EXCEEDED, why)
     acknowledge(core, c, s, p, False, QUOTA_EXCEEDED)
@@ -325,9 +332,10 @@ def crc_of(route: Route, p: Publish) -> int:
 
 
 def is_retransmission(core: Core, s: Session, route: Route, p: Publish) -> bool:
-    """Only a QoS 2 PUBLISH without DUP and with other content replaces the one that holds its packet id.
+    """Tell whether a QoS 2 PUBLISH whose packet id is in use is a retransmission. It is new only without DUP and with
+    different content.
 
-    Otherwise the id decides [MQTT-4.3.3-10], since gmqtt retransmits without the DUP flag. A doubt is counted.
+    Otherwise the id decides [MQTT-4.3.3-10], since gmqtt retransmits without the DUP flag. Ambiguous cases are counted.
     """
     known = s.awaiting_crcs.get(p.packet_id) if s.awaiting_crcs is not None else None
     if known == crc_of(route, p) or (known is None and p.dup):

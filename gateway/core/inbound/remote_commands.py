@@ -49,7 +49,7 @@ def begin_proof(core: Core, c: Channel, remote: Remote, now: i64) -> bool:
 
 
 def on_pingresp(remote: Remote) -> None:
-    """A round trip without any message shows that the backlog has ended."""
+    """Handle a PINGRESP. A round trip without any message shows that the remote's backlog has ended."""
     if remote.proof_ping != 0 and remote.pongs >= remote.proof_ping:
         remote.proof_ping = 0
         if remote.fresh_at != 0 or remote.received_at < remote.proof_at:

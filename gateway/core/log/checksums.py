@@ -1,4 +1,4 @@
-"""Per-record checksums of a segment, so that a corrupt record does not cost its neighbours. Called by the store.
+"""Per-record checksums of a segment, so that a corrupt record does not affect its neighbours. Called by the store.
 
 Format: length and CRC-32 of the header, then for each record ``2 * length + flag``, the step of its log offset if the
 flag is set (otherwise 1), and its CRC-32. A record's CRC starts from its log offset, so it covers that too.

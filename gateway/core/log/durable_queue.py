@@ -1,4 +1,4 @@
-"""Durable queues over the log: join, settle, unload, drop."""
+"""Durable queues on the message log: enqueue, acknowledge, unload from RAM and drop."""
 
 from mypy_extensions import i64
 
@@ -92,7 +92,7 @@ def open_restored(b: Backlog) -> None:
 
 
 def await_reload(b: Backlog, d: Delivery) -> None:
-    """Keep a sent delivery aside until its message is read from the log again."""
+    """Set a sent delivery aside until its message is read from the log again."""
     b.restored[d.message.seq] = d
 
 
@@ -206,7 +206,7 @@ def release(core: Core, b: Backlog, segment: Segment, n: int, size: i64, now: i6
 
 
 def recall(b: Backlog, d: Delivery) -> None:
-    """Make a sent delivery unsent again; the caller sends it anew or requeues it."""
+    """Mark a sent delivery as unsent; the caller resends or requeues it."""
     b.held.give_back(d)
     b.ordered = False
     d.state = WAITING
@@ -253,7 +253,7 @@ def in_ram(b: Backlog, segment: Segment) -> int:
 
 
 def restore_released(s: Session, packet_id: int) -> None:
-    """Schedule a PUBREL. Without it the client would take the next message with this id for a duplicate."""
+    """Schedule a PUBREL. Without it the client would treat the next message with this id as a duplicate."""
     d = Delivery(Message(b"", b"", 2, False), 2, False, None, None)
     d.state = RELEASED
     d.packet_id = packet_id
@@ -273,7 +273,7 @@ def forget_inflight(core: Core, s: Session, d: Delivery) -> None:
 
 
 def unreachable(core: Core, b: Backlog, segment: Segment, readable: set[int]) -> int:
-    """Count what this queue needs of the segment and can get neither from RAM nor at the ``readable`` offsets."""
+    """Count the queue's pending messages in the segment that are neither in RAM nor at the ``readable`` offsets."""
     s = b.session
     for seq, d in list(b.restored.items()):
         if s is not None and d.message.segment is segment and seq not in readable:
@@ -297,7 +297,7 @@ def write_off(core: Core, b: Backlog, segment: Segment, n: int, now: i64) -> Non
 
 
 def lost(core: Core, b: Backlog, segment: Segment, readable: set[int], now: i64) -> None:
-    """Count what this queue has lost in a corrupt segment."""
+    """Count the messages that this queue has lost in a corrupt segment."""
     segment.damaged = True
     n = unreachable(core, b, segment, readable)
     if n > 0:
@@ -356,7 +356,10 @@ def is_queued(b: Backlog, m: Message) -> bool:
 
 
 def take_entry(core: Core, b: Backlog, m: Message, now: i64) -> bool:
-    """Settle such a message; the caller accounts for it. Return False if it is not queued."""
+    """Settle a queued message that was read from the log; the caller accounts for it.
+
+    Return False if it is not queued.
+    """
     if not is_queued(b, m):
         return False
     d = in_window(b, m.seq) if m.seq <= b.loaded else None

@@ -1,4 +1,4 @@
-"""The gaps of durable queues, and their record in the store.
+"""The gaps of durable queues (unreadable rows that they skipped), and their record in the store.
 
 A queue's cursor moves past a gap, so the gaps are stored beside it, in the same commit. The record has one line per
 gap: ``sid after last count corrupt;row ids;settled offsets``.
@@ -21,7 +21,7 @@ def of(b: Backlog) -> list[Gap]:
 
 
 def begin(b: Backlog, segment: Segment, count: int) -> Gap:
-    """Make a gap for what this queue has not read of the segment; ``add_row`` and ``save`` must follow."""
+    """Create a gap for the queue's unread part of the segment; ``add_row`` and ``save`` must follow."""
     settled = {seq for seq in b.ahead if segment.first <= seq <= segment.last}
     return Gap(max(b.loaded, b.cursor), segment.last, settled, count)
 

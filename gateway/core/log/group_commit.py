@@ -218,7 +218,9 @@ def fill_cursor(core: Core, b: Backlog, row: SessionState) -> None:
 
 
 def narrow(m: Message, narrowed: dict[tuple[bytes, tuple[int, ...]], Message]) -> None:
-    """Leave out the targets that are done. Most messages of a commit give the same result, so it is remembered."""
+    """Remove the targets that have settled the message. The result is cached, since it is the same for most messages of
+    a commit.
+    """
     alike = m if m.missing == 0 else narrowed.setdefault((m.key, tuple(m.gone or [])), m)
     m.targets = pending_targets(m) if alike is m else alike.targets
     m.key = pack_targets(m.targets) if alike is m else alike.key

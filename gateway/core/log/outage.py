@@ -22,7 +22,7 @@ def in_outage(core: Core, t: Target, now: i64) -> bool:
 
 
 def is_expected(core: Core, s: Session, now: i64) -> bool:
-    """Tell whether an offline subscriber should return. The gateway's own stream readers never connect."""
+    """Tell whether an offline subscriber is expected to reconnect. The gateway's own stream readers never connect."""
     if s.uplink is not None or s is core.engine.writer:
         return True
     if s.left_at == 0:  # before the start: its oldest message tells when

@@ -1,4 +1,6 @@
-"""Admission to the shares of the quota (quota.py): what does not fit is refused, with an alarm that says why."""
+"""Admit data against its share of the disk quota (quota.py). Data that does not fit is refused, with an alarm that
+gives the reason.
+"""
 
 from typing import Final
 
@@ -81,7 +83,10 @@ def _subscription_cost(filter: str) -> i64:
 
 
 def _reserve(core: Core, cost: i64) -> bool:
-    """Only additions are tracked. Near the limit, a fresh count finds what has gone."""
+    """Reserve quota for sessions and subscriptions.
+
+    Only additions are tracked, so usage is recounted near the limit.
+    """
     usage = core.quota.sessions
     most = limit(core, quota.SESSIONS)
     if not usage.allows(most, cost, False) and not core.quota.sessions_counted:

@@ -193,7 +193,9 @@ def loaded(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> list[
 
 
 def accept(core: Core, b: Backlog, found: list[tuple[Segment, dict[int, Part]]], now: i64) -> None:
-    """Give the queue what was read, up to the first faulty row. It deals with that row when it gets there."""
+    """Give the queue the rows that were read, up to the first faulty one, which is handled when the
+    queue reaches it.
+    """
     for segment, parts in found:
         passed = False
         for id, part in parts.items():
@@ -213,7 +215,7 @@ def accept(core: Core, b: Backlog, found: list[tuple[Segment, dict[int, Part]]],
 
 
 def pass_over(core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], now: i64) -> bool:
-    """Account for the faulty rows in the rest of a segment, before the cursor can pass them. False: not yet."""
+    """Account for the faulty rows in the rest of a segment. Return False if the cursor cannot pass them yet."""
     rest = {id: part for id, part in parts.items() if id > b.read_to and id not in b.gaps}
     if not has_unreadable(rest):
         lost(core, b, segment, unread_offsets(b, rest), now)
@@ -270,7 +272,7 @@ def has_unreadable(parts: dict[int, Part]) -> bool:
 
 
 def count_damage(core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], now: i64) -> None:
-    """After all rows of a segment were read, count what the queue has lost in the corrupt ones."""
+    """After all rows of a segment were read, count the messages that the queue has lost in the corrupt rows."""
     if segment.upto in parts and any(part.damaged for part in parts.values()):
         lost(core, b, segment, unread_offsets(b, parts), now)
 
@@ -343,7 +345,7 @@ def take_one(core: Core, b: Backlog, e: Entry, inflight: set[int]) -> None:
 
 
 def expire(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None:
-    """Drop the expired messages in these segments; what is in flight stays."""
+    """Drop the expired messages in these segments, except inflight ones."""
     for segment, parts in rows_by_segment(core, reading, rows, None):
         if has_unreadable(parts):
             segment.expires = now + 10 * RETRY_MS_MAX

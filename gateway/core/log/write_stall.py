@@ -27,7 +27,7 @@ def waiting_bytes(core: Core) -> i64:
 
 
 def disk_behind(core: Core) -> bool:
-    """The disk fails, or is behind by as much as may wait in RAM."""
+    """Tell whether the disk is failing, or uncommitted data has reached its RAM limit."""
     return core.health.error_since != 0 or waiting_bytes(core) > core.limits.pending_bytes_max
 
 
@@ -37,12 +37,17 @@ def _beyond(core: Core, sixteenths: i64) -> bool:
 
 
 def must_wait(core: Core) -> bool:
-    """Whether a publisher has to wait for the store. During eviction a sixteenth of headroom keeps it going."""
+    """Whether a publisher has to wait for the store.
+
+    During eviction, an extra sixteenth of the quota lets it continue.
+    """
     return disk_behind(core) or _beyond(core, 1 if core.quota.evicting else 0)
 
 
 def overdrawn(core: Core) -> bool:
-    """Whether there is no room even for messages that have no publisher to wait: they may use an extra eighth."""
+    """Whether the store is too full even for messages without a publisher to pause, which may use an extra eighth of
+    the quota.
+    """
     return _beyond(core, 2)
 
 

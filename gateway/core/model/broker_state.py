@@ -125,7 +125,7 @@ class Applications:
 
 @final
 class Memory:
-    """RAM that clients hold, beyond ``Core.waiting``; in bytes."""
+    """The bytes of RAM that clients use in addition to ``Core.waiting``."""
 
     def __init__(self) -> None:
         self.held: i64 = 0  # inflight messages and queue windows, at the last audit (memory_limit.py)

@@ -99,7 +99,7 @@ class ClientHistory:
             self.rival = rival
 
     def subscribed(self, filter: str, reason: int, most: int) -> None:
-        """``most``: see names_each()."""
+        """Record a subscription and its reason code. ``most`` is the limit from names_each()."""
         asked = self.asked
         if asked is None:
             asked = {}

@@ -84,11 +84,11 @@ class Commit:
     # when it is due
 
     def hurry(self) -> None:
-        """Make it due at once, unless it has only meta or bridge rows."""
+        """Make the commit due at once, unless it has only meta or bridge rows."""
         self.urgent = True
 
     def schedule(self, at: i64) -> None:
-        """Make it due at this time, whatever it contains."""
+        """Make the commit due at this time, regardless of its contents."""
         self.lazy_at = at
 
     # what waits for it
@@ -100,7 +100,7 @@ class Commit:
         self.waiters.append(waiter)
 
     def keep_waiters(self, waiters: list[Waiter]) -> None:
-        """Remove all other waiters, which the caller has answered."""
+        """Keep only these waiters. The caller has responded to the others."""
         self.waiters = waiters
 
     def stage(self, m: Message) -> None:
@@ -178,7 +178,7 @@ class Commit:
         self.hangs = True
 
     def note_wait(self, now: i64) -> None:
-        """Start the time for which its acknowledgements may wait, unless it runs already."""
+        """Record when the commit's acknowledgements started waiting, unless that is already recorded."""
         if not self.waits_since:
             self.waits_since = now
 
@@ -191,13 +191,13 @@ class Commit:
         self.retry_at = at
 
     def take_acks(self) -> list[PendingAck]:
-        """Remove its acknowledgements, and return those that are still open."""
+        """Remove the commit's acknowledgements, and return those that are still pending."""
         acks = [a for a in self.acks if not a.done]
         self.acks = []
         return acks
 
     def keep_messages(self, messages: list[Message]) -> None:
-        """Remove all other messages, which the caller has refused."""
+        """Keep only these messages. The caller has refused the others."""
         self.messages = messages
         self.bytes = sum([m.size + 32 for m in messages])
         self.waits_since = 0

@@ -44,7 +44,7 @@ class Arrived(NamedTuple):
 
 @final
 class EngineState:
-    """``on`` is False when APPLICATIONs read from the local store."""
+    """The engine's state in the core. ``on`` is False when APPLICATIONs read from the local store."""
 
     def __init__(self) -> None:
         self.on: bool = False
@@ -69,6 +69,6 @@ class EngineState:
         events.append(EngineEvent(kind, client_id, filters, fresh))
 
     def busy(self) -> bool:
-        """Whether there is something for the driver."""
+        """Whether the driver has pending work."""
         c = self.client
         return self.news or bool(self.events) or bool(self.settled) or (c is not None and (c.out.size > 0 or c.closing))

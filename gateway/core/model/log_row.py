@@ -11,10 +11,10 @@ from gateway.core.model.record_format import Corrupt, Entry, Reader, StoredTarge
 
 @final
 class Part:
-    """One commit's messages, tied to the segment that they are in; ``damaged`` when not all of it can be read."""
+    """One commit's messages within their segment. ``damaged`` is set if some of them cannot be read."""
 
     def __init__(self, segment: Segment, data: bytes | None) -> None:
-        """``data``: what the store answered, see ``ReadRow``."""
+        """``data`` is the store's read result; see ``ReadRow``."""
         self.unreadable: bool = data is None  # for now
         self.segment = segment
         self.size: int = 0 if data is None else len(data)

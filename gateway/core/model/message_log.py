@@ -67,7 +67,7 @@ class MessageLog:
         self.newest = segment
 
     def seal(self, segment: Segment) -> None:
-        """Let no later commit join this segment."""
+        """Prevent later commits from being merged into this segment."""
         if self.newest is segment:
             self.newest = None
             self.summarize(segment)

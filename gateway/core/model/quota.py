@@ -42,7 +42,7 @@ class Usage:
         self._inherited: i64 = 0
 
     def inherit(self) -> None:
-        """Accept what is there now, even above the limit: at start-up, and when the limit changes."""
+        """Accept the current usage, even above the limit. Called at start-up and when the limit changes."""
         self._inherited = self.used
 
     def allows(self, limit: i64, growth: i64, replaces: bool) -> bool:
@@ -56,7 +56,7 @@ class Usage:
 
 @final
 class Quota:
-    """Times are in monotonic ms."""
+    """The state of the disk quota. Times are in monotonic ms."""
 
     def __init__(self) -> None:
         self.used_bytes: i64 = 0  # as the store measured it

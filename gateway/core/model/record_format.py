@@ -119,7 +119,7 @@ def pack_target(sid: int, qos: int, retain_as_published: bool, identifiers: list
 
 @final
 class StoredTarget:
-    """One entry of a target set: session or group ``sid`` gets it with these delivery options."""
+    """One entry of a target set: the session or group ``sid`` gets the message with these delivery options."""
 
     def __init__(self, sid: int, qos: int, retain_as_published: bool, identifiers: list[int] | None) -> None:
         self.sid = sid
@@ -153,7 +153,9 @@ def unpack_targets(key: bytes) -> list[StoredTarget]:
 
 
 def pack_message(m: Message) -> bytes:
-    """``flags, [deadline], [received, tail], topic, props, payload``: a record, a retained message, part of a will."""
+    """Serialize a message as ``flags, [deadline], [received, tail], topic, props, payload``, for a log record, a
+    retained message or a will.
+    """
     flags: i64 = m.qos | (RETAIN if m.retain else 0) | (DEADLINE if m.deadline else 0) | (SINGLE if m.single else 0)
     if m.received:
         flags |= INGESTED
@@ -224,7 +226,9 @@ def delayed_publisher(data: bytes) -> Identity | None:
 
 
 def pack_will(w: Will, at: i64, publisher: Identity | None = None) -> bytes:
-    """``at``: monotonic ms when a pending will is due, 0 while its client is connected. Delay and expiry in seconds."""
+    """Serialize a will. ``at`` is when a pending will is due, in monotonic ms, or 0 while its client is connected.
+    Delay and expiry are in seconds.
+    """
     m = Message(w.topic, w.payload, w.qos, w.retain, w.props)
     return u64(at) + u64(w.delay) + u64(w.expiry + 1) + pack_message(m) + pack_publisher(publisher)
 
@@ -239,12 +243,12 @@ def unpack_will(data: bytes) -> tuple[Will, int]:
 
 
 def pack_delayed(at: i64, client_id: str, m: Message, publisher: Identity | None = None) -> bytes:
-    """``at``: monotonic ms when it is due; ``client_id``: of its publisher."""
+    """Serialize a delayed message. ``at`` is when it is due, in monotonic ms; ``client_id`` is its publisher's."""
     return u64(at) + field(client_id.encode()) + pack_message(m) + pack_publisher(publisher)
 
 
 def unpack_delayed(data: bytes) -> tuple[int, str, Message]:
-    """Raises Corrupt."""
+    """Deserialize a delayed message. Raises Corrupt."""
     r = Reader(data)
     at = r.u64()
     client_id = text(r)
@@ -264,7 +268,9 @@ class TargetSet:
 
 
 def pack_segment_targets(sets: list[TargetSet], first: i64, time: i64, expires: i64) -> bytes:
-    """In monotonic ms: ``time`` when the segment was closed, ``expires`` when all of it has expired (0 = never)."""
+    """Serialize a segment's target list. ``time`` is when the segment was closed and ``expires`` when all of it has
+    expired (0 = never), in monotonic ms.
+    """
     out = [u64(first), u64(time), u64(expires), varint(len(sets))]
     for s in sets:
         out.append(number(s.messages))
@@ -287,7 +293,7 @@ class StoredSet:
 
 
 def unpack_segment_targets(data: bytes) -> tuple[int, int, int, list[StoredSet]]:
-    """First position, time and expiry in monotonic ms, and the sets. Raises Corrupt."""
+    """Return a segment's first log offset, its time and expiry in monotonic ms, and its target sets. Raises Corrupt."""
     r = Reader(data)
     first = r.u64()
     time = r.u64()
@@ -344,13 +350,12 @@ class Entry:
 
 @final
 class SessionState:
-    """The part of a session that changes with every message, in one packed row.
+    """The part of a session that changes with every message, serialized as one row.
 
-    All log positions <= ``cursor`` are settled, and those in ``ahead``.
-    ``sent``: QoS 2 (packet id, sid of the queue it came from, seq) before PUBREC;
-    ``released``: packet ids after PUBREC; ``awaiting``: incoming QoS 2 ids.
-    ``id_end``: packet ids are taken from a counter that after a crash goes on here.
-    ``user``: the user name of the last CONNECT, "" = none; ``proof``: how it was verified.
+    All log offsets <= ``cursor`` are settled, as are those in ``ahead``. ``sent``: QoS 2 (packet id, sid of its queue,
+    seq) before PUBREC; ``released``: packet ids after PUBREC; ``awaiting``: incoming QoS 2 ids. ``id_end``: where the
+    packet id counter resumes after a crash. ``user``: the user name of the last CONNECT, "" = none; ``proof``: how it
+    was verified.
     """
 
     def __init__(self) -> None:

@@ -16,7 +16,7 @@ from gateway.core.model.record_format import StoredTarget
 
 @final
 class History:
-    """``end`` is the log offset at which the session subscribed, 0 = not yet."""
+    """A session's replay state. ``end`` is the log offset at which the session subscribed, 0 = not yet."""
 
     def __init__(self, end: i64, filters: list[Subscription]) -> None:
         self.end = end

@@ -17,7 +17,7 @@ LISTED_MAX: Final = 512  # matches that a scan remembers; with more it walks all
 
 @final
 class _Level:
-    """One level of the topics that hold a message."""
+    """One level in the tree of retained topics."""
 
     def __init__(self) -> None:
         self.children: dict[str, _Level] = {}
@@ -43,7 +43,7 @@ def _order_of(entry: _Entry) -> int:
 
 @final
 class Scan:
-    """A position among the topics that matched a filter at one moment. It costs little however many they are."""
+    """A cursor over the topics that matched a filter at one moment. Its cost is small regardless of their number."""
 
     def __init__(self, filter: str, version: int) -> None:
         self.filter = filter
@@ -56,10 +56,10 @@ class Scan:
 
 @final
 class Retained:
-    """At most one message for each topic [MQTT-3.3.1-5].
+    """The retained messages, at most one for each topic [MQTT-3.3.1-5].
 
-    ``bytes`` is the sum of the sizes of the messages held: topics, properties and payloads.
-    A message with an empty payload is not for ``set``: the caller removes instead [MQTT-3.3.1-6].
+    ``bytes`` is their total size: topics, properties and payloads. Do not pass a message with an empty payload to
+    ``set``: the caller removes the topic instead [MQTT-3.3.1-6].
     """
 
     def __init__(self) -> None:
@@ -172,13 +172,13 @@ class Retained:
         return found
 
     def scan(self, filter: str) -> Scan:
-        """Start on the topics that a plain, well-formed filter matches now, in the order they came up."""
+        """Start a scan of the topics that a plain, well-formed filter matches now, in insertion order."""
         return Scan(filter, self._order)
 
     def peek(self, scan: Scan) -> _Entry | None:
-        """Return the next topic of the scan with its current message; setting ``scan.after`` passes it.
+        """Return the scan's next topic with its current message. Set ``scan.after`` to advance past it.
 
-        One whose deadline passed since the last ``expired`` is still among them.
+        Messages whose deadline has passed since the last call of ``expired`` are still returned.
         """
         if not scan.started:
             scan.started = True
@@ -198,14 +198,14 @@ class Retained:
         return None
 
     def _few(self, filter: str) -> list[_Entry] | None:
-        """Return the matches of a filter, or None when they are many."""
+        """Return the matches of a filter, or None if there are too many to list."""
         if filter == "#":
             return None
         found = [level.entry for level in self._ends(filter) if level.entry is not None]
         return sorted(found, key=_order_of) if len(found) <= LISTED_MAX else None
 
     def _ends(self, filter: str) -> list[_Level]:
-        """The levels that the filter leads to; with ``#`` all that lie below, too."""
+        """Return the levels that the filter matches; for ``#``, this includes all their descendants."""
         front = [self._root]
         for want in filter.split("/"):
             if want == "#":
@@ -238,7 +238,7 @@ class Retained:
         return out
 
     def _visible(self) -> list[_Level]:
-        """First levels that a leading wildcard sees [MQTT-4.7.2-1]."""
+        """Return the first levels that a leading wildcard may match [MQTT-4.7.2-1]."""
         return [level for name, level in self._root.children.items() if not name.startswith("$")]
 
     def expired(self, now_ms: int) -> list[str]:

@@ -47,7 +47,7 @@ ZERO: Final = 256  # added to the priority for its QoS 0 queue
 
 @final
 class Target:
-    """A session or shared group that a topic leads to, with what its subscriptions ask for.
+    """A session or shared group that matches a topic, with its subscription options.
 
     Overlapping subscriptions are one target: highest QoS, all identifiers [MQTT-3.3.4-2..-5].
     """
@@ -110,7 +110,7 @@ class Route:
 @mypyc_attr(acyclic=True, free_list_len=1)
 @final
 class Delivery:
-    """One message for one session: waiting, or in flight under a packet id."""
+    """One message for one session, either queued or in flight under a packet id."""
 
     def __init__(
         self, message: Message, qos: i64, retain: bool, identifiers: list[int] | None, backlog: "Backlog | None"
@@ -134,7 +134,7 @@ class Delivery:
 
 @final
 class Gap:
-    """Rows of the log that a queue has passed over because the disk could not read them (see read_errors.py)."""
+    """Rows of the log that a queue has skipped because the disk could not read them (see read_errors.py)."""
 
     def __init__(self, after: int, last: int, settled: set[int], count: int) -> None:
         self.rows: dict[int, Segment] = {}  # by stored id; each pins its segment
@@ -198,7 +198,7 @@ class Backlog:
         self.part = None
 
     def unreadable(self) -> int:
-        """Count the messages that wait in its gaps."""
+        """Count the messages in the queue's gaps."""
         return sum([gap.count for gap in set(self.gaps.values())]) if self.gaps else 0
 
     def unsent(self, end: i64) -> i64:
@@ -328,7 +328,7 @@ class Session:
         return b.count if self.ranks is None else sum([one.count for one in self.backlogs()])
 
     def lags(self) -> bool:
-        """Whether its client can take no further message now."""
+        """Whether the session's client cannot accept another message now."""
         c = self.client
         return c is not None and (c.congested or self.inflight.used >= c.window)
 
@@ -358,7 +358,7 @@ class Group:
 
 @final
 class Paused:
-    """The PUBLISHes of a connection that cannot be taken yet, in their order (backpressure.py)."""
+    """A connection's PUBLISHes that are buffered under backpressure, in order (backpressure.py)."""
 
     def __init__(self) -> None:
         self.packets: Fifo[Publish] = Fifo()
@@ -375,7 +375,7 @@ class Paused:
 
 @final
 class Channel:
-    """One network connection. ``link`` is the driver's; the core never looks into it."""
+    """One network connection. ``link`` belongs to the driver and is opaque to the core."""
 
     def __init__(self, link: object, peer: str, max_packet_bytes: int, now: int) -> None:
         self.link = link

@@ -13,7 +13,9 @@ if TYPE_CHECKING:
 
 @final
 class SessionQueue:
-    """Owns its two FIFOs and those of the session's priorities, and counts their bytes in ``Core.waiting``."""
+    """A session's in-memory queue. It owns two FIFOs and those of the session's priorities, and counts their bytes in
+    ``Core.waiting``.
+    """
 
     def __init__(self) -> None:
         self.qos0: Fifo[Delivery] = Fifo()  # delayed by congestion

@@ -104,7 +104,9 @@ class EarlierSequence:
         self._steady_at = now
 
     def keeps_pace(self, time: i64, now: i64, jitter_ms: i64, for_ms: i64) -> bool:
-        """Take the next timestamp, and tell whether they have advanced like real time for so long."""
+        """Record the next timestamp, and tell whether timestamps have advanced in step with real time
+        for ``for_ms``.
+        """
         drift = time - now - self._skew
         if drift > jitter_ms or drift < -jitter_ms:
             self.mark(time, now)
@@ -153,7 +155,7 @@ class Node:
         self.outdated: bool = False  # the primary host has earlier births of it
 
     def births_at(self, device: str, offset: int) -> "list[tuple[Source, Birth]]":
-        """Return the NBIRTH that was in force at a log offset, and the device's DBIRTH if one had followed it."""
+        """Return the NBIRTH that was current at a log offset, and the device's DBIRTH if one had followed it."""
         found: list[tuple[Source, Birth]] = []
         since = 0
         for name in ["", device] if device else [""]:
@@ -211,7 +213,7 @@ class Source:
         self.rebirth: bool = False  # of an NBIRTH: it has Node Control/Rebirth
 
     def birth_at(self, offset: int) -> "Birth | None":
-        """Return the birth that was in force at a log offset."""
+        """Return the birth that was current at a log offset."""
         births = self.births
         if births and births[-1].id <= offset:
             return births[-1]

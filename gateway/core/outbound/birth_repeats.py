@@ -1,4 +1,4 @@
-"""Find the Sparkplug births that a persistent session needs before a message, and has not had on this connection.
+"""Find the Sparkplug births that a persistent session needs before a message, and has not received on this connection.
 
 A collector that restarts has lost its aliases. The repeats are sent at QoS 0 and are not queued, since a new
 connection gets them again. A shared subscription gets none, because each of its messages has one receiver.
@@ -18,7 +18,7 @@ MARKS: Final = encode_pair(b"forebay-late", b"1") + encode_pair(b"forebay-repeat
 
 
 def missing_births(core: Core, c: Channel, d: Delivery) -> list[Delivery]:
-    """Return what to send before this ingested message, and note it as sent."""
+    """Return the births to send before this ingested message, and mark them as sent."""
     m = d.message
     b = d.backlog
     s = c.session

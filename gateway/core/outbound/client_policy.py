@@ -42,7 +42,7 @@ def is_internal(client_id: str) -> bool:
 
 
 def rights_for(core: Core, client_id: str, user: str, proof: int, realm: int = DEFAULT_REALM) -> Rights | None:
-    """Return what a client may do under the current users and rules; None = everything."""
+    """Return a client's permissions under the current users and rules; None = unrestricted."""
     if users_of(core.limits, realm).is_removed(user, proof):
         nothing = Rights(user, client_id, [])
         nothing.revoked = True
@@ -106,7 +106,9 @@ def apply(core: Core, s: Session) -> None:
 
 
 def identify_host(core: Core, s: Session) -> None:
-    """Recognize the primary host by its will, which is its offline STATE. An offline session stays what it was."""
+    """Recognize the primary host by its will, which is its offline STATE. An offline session keeps its
+    previous status.
+    """
     c = s.client
     topics = core.limits.host_topics
     is_host = s.is_host and len(topics) > 0
@@ -125,7 +127,9 @@ def identify_host(core: Core, s: Session) -> None:
 
 
 def withholds(core: Core, s: Session, topic: str) -> bool:
-    """Tell whether a session must not get a message that it subscribes to: by the ACL, or as a replay sends it."""
+    """Tell whether a session must not get a message that it subscribes to, because the ACL denies it or a replay sends
+    it.
+    """
     if s.rights is not None and s.rights.withholds(topic):
         return True
     if s.is_host and not core.nodes.host_bypass:

@@ -39,7 +39,7 @@ def measure(core: Core, now: i64) -> None:
 
 
 def has_backlog(s: Session) -> bool:
-    """More is queued than is in flight."""
+    """Tell whether more messages are queued than are in flight."""
     count = s.owed()
     return count > 0 and count > sum([len(b.held) for b in s.backlogs()])
 

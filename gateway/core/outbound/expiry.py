@@ -8,7 +8,9 @@ from gateway.core.model.session import Delivery
 
 
 def has_expired(core: Core, d: Delivery, now: i64) -> bool:
-    """Call it only if the message has a deadline. A command also expires if it is replayed or of unknown age."""
+    """Tell whether a message with a deadline has expired; call it for no others. A command also expires if it is
+    replayed or of unknown age.
+    """
     m = d.message
     if m.deadline < now:
         return True

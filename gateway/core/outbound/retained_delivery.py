@@ -32,7 +32,7 @@ QUEUE_MESSAGES: Final = 500  # limit for an in-memory queue of unlimited length
 
 
 def add(core: Core, s: Session, subs: list[Subscription], now: i64, resend: bool = False) -> None:
-    """Start on new subscriptions; each takes the place of what the same filter still had to get."""
+    """Start retained-message delivery for new subscriptions; each replaces the pending delivery for the same filter."""
     filters = {sub.filter for sub in subs}
     old = [f for f in s.feeds if f.subscription.filter in s.subscriptions and f.subscription.filter not in filters]
     s.feeds = Fifo(old + [RetainedCursor(sub, core.retained.scan(sub.filter), resend) for sub in subs])
@@ -47,7 +47,7 @@ def add(core: Core, s: Session, subs: list[Subscription], now: i64, resend: bool
 
 
 def resume(core: Core, rows: list[SubscriptionRow]) -> None:
-    """At start-up, once the retained messages are loaded."""
+    """Resume pending deliveries at start-up, once the retained messages are loaded."""
     for sid, filter, options, _ in rows:
         s = core.by_sid.get(sid)
         if options & PENDING and s is not None and filter in s.subscriptions:
@@ -70,7 +70,9 @@ def pending_flag(s: Session, filter: str) -> int:
 
 
 def check(core: Core, now: i64) -> None:
-    """Once a second: a batch may have ended without an acknowledgement, or the store may have room again."""
+    """Continue deliveries once a second: a batch may have ended without an acknowledgement, or the store may have room
+    again.
+    """
     for s in list(core.feeding):
         pump_retained(core, s, now)
         if not s.feeds:
@@ -78,7 +80,7 @@ def check(core: Core, now: i64) -> None:
 
 
 def pump_retained(core: Core, s: Session, now: i64) -> None:
-    """Send on while there is room; call again when there may be more."""
+    """Send retained messages while the session has room; call again when it may have more room."""
     budget = batch_bytes(core, s) if s.feeds and s.durable else 0
     fed_to = s.fed_to
     while s.feeds:
@@ -110,7 +112,7 @@ def pump_retained(core: Core, s: Session, now: i64) -> None:
 
 
 def batch_bytes(core: Core, s: Session) -> i64:
-    """Return what a persistent session may take now: nothing until the last batch was sent."""
+    """Return the bytes that a persistent session may queue now: 0 until the previous batch was sent."""
     if no_room(core) or any(b.count > 0 and b.unsent(core.log.next_seq) <= s.fed_to for b in s.backlogs() if s.fed_to):
         return 0
     quota: i64 = core.limits.store_bytes_max
@@ -132,7 +134,7 @@ def finish(core: Core, s: Session, f: RetainedCursor, now: i64) -> bool:
 
 
 def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
-    """One batch took all retained messages of a subscription, and is on disk: clear the flag."""
+    """Clear a subscription's pending flag once a single batch with all its retained messages is on disk."""
     if s.sid in core.by_sid and not any(sub.filter == filter and sub.flagged for sub in s.fresh):
         store_row(core, s, filter, pending_flag(s, filter))
         core.commit.schedule(now)

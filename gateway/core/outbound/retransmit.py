@@ -16,7 +16,7 @@ from gateway.mqtt.packets import PUBREL, V5
 
 
 def check(core: Core, now: i64) -> None:
-    """Once a second."""
+    """Run the retransmission and PUBREL timeouts; called once a second."""
     if core.limits.retry_ms:
         for c in core.clients:
             s = c.session

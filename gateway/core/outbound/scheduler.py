@@ -50,7 +50,7 @@ def has_queued(s: Session) -> bool:
 
 
 def pump(core: Core, s: Session, now: i64) -> None:
-    """Send what the window and the connection take now."""
+    """Send as many queued messages as the inflight window and the connection allow."""
     c = s.client
     if c is None or not c.connected:
         return

@@ -150,7 +150,7 @@ def update_congestion(core: Core, c: Channel, unsent: i64, buffered: i64) -> boo
 
 
 def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
-    """Drop and count a delivery; a durable one is settled with the next commit."""
+    """Drop and count a delivery; a durable one is removed from its queue with the next commit."""
     g = d.group
     b = d.backlog
     if g is not None:
@@ -180,7 +180,7 @@ def reserve_ids(core: Core, s: Session, now: i64) -> None:
 
 
 def take_id(core: Core, s: Session, now: i64) -> i64:
-    """The next packet id that is not in flight, 0 when none may be used now."""
+    """Return the next packet id that is not inflight, or 0 if none may be used now."""
     if len(s.inflight) >= 65535:
         return 0
     while True:
@@ -220,7 +220,7 @@ def start(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> bool:
 
 
 def limit_inflight(core: Core, s: Session, c: Channel, size: i64) -> None:
-    """Narrow the window to what the client's part of the memory limit allows for messages of this size."""
+    """Shrink the inflight window to what the client's share of the memory limit allows for messages of this size."""
     most: i64 = core.limits.waiting_bytes_max
     if most == 0 or c.remote is not None:  # an uplink's window is the owner's setting
         return

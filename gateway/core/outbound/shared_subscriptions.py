@@ -23,7 +23,7 @@ from gateway.status.drop_reasons import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARE
 
 
 def adapt(core: Core, g: Group, s: Session, d: Delivery) -> None:
-    """The member's own subscription decides QoS, retain flag and identifier."""
+    """Apply the QoS, retain flag and identifier of the member's own subscription."""
     options = g.options[s.sid]
     s.matched += 1
     m = d.message
@@ -143,7 +143,7 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
 
 
 def pump_owner(core: Core, b: Backlog, now: i64) -> None:
-    """Send what waits in this queue, to its session or its group."""
+    """Send this queue's pending messages to its session or shared group."""
     if b.session is not None:
         pump(core, b.session, now)
     elif b.group is not None:

@@ -69,7 +69,7 @@ def on_refusal(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> No
 
 
 def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
-    """Any reason code ends the message [MQTT-4.3.2]; an unknown id settles nothing."""
+    """Complete the delivery, whatever the reason code [MQTT-4.3.2]; ignore an unknown packet id."""
     core.ledger.puback_received += 1
     d = s.inflight.by_id.get(p.packet_id)
     if d is None:
@@ -165,7 +165,9 @@ def on_pubcomp(core: Core, s: Session, p: Ack, now: i64) -> None:
 
 
 def on_uplink_pubcomp(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
-    """An uplink keeps a message until here, since a remote broker may forward it only at the PUBREL."""
+    """Complete an uplink's QoS 2 delivery. The message is kept until PUBCOMP, since a remote may forward it only at
+    PUBREL.
+    """
     b = d.backlog
     if b is not None and d.held and not (reason >= 0x80 and d.counted):
         settle(core, b, d, now)

@@ -179,12 +179,12 @@ def blocked_text(s: Session, p: Progress) -> str:
 
 
 def send_number(s: Session, d: Delivery) -> i64:
-    """Return the place of an inflight message in the order of sending, which its packet id tells."""
+    """Return an inflight message's position in the send order, derived from its packet id."""
     return s.packet_ids.counter - (s.packet_ids.counter - d.packet_id) % 65_535
 
 
 def is_overtaken(s: Session, remote: Remote, d: Delivery) -> bool:
-    """Tell whether this connection has had a message accepted that was sent behind this one."""
+    """Tell whether the remote accepted a message sent after this one on this connection."""
     offset: int = d.message.seq
     x = remote.progress.rejoined.get(offset) or remote.progress.suspects.get(offset)
     return remote.accepted_last > max(send_number(s, d), x.resent_after if x is not None else 0)
@@ -234,7 +234,7 @@ def accepted(core: Core, s: Session, c: Channel, remote: Remote, d: Delivery) ->
 
 
 def rejoin(core: Core, s: Session, p: Progress, temporary: bool) -> None:
-    """Retry the suspects that cannot end the connection among the other messages, if one was accepted since."""
+    """Requeue the suspects that cannot end the connection with the other messages, if a message was accepted since."""
     prune(p)
     if temporary:
         p.retry_at = 0
@@ -266,7 +266,7 @@ def attached(s: Session, p: Progress) -> None:
 
 
 def tick(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
-    """End a pause that is over, and attend to suspects that nothing has followed."""
+    """End an expired pause, and retry suspects that no other message has followed."""
     p = remote.progress
     prune(p)
     if p.until and (now >= p.until or (p.starved and has_probe(s, p))):
@@ -314,7 +314,7 @@ def advance(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> Non
 
 
 def next_suspect(p: Progress, more: bool) -> Suspect | None:
-    """Pick one that is due. Without untried messages, the suspects take turns as the one probe of a round."""
+    """Pick a suspect that is due for a retry. Without untried messages, each round probes with one suspect in turn."""
     for x in p.suspects.values():
         if x.due:
             return x

@@ -49,7 +49,7 @@ def count_refusal(core: Core, s: Session, p: Progress, d: Delivery, kind: int, c
 
 
 def connection_ended(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
-    """Draw conclusions from the messages that were inflight; call before the window is cleared."""
+    """Assess the inflight messages as causes of the disconnect; call before the window is cleared."""
     p = remote.progress
     kind = remote.failure or (CLOSED if c.closed else 0)
     if remote.login.uplink in core.uplinks.standby:  # the broker ends it for its replacement
@@ -105,7 +105,7 @@ def too_large(core: Core, remote: Remote, p: Publish) -> None:
 
 
 def remove_inflight(core: Core, s: Session, d: Delivery) -> None:
-    """Free the delivery's packet id and slot without settling it."""
+    """Free the delivery's packet id and slot without removing it from its queue."""
     s.inflight.remove(d)
     if d.qos == 2:
         core.dirty_session(s)

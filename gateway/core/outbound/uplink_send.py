@@ -1,4 +1,4 @@
-"""What differs when sending on an uplink: remote topic, loop prevention, the remote's limits and dead letters."""
+"""Uplink-specific sending: remote topic, loop prevention, the remote's limits and dead letters."""
 
 from mypy_extensions import i64
 
@@ -75,7 +75,9 @@ def dead_letter(core: Core, s: Session, d: Delivery, reason: str, why: str) -> N
 
 
 def may_resend(core: Core, s: Session, topic: str, m: Message) -> bool:
-    """Tell whether a retained message is outbound state that the remote had, and no command."""
+    """Tell whether a retained message may be resent: it is outbound only, was already forwarded, and is
+    not a command.
+    """
     uplink = s.uplink
     if uplink is None or any(matches(rule.here, topic) for rule in uplink.in_rules()):
         return False

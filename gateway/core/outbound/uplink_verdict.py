@@ -70,12 +70,14 @@ def describe(why: str) -> str:
 
 
 def is_backpressure(remote: Remote, x: Suspect) -> bool:
-    """Another Forebay refuses with 0x97 while its store cannot take messages, or a retained one beyond its share."""
+    """Tell whether a refusal is backpressure: another Forebay sends 0x97 while its store, or its retained quota, cannot
+    take messages.
+    """
     return remote.is_gateway and x.kind == THROTTLED and not x.delivery.retain
 
 
 def is_poison(p: Progress, x: Suspect, more: bool, to_topic: bool) -> bool:
-    """Judge a suspect that has just failed again.
+    """Tell whether a suspect that has just failed again is a poison message.
 
     ``more``: the queue has untried messages to compare it with. ``to_topic``: a program reads the dead letters, and
     expects a few refused messages without waiting for other traffic.
@@ -92,7 +94,7 @@ def is_poison(p: Progress, x: Suspect, more: bool, to_topic: bool) -> bool:
 
 
 def is_poison_tail(p: Progress, x: Suspect) -> bool:
-    """Judge a refused message that none follows.
+    """Tell whether a refused message at the end of the queue is a poison message.
 
     The permission for all topics may have been revoked. So it must be the only one, or every suspect must differ from
     all accepted messages.

@@ -1,4 +1,4 @@
-"""Compaction: rewrite rows of the log without the messages that every queue has settled.
+"""Compaction: rewrite rows of the log without the messages that every queue has acknowledged or dropped.
 
 A row keeps its id and every record that is still needed, so a concurrent read may see either version.
 """
@@ -30,7 +30,7 @@ LONGEST: Final = 4  # queues that are asked whether they need a whole segment
 
 
 def candidates(core: Core, size: i64) -> list[Segment]:
-    """Take segments that may hold settled messages, about ``size`` bytes of them."""
+    """Take about ``size`` bytes of segments that may hold acknowledged or dropped messages."""
     sparse = core.quota.sparse
     # One that is still growing is left alone, or each commit would cause a read.
     ready = [segment for segment in sparse.values() if segment.committed and not _growing(core, segment)]
@@ -87,7 +87,7 @@ def compact(core: Core, found: list[tuple[Segment, dict[int, Part]]]) -> None:
 
 
 def undo(core: Core, commit: Commit) -> None:
-    """Take the rewrites out of a failed commit, so that its deletes get a chance. A later round makes them again."""
+    """Remove the rewrites from a failed commit, so that its deletes can succeed. A later round repeats them."""
     for segment, messages, size, stored in commit.shrunk:
         if core.log.segments.get(segment.id) is segment:
             segment.messages += messages

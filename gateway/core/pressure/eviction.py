@@ -1,4 +1,4 @@
-"""Whose messages a full store drops.
+"""Choose the sessions whose messages are evicted when the store is full.
 
 Only sessions and groups above a fair share lose any: the log's room, divided by the number that have a queue.
 Undeclared ones go before declared collectors, uplinks and engines, and within each class the largest goes first.
@@ -102,7 +102,7 @@ def _gap_bytes(gap: Gap) -> int:
 
 
 def is_declared(core: Core, s: Session) -> bool:
-    """Whether the owner's settings name this session."""
+    """Tell whether the gateway's settings declare this session."""
     name = s.client_id
     if name.startswith(DEAD_PREFIX) or is_internal(name) or of_session(core, s) is not None:
         return True
@@ -156,7 +156,7 @@ def _size(h: Holder) -> int:
 
 
 def drop_head(core: Core, h: Holder, size: i64, now: i64) -> None:
-    """Evict what is older than anything queued: gaps, and up to ``size`` bytes of unacknowledged deliveries."""
+    """Evict the data that precedes the queued messages: gaps, and up to ``size`` bytes of unacknowledged deliveries."""
     for b in h.queues:
         # While the queue still reads a segment, only the gap keeps those rows from being settled twice.
         if not any(gap.rows[id].id in b.owed for id, gap in b.gaps.items()):
@@ -190,7 +190,7 @@ def _drop_inflight(core: Core, s: Session, b: Backlog, d: Delivery, now: i64) ->
 
 
 def drop_unread(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
-    """Evict all that the queue has in a segment that cannot be read."""
+    """Evict all of the queue's messages in an unreadable segment."""
     if b.ram:
         unload(core, b)
     if segment.id in b.owed and not in_ram(b, segment):

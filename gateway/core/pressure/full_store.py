@@ -35,7 +35,7 @@ def configure(core: Core, now: i64) -> None:
 
 
 def check(core: Core, now: i64) -> None:
-    """Once a second."""
+    """Run the retransmission and PUBREL timeouts; called once a second."""
     q = core.quota
     limits = core.limits
     q.sessions_counted = False
@@ -100,7 +100,7 @@ def _outlook(core: Core) -> str:
 
 
 def _at_risk(core: Core) -> list[str]:
-    """Name the sessions above their fair share: the first to lose messages, and the declared ones behind it."""
+    """Name the sessions above their fair share: the first to lose messages, and the declared ones that would follow."""
     victims = eviction.victims(core)
     return [h.name for h in victims if h is victims[0] or h.declared][: reclaim.NAMES_MAX]
 
@@ -111,7 +111,9 @@ def _evicts(core: Core) -> bool:
 
 
 def _full_in_s(core: Core) -> int | None:
-    """Extrapolate the last minute, or the last seconds if that gives less time; None without growth."""
+    """Estimate the seconds until the store is full from the last minute, or the last seconds if that is sooner; None
+    without growth.
+    """
     q = core.quota
     if q.full or _evicts(core):
         return 0

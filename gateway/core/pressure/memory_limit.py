@@ -90,7 +90,7 @@ def audit(core: Core, now: i64) -> None:
 
 
 def after_read(core: Core, b: Backlog, now: i64) -> None:
-    """Under pressure, a client that has not acknowledged lately keeps only what was sent to it."""
+    """Under memory pressure, release the unsent messages in RAM of a client that has not acknowledged recently."""
     s = b.session
     if s is not None and (core.memory.tight or core.quota.evicting) and s.lags() and now - s.rate_at > SILENT_MS:
         unload(core, b)
@@ -144,7 +144,9 @@ def _on_disk(m: Message) -> bool:
 
 
 def _shed(core: Core, stalled: list[Session], most: i64, now: i64) -> None:
-    """Disconnect until the rest fits. The last one is spared: a single message may be larger than the limit."""
+    """Disconnect clients until memory is within the limit. The last one is spared: a single message may exceed the
+    limit.
+    """
     tally = _Tally()
     sizes = [(s, int(tally.inflight(s) + tally.output(s))) for s in stalled]
     total = sum([size for _, size in sizes])

@@ -77,7 +77,7 @@ def close_recovered(core: Core, now: i64) -> None:
 
 
 def check(core: Core, now: i64) -> None:
-    """Once a second: close what was recovered, retry one gap, and end the alarm."""
+    """Close recovered gaps, retry one gap and clear the alarm; runs once a second."""
     errors = core.read_errors
     close_recovered(core, now)
     if errors.gapped:
@@ -100,7 +100,7 @@ def _retry_gap(core: Core) -> None:
 
 
 def recover(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> None:
-    """Append what a gap has yielded to its queue."""
+    """Append the messages recovered from a gap to their queue."""
     core.read_errors.recovering = False
     if disk_behind(core) or core.stopping:
         return

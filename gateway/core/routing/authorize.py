@@ -41,7 +41,9 @@ def connect_refusal(core: Core, p: Connect, proof: int, realm: int = DEFAULT_REA
 
 
 def may_change_realm(core: Core, s: Session, proof: int, realm: int, rights: Rights | None) -> bool:
-    """Keep a session from its owner's namesake in another password file, and its queue from a narrower ACL."""
+    """Tell whether a session may move to another realm: not to a same-named user of another password file, nor with its
+    queue to a narrower ACL.
+    """
     same_users = users_of(core.limits, s.realm) is users_of(core.limits, realm)
     if has_owner(core, s) and not same_users and not (proof == CERTIFICATE and s.proof == CERTIFICATE):
         return False
@@ -73,9 +75,10 @@ def has_owner(core: Core, s: Session) -> bool:
 
 
 def needs_proof(core: Core, s: Session) -> bool:
-    """Tell whether stating the session's user name is not enough.
+    """Tell whether a client must authenticate as the session's user, rather than only state the user name.
 
-    Without a recorded proof the rightful client may never have had one, unless the operator knows that user.
+    If no authentication is recorded, the rightful client may never have had credentials, unless the operator knows that
+    user.
     """
     if not has_owner(core, s):
         return False
@@ -84,7 +87,7 @@ def needs_proof(core: Core, s: Session) -> bool:
 
 
 def may_read_queue(core: Core, s: Session, rights: Rights) -> bool:
-    """Tell whether these rights cover the session's subscriptions and the messages that they queued."""
+    """Tell whether these permissions cover the session's subscriptions and the messages that they queued."""
     filters = plain_filters(core, s)
     denials: list[str] = []
     if s.owed():

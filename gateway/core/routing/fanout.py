@@ -109,7 +109,7 @@ def deliver_rest(core: Core, route: Route, m: Message, s: Session | None, now: i
 
 
 def lose(core: Core, route: Route, s: Session | None) -> None:
-    """Count a message that the store cannot take for each session that should have it from there."""
+    """Count a drop for each durable target of a message that the store cannot take."""
     for t in route.durable:
         o = t.owner
         if o is not None:
@@ -120,7 +120,7 @@ def lose(core: Core, route: Route, s: Session | None) -> None:
 
 
 def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i64) -> None:
-    """Deliver a message that has no publisher to pause. Once the store is overdrawn, durable queues lose it."""
+    """Deliver a message that has no publisher to pause. Once the store is over its quota, durable queues lose it."""
     if m.qos and overdrawn(core):
         lose(core, route, s)
         deliver_rest(core, route, m, s, now)
@@ -170,13 +170,17 @@ def qos0_blocked(s: Session) -> bool:
 
 
 def retain(core: Core, route: Route, m: Message) -> None:
-    """Retain a published message. The primary host's STATE is noted, and not retained while the gateway stands in."""
+    """Retain a published message. The primary host's STATE is recorded, but not retained while the gateway acts for
+    that host.
+    """
     if not (note_state(core, route, m) and core.limits.stands_in):
         store_retained(core, route, m)
 
 
 def note_state(core: Core, route: Route, m: Message) -> bool:
-    """Show the replay a message if it is the primary host's STATE, retained or not; return whether it is."""
+    """Pass a message to the Sparkplug replay if it is the primary host's STATE, retained or not; return
+    whether it is.
+    """
     topics = core.limits.host_topics
     if len(topics) == 0 or route.name not in topics:
         return False

@@ -72,9 +72,9 @@ def local_route(core: Core, topic: bytes) -> Route:
 
 
 def remote_route(core: Core, remote: Remote, topic: bytes) -> Route:
-    """Resolve a topic from an uplink's remote; the route is closed if no rule covers it.
+    """Resolve a topic from an uplink's remote; the route rejects messages if no rule covers it.
 
-    So is a topic with too many levels, since disconnecting would only cause a retransmission.
+    A topic with too many levels is rejected the same way, since disconnecting would only cause a retransmission.
     """
     name = check_topic_name(topic)
     local = remote.local(name)
@@ -102,7 +102,7 @@ def remote_route(core: Core, remote: Remote, topic: bytes) -> Route:
 
 
 def denied(core: Core, s: Session, route: Route) -> Route:
-    """Return a private, closed route for a client that may not publish on the topic."""
+    """Return an unshared route that rejects messages, for a client that may not publish on the topic."""
     core.log_lines.append(f"{s.client_id}: may not publish on {route.name}")
     own = Route(route.topic, route.name, route.generation)
     own.closed = True

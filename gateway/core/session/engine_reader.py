@@ -1,6 +1,7 @@
-"""APPLICATION sessions that read from an engine: queue its messages in memory and report each one settled.
+"""APPLICATION sessions that read from an external log engine: queue its messages in memory and report each one
+acknowledged or dropped.
 
-Unsettled messages are discarded on disconnect, since the engine still has them.
+Pending messages are discarded on disconnect, since the engine still has them.
 """
 
 from typing import Final
@@ -83,7 +84,7 @@ def ended(core: Core, s: Session) -> None:
 
 
 def withdraw(core: Core, s: Session) -> None:
-    """Discard the unsettled messages from the engine, which will redeliver them."""
+    """Discard the pending messages that came from the engine, which will redeliver them."""
     o = s.external
     if o is None or not o.waiting:
         return
@@ -117,7 +118,7 @@ def target_of(core: Core, s: Session, o: EngineReader, topic: bytes) -> Target |
 
 
 def deliver(core: Core, s: Session, arrived: list[Arrived], now: i64) -> None:
-    """Queue messages from the engine in order; those without a subscription are settled at once."""
+    """Queue messages from the engine in order; those without a subscription are acknowledged at once."""
     o = s.external
     if o is None:
         return

@@ -108,7 +108,9 @@ def client_id_refusal(core: Core, p: Connect) -> str:
 
 
 def keep_alive_refusal(core: Core, p: Connect) -> str:
-    """Before 5.0, a server cannot lower the keep alive. mosquitto refuses such a client with the same code."""
+    """Check for too long a keep alive, which a server cannot lower before 5.0. mosquitto refuses it with
+    the same code.
+    """
     most = core.limits.max_keep_alive_s
     if p.version == V5 or most == 0 or 0 < p.keep_alive <= most:
         return ""
@@ -409,7 +411,7 @@ def disconnect(core: Core, c: Channel, reason: int, now: i64, why: str = "") -> 
 
 
 def detach(core: Core, c: Channel, s: Session, clean: bool, now: i64, why: str = "connection lost") -> None:
-    """The session has no connection any more; ``why`` is for the log."""
+    """Detach the session from its connection; ``why`` is for the log."""
     if c.paused is not None:
         backpressure.connection_ended(core, c, s, c.paused, now)
     c.session = None

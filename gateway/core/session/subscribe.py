@@ -243,7 +243,9 @@ def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
 
 
 def hold_queue(c: Channel, now: i64) -> None:
-    """Let a client that was told Session Present 0 subscribe first: Telegraf hangs if messages precede its SUBACK."""
+    """Pause delivery after Session Present 0 until the client subscribes: Telegraf hangs if messages precede its
+    SUBACK.
+    """
     c.subscribe_by = now + SUBSCRIBE_MS
     c.full_window = c.window
     c.window = 0

@@ -26,7 +26,9 @@ def store_will(core: Core, s: Session, w: Will | None) -> None:
 
 
 def connection_ended(core: Core, s: Session, clean: bool, now: i64) -> None:
-    """After DISCONNECT 0x00 (``clean``) the will is dropped; else it is due after its delay or with the session."""
+    """Drop the will after DISCONNECT 0x00 (``clean``); otherwise schedule it for the end of its delay or of the
+    session.
+    """
     w = s.will
     if w is None:
         return
@@ -60,7 +62,7 @@ def due(core: Core, sid: int, now: i64) -> None:
 def publish_will(
     core: Core, client_id: str, w: Will, s: Session | None, now: i64, publisher: Identity | None = None
 ) -> None:
-    """Publication and removal of the pending will are one transaction. ``publisher`` defaults to the session's user."""
+    """Publish and remove the pending will in one transaction. ``publisher`` defaults to the session's user."""
     route = route_of(core, w.topic.decode())
     exempt = is_bridge_state(core, client_id, w.topic, w.payload, w.props)
     if route.closed or not (exempt or may_publish_now(core, client_id, publisher, route.name)):

@@ -63,7 +63,9 @@ def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -
 
 
 def store_backlog(core: Core, node: Node, now: i64) -> None:
-    """Store since when a node's backlog may be unfinished, so that a restart does not name it by the last birth."""
+    """Store since when a node's backlog may be unfinished, so that a restart does not resolve its aliases by the last
+    birth.
+    """
     backlog = node.backlog
     since: i64 = -1
     if not node.in_sequence and (node.reconnected or backlog.running or backlog.stored >= 0):
@@ -75,7 +77,9 @@ def store_backlog(core: Core, node: Node, now: i64) -> None:
 
 
 def make_room(core: Core, source: Source, cost: i64, now: i64) -> bool:
-    """Superseded births give way to one in force; the queues that need them have their own copies in the log."""
+    """Delete superseded births to make room for a current one; queues that need them have their own
+    copies in the log.
+    """
     usage = core.quota.births
     most = quota_shares.limit(core, quota.BIRTHS)
     superseded = core.nodes.superseded
@@ -139,7 +143,7 @@ def prune(core: Core, now: i64) -> None:
 
 
 def limit_payloads(core: Core) -> None:
-    """Free the payloads of superseded births beyond the limit, except those in force at the head of a queue."""
+    """Free the payloads of superseded births beyond the limit, except those that apply at the head of a queue."""
     end: i64 = core.log.next_seq
     heads = {(int(b.lowest(end)), int(b.unsent(end))) for b in all_backlogs(core) if b.count}
     total = 0

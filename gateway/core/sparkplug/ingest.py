@@ -135,7 +135,7 @@ def reset_duplicates(core: Core) -> None:
 
 
 def admits_command(core: Core, source: Source, payload: bytes) -> bool:
-    """Show the replay a command of the primary host, which may be a rebirth request.
+    """Pass a command of the primary host, which may be a rebirth request, to the Sparkplug replay.
 
     Return False, and count it as expired, if its aliases may not be those of the node's current births.
     """

@@ -157,7 +157,9 @@ def bd_seq_of_will(core: Core, c: Channel | None, node: Node) -> i64:
 
 
 def old_birth(core: Core, source: Source, seq: i64, time: i64, contested: bool, now: i64) -> i64:
-    """Let a late NBIRTH name the backlog that follows it. ``contested``: it could also be the current one."""
+    """Use a late NBIRTH for the aliases of the backlog that follows it. ``contested``: it could also be the current
+    birth.
+    """
     node = source.node
     backlog = node.backlog
     emit(core, OLD_BIRTH, node, source, now, time, node.birth_time)
@@ -171,7 +173,7 @@ def old_birth(core: Core, source: Source, seq: i64, time: i64, contested: bool, 
 
 
 def doubt(core: Core, source: Source, now: i64) -> None:
-    """Report, once, that only a new birth can settle which messages are live."""
+    """Report, once, that only a new birth can determine which messages are live."""
     if not source.node.in_doubt:
         source.node.in_doubt = True
         emit(core, DOUBT, source.node, source, now, 0, 0)
@@ -221,12 +223,14 @@ def follows_stored_birth(core: Core, node: Node, seq: i64, time: i64) -> bool:
 
 
 def is_ahead(node: Node, time: i64, now: i64) -> bool:
-    """Tell whether a message is dated later than the node's clock can be, unless that was set."""
+    """Tell whether a message's timestamp is later than the node's clock can be, unless the clock was adjusted."""
     return time > now + node.skew + JITTER_MS
 
 
 def continues_backlog(core: Core, c: Channel | None, source: Source, qos: i64, now: i64) -> bool:
-    """Judge a message that has the backlog's next seq. If that backlog proves to be live, it becomes the sequence."""
+    """Classify a message that has the backlog's next seq. If that backlog proves to be live, it becomes the current
+    sequence.
+    """
     node = source.node
     backlog = node.backlog
     time, seq = core.nodes.scan.timestamp, core.nodes.scan.seq
@@ -297,7 +301,7 @@ def on_expected(core: Core, source: Source, qos: i64, now: i64) -> i64:
 
 
 def in_order(node: Node, historical: bool, time: i64, now: i64) -> i64:
-    """Follow the node's clock, also backwards."""
+    """Record an in-order message and track the node's clock, even if it moves backwards."""
     if historical:
         return LATE
     if time > 0:

@@ -1,6 +1,7 @@
-"""Store a late message's origin for the streams, without changing the message that collectors share with them.
+"""Store a late message's origin (which births may apply to it) for the replay streams, without changing the message
+that collectors share with them.
 
-It takes the place of the streams' subscription identifiers in the log. A stream never connects, so no version sends it.
+The origin replaces the streams' subscription identifiers in the log. A stream never connects, so no version sends it.
 """
 
 from typing import Final

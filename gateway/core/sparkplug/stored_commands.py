@@ -19,7 +19,9 @@ FROM_KEY: Final = "commands.from"  # meta key: the commands below this log offse
 
 
 def begin_era(core: Core, meta: Mapping[str, int | str], era: str, now: i64) -> None:
-    """Call at start-up, before anything is sent. An empty ``era`` never equals the stored one."""
+    """Expire the stored commands if ``era`` (boot and database) has changed; an empty one always differs. Call at
+    start-up, before sending.
+    """
     first = meta.get(FROM_KEY)
     if era and meta.get(ERA_KEY) == era and isinstance(first, int):
         core.log.skip_to(first)

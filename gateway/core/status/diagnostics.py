@@ -129,7 +129,7 @@ def rate_of(s: Session, seen: ClientHistory | None, now: i64) -> float | None:
 
 
 def _shared_fields(row: SessionRow) -> Row:
-    """Take the fields that a keeper row has in common with a row of ``forebay sessions``."""
+    """Take the fields that a queue row ("keeper") has in common with a row of ``forebay sessions``."""
     same = ["client_id", "kind", "connected", "persistent", "inflight", "window", "max_bytes", "max_age_s"]
     return {**{key: row.get(key) for key in same}, "queued": row["queue_messages"], "queued_bytes": row["queue_bytes"]}
 

@@ -23,7 +23,7 @@ CLIENT_ID_CHARS_MAX: Final = 16_000  # a longer one may not fit into a topic
 
 
 def status(core: Core, now: i64, brief: bool = False) -> CoreStatus:
-    """``brief`` leaves the figures that need a pass over all sessions at 0."""
+    """Return the broker's status. With ``brief``, figures that need a pass over all sessions are 0."""
     ledger = core.ledger
     messages = 0
     size = 0
@@ -124,7 +124,7 @@ def group_bytes(b: Backlog) -> int:
 
 
 def waiting_bytes(queues: list[Backlog], sent: list[Delivery]) -> int:
-    """A queue's bytes are an estimate once it has lost records of unknown size, and may be too low."""
+    """Return the unsent bytes of these queues. After a loss of records of unknown size, the value may be too low."""
     return max(0, sum([int(b.bytes) for b in queues]) - sum([int(d.message.size) for d in sent]))
 
 
@@ -147,7 +147,7 @@ def rank_rows(core: Core, s: Session) -> list[PriorityRow]:
 
 
 def oldest(core: Core, now: i64) -> int:
-    """Age in ms of the oldest segment that somebody still needs."""
+    """Return the age in ms of the oldest segment that a queue still needs."""
     for segment in core.log.segments.values():
         return max(0, now - segment.since)
     return 0
@@ -327,5 +327,5 @@ def sys_values(core: Core, version: str, now: i64) -> dict[str, str]:
 
 
 def level(client_id: str) -> str:
-    """A client id as one topic level."""
+    """Escape a client id for use as one topic level."""
     return client_id.replace("/", "%2F").replace("+", "%2B").replace("#", "%23")

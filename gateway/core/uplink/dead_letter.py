@@ -113,7 +113,7 @@ def copy_to_topic(core: Core, uplink: Uplink, m: Message, why: str, now: i64) ->
 
 
 def original_of(source: Session, copy: Message) -> Message | None:
-    """Undo what made a message a dead letter of this session; None if it is none."""
+    """Recover the original message from a dead letter of this session; None if the message is not one."""
     uplink = source.uplink
     topic = copy.topic
     at = copy.props.rfind(encode_pair(WHY, b"")[:-2])
@@ -126,7 +126,7 @@ def original_of(source: Session, copy: Message) -> Message | None:
 
 
 def settle_copied(core: Core, now: i64) -> None:
-    """Settle the originals whose copies are durable."""
+    """Remove the originals whose dead-letter copies are durable from their queues."""
     waiting: list[DeadLetter] = []
     for one in core.uplinks.copying:
         assert one.copy is not None
@@ -138,7 +138,7 @@ def settle_copied(core: Core, now: i64) -> None:
 
 
 def end(core: Core, one: DeadLetter, now: i64) -> None:
-    """Settle the original and count it as dropped by its session."""
+    """Remove the original from its queue and count it as dropped by its session."""
     s = one.session
     d = one.delivery
     b = d.backlog

@@ -1,4 +1,4 @@
-"""Leave a working connection in good order once its replacement has a CONNACK and has answered a PINGREQ.
+"""Close a working uplink connection gracefully once its replacement has a CONNACK and has answered a PINGREQ.
 
 The replacement is not read meanwhile. If both lead to one broker, that broker has closed the old connection already,
 so the UNSUBSCRIBE sent here cannot touch the shared session.
@@ -21,7 +21,9 @@ EARLY_MAX: Final = 32  # packets, which prove as much as the PINGRESP
 
 
 def on_early(core: Core, c: Channel, remote: Remote, p: Packet, now: i64) -> None:
-    """Keep a packet that follows the replacement's CONNACK, and begin once that connection has proved to work."""
+    """Buffer a packet that follows the replacement's CONNACK, and start the handover once that connection has proved to
+    work.
+    """
     remote.early.append(p)
     old = core.uplinks.calls.get(remote.login.uplink)
     if sum(one.type == PINGRESP for one in remote.early) >= remote.pings or len(remote.early) >= EARLY_MAX:
@@ -31,7 +33,7 @@ def on_early(core: Core, c: Channel, remote: Remote, p: Packet, now: i64) -> Non
 
 
 def begin(core: Core, c: Channel, s: Session, remote: Remote, successor: Remote, now: i64) -> None:
-    """Send no further messages, and end the subscriptions that the successor's login names."""
+    """Stop sending messages, and unsubscribe from the filters named in the replacement connection's login."""
     keep_alive_ms: i64 = successor.login.keep_alive_s * 1000
     leaving = Leaving(now, now + min(LONGEST_MS, keep_alive_ms or LONGEST_MS))
     remote.leaving = leaving
@@ -53,7 +55,7 @@ def is_idle(c: Channel, s: Session) -> bool:
 
 
 def is_done(c: Channel, s: Session, remote: Remote, leaving: Leaving) -> bool:
-    """A round trip without any message shows that the remote's queue is empty."""
+    """Tell whether the remote's queue is empty, as shown by a round trip without any message."""
     quiet = remote.pongs >= leaving.ping and remote.progress.received == leaving.received
     leaving.done = quiet and not remote.unsubscribing and is_idle(c, s)
     return leaving.done

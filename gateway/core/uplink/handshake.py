@@ -126,7 +126,7 @@ def connect_packet(uplink: Uplink, login: Login, limits: Limits, origin: str, cl
 
 
 def on_connack(core: Core, c: Channel, remote: Remote, p: Packet, now: i64) -> None:
-    """Handle a packet on a connection that does not carry the session yet. Raises PacketError."""
+    """Handle a packet on a connection that is not attached to the session yet. Raises PacketError."""
     if remote.connack is not None:
         handover.on_early(core, c, remote, p, now)
         return
@@ -160,7 +160,7 @@ def on_connack(core: Core, c: Channel, remote: Remote, p: Packet, now: i64) -> N
 
 
 def accept(core: Core, c: Channel, s: Session, remote: Remote, p: Connack, proven: bool, now: i64) -> None:
-    """Carry the session on this connection, at once or when the previous one has ended."""
+    """Attach the session to this connection, at once or when the previous one has ended."""
     remote.probed = None
     remote_session.answered(core, s, remote, p.session_present, proven, now)
     old = s.client
@@ -174,7 +174,7 @@ def accept(core: Core, c: Channel, s: Session, remote: Remote, p: Connack, prove
 
 
 def start(core: Core, c: Channel, s: Session, remote: Remote, p: Connack, now: i64) -> None:
-    """Carry the session on an accepted connection."""
+    """Start using an accepted connection for the uplink's session."""
     name = remote.login.uplink
     if core.uplinks.standby.get(name) is c:
         core.uplinks.calls[name] = core.uplinks.standby.pop(name)
@@ -388,7 +388,7 @@ def check(core: Core, now: i64) -> None:
 
 
 def resend_retained(core: Core, s: Session, remote: Remote, now: i64) -> None:
-    """Queue the retained messages again for a remote that has lost its state, once no message is under suspicion."""
+    """Queue the retained messages again for a remote that has lost its state, once no poison message is suspected."""
     p = remote.progress
     if p.resend_retained and not p.isolating and remote.window:
         p.resend_retained = False

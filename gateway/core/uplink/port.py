@@ -63,7 +63,7 @@ class UplinkPort:
         return found
 
     def rename(self, old: str, new: str, now: int) -> None:
-        """Give an uplink's queue and dead letters to a name that has none; call just before configure()."""
+        """Move an uplink's queue and dead letters to an unused name; call just before configure()."""
         handshake.close_all(self._core, old, "renamed", now)
         queues.rename(self._core, SESSION_PREFIX, old, new, now)
         queues.rename(self._core, DEAD_PREFIX, old, new, now)
@@ -83,7 +83,7 @@ class UplinkPort:
         return handshake.dial(core, link, peer, s, login, now)
 
     def close(self, name: str, now: int) -> None:
-        """End its connection, if there is one; the remote publishes the will (status "0")."""
+        """Close the uplink's connection, if there is one; the remote publishes the will (status "0")."""
         handshake.close_all(self._core, name, "closed by this gateway", now)
 
     def abandon(self, name: str, now: int) -> None:
@@ -91,9 +91,9 @@ class UplinkPort:
         handshake.close_standby(self._core, name, now)
 
     def beat(self, name: str, data: bytes, now: int) -> bool:
-        """Publish ``data`` at QoS 0 on the remote's heartbeat topic; BEAT is the event of its return.
+        """Publish ``data`` at QoS 0 on the remote's heartbeat topic; a BEAT event reports its return.
 
-        False when it is not connected, has no such topic, or withholds the heartbeat for now.
+        Return False if the uplink is not connected, has no such topic, or withholds the heartbeat for now.
         """
         c = self._core.uplinks.calls.get(name)
         if c is None or c.remote is None or not c.connected or c.closing or not c.remote.login.beat_topic:
@@ -186,7 +186,7 @@ def set_up(core: Core, uplink: Uplink, now: i64) -> None:
 
 
 def retire(core: Core, s: Session, now: i64) -> None:
-    """Retire an uplink that is no longer configured."""
+    """Stop an uplink that is no longer configured."""
     name = s.client_id[len(SESSION_PREFIX) :]
     handshake.close_all(core, name, "no longer configured", now)
     s.uplink = None

@@ -41,7 +41,9 @@ def known(core: Core, s: Session, login: Login) -> RemoteSessions:
 
 
 def connecting(core: Core, s: Session, remote: Remote, now: i64) -> bool:
-    """Doubt the session until the CONNACK. Return True if that must be on disk before the CONNECT is sent."""
+    """Treat the remote session as uncertain until the CONNACK. Return True if that must be on disk before the CONNECT
+    is sent.
+    """
     sessions = known(core, s, remote.login)
     login = remote.login
     address = address_of(login)

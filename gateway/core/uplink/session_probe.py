@@ -1,4 +1,4 @@
-"""Tell a remote session that the uplink has used from an empty one that an unanswered CONNECT has left.
+"""Distinguish a remote session that the uplink has used from an empty one left by an unanswered CONNECT.
 
 Both give Session Present 1, but only the first has subscriptions. So the uplink publishes a heartbeat before it
 subscribes, and any message that arrives is the proof.
@@ -21,7 +21,9 @@ PINGS: Final = 2  # that are answered without a message, for an empty session
 
 
 def is_needed(core: Core, s: Session, remote: Remote) -> bool:
-    """Tell whether the probe can decide a doubt. A bridge does not get its own messages back."""
+    """Tell whether the probe can identify an uncertain remote session. A bridge connection does not get its own
+    messages back.
+    """
     login = remote.login
     sessions = remote_session.known(core, s, login)
     address = remote_session.address_of(login)

@@ -22,7 +22,7 @@ TRIAL_ENDS: Final = 3  # in a row, for a verdict; one less if the remote gives a
 
 
 def begin(core: Core, c: Channel, s: Session, remote: Remote, now: i64) -> None:
-    """Subscribe and publish the status on a new connection, or withhold what may end it."""
+    """Subscribe and publish the status on a new connection, withholding whatever may make the remote disconnect."""
     login = remote.login
     p = remote.progress
     remote.sent_own_at = now
@@ -42,7 +42,7 @@ def publish_status(core: Core, c: Channel, remote: Remote) -> None:
 
 
 def send_heartbeat(core: Core, c: Channel, remote: Remote, data: bytes) -> bool:
-    """Return False if the heartbeat is withheld; the last one is sent on release."""
+    """Send the heartbeat, or return False if it is withheld; the latest one is sent when withholding ends."""
     if HEARTBEAT in remote.withheld:
         remote.withheld_beat = data
         return False

@@ -131,7 +131,7 @@ def delete_upload(gateway: Gateway, name: str) -> dict[str, Any]:
 
 
 def _require_usable(gateway: Gateway, path: Path, text: str) -> None:
-    """Keep a trust file that the listeners use from being replaced by one that admits nobody."""
+    """Refuse to replace a CA or CRL file that the listeners use with one that would reject all clients."""
     try:
         used = {"tls.client_ca": gateway.settings.tls_client_ca, "tls.crl": gateway.settings.tls_crl}
     except SettingsError:

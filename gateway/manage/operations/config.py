@@ -99,7 +99,7 @@ def dismiss(gateway: Gateway) -> dict[str, Any]:
 
 
 def entry_of(name: str) -> Entry:
-    """Raises UsageError for an unknown setting."""
+    """Look up a setting by name. Raises UsageError if it is unknown."""
     if name not in TABLE:
         near = difflib.get_close_matches(name, TABLE, 1, 0.5)
         raise UsageError(f"{name} is not a setting" + (f"; did you mean {near[0]}?" if near else ""))

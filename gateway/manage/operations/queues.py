@@ -45,12 +45,12 @@ def requeue(gateway: Gateway, client_id: str, positions: list[int] | None = None
 
 
 def _edited(gateway: Gateway, command: str, client_id: str, positions: list[int] | None) -> int:
-    """Start an edit and wait for its end."""
+    """Start a queue edit and wait until it finishes."""
     return finish_edit(gateway, client_id, gateway.ask(command, client_id=client_id, positions=positions))
 
 
 def finish_edit(gateway: Gateway, client_id: str, state: dict[str, Any]) -> int:
-    """Wait for the end of an edit that is in this state; return the number of messages."""
+    """Given a queue edit's current state, wait until it finishes, and return the number of messages."""
     deadline = time.monotonic() + EDIT_TIMEOUT_S
     while not state["done"]:
         if time.monotonic() > deadline:

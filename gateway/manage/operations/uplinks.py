@@ -119,7 +119,7 @@ def _move(gateway: Gateway, orphan: dict[str, Any], to: str) -> int:
 
 
 def _orphan(gateway: Gateway, name: str) -> dict[str, Any] | None:
-    """Return the row of the backlog that a former uplink of this name has left."""
+    """Return the status row of the backlog left by a removed uplink with this name."""
     try:
         rows = gateway.ask("uplinks")
     except (NoBrokerError, RefusedError):
@@ -159,7 +159,7 @@ def test(gateway: Gateway, name: str, topics: list[str] | None = None) -> list[d
 
 
 def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
-    """Raises UsageError when there is none."""
+    """Return the uplink with this name. Raises UsageError if there is none."""
     for row in uplinks:
         if row.name == name:
             return row
@@ -207,7 +207,9 @@ def _refuse_stopped_replay(gateway: Gateway, name: str, otherwise: str) -> None:
 
 
 def _client_id(gateway: Gateway, row: UplinkRow) -> tuple[str, bool]:
-    """Return the test's client id, and whether it is the uplink's. An extended id gets its ACLs without a takeover."""
+    """Return the test's client id, and whether it is the uplink's own. A suffixed id keeps the uplink's ACLs without a
+    takeover.
+    """
     try:
         rows = gateway.ask("uplinks")
     except (NoBrokerError, RefusedError):

@@ -56,7 +56,9 @@ class Observed(NamedTuple):
 
 @final
 class Conditions:
-    """``active`` has the text of each alarm, and ``dropped`` the drops that are known; both outlive a restart."""
+    """The alarm state. ``active`` has each alarm's text, and ``dropped`` the drop counts already seen; both survive a
+    restart.
+    """
 
     def __init__(self, active: dict[Key, str], dropped: dict[str, int] | None, now: int) -> None:
         self.active = active
@@ -66,7 +68,7 @@ class Conditions:
         self._started: int | None = now  # until the first update
 
     def update(self, seen: Observed, settings: AlarmSettings, now: int) -> list[tuple[Key, bool, str]]:
-        """Return what has changed: the alarm, whether it is active, and a text for a person."""
+        """Return each change: the alarm, whether it is active, and a readable text."""
         true = dict([*self._buffers(seen, settings), *self._faults(seen.status), *self._offline(seen, settings, now)])
         true |= dict(self._uplinks(seen.status, settings))
         changes = [(key, True, text) for key, text in true.items() if key not in self.active]
@@ -136,7 +138,7 @@ class Conditions:
                 yield key, f"the {kind} {key.subject} has been offline for at least {span(max(now - since, after_ms))}"
 
     def _uplinks(self, status: Status, settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
-        """Only progress ends the offline alarm: neither a pause nor a restart does."""
+        """Yield the uplink alarms. Only progress ends the offline alarm; a pause or a restart does not."""
         after_s = settings.alarms_offline_after
         for row in status["uplinks"]:
             name = row["name"]

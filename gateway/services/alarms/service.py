@@ -126,7 +126,10 @@ class Alarms(Service):
         self._changed.set()
 
     async def _deliver(self) -> None:
-        """Post the notices in order, each until it is accepted. Between them, keep the webhook's files read."""
+        """Post the notices in order, retrying each until it is accepted.
+
+        Between notices, preload the webhook's files.
+        """
         wait_s = RETRY_S
         while True:
             self._due.clear()

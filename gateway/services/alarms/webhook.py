@@ -32,7 +32,7 @@ class _NoRedirects(urllib.request.HTTPRedirectHandler):
 
 @final
 class _File(Generic[T]):
-    """Read for each notice. It may be on the failed disk that the notice is about: its last content counts then."""
+    """A file that is reread for each notice. If its disk has failed, the last content read is used."""
 
     def __init__(self, read: Callable[[Path], T]) -> None:
         self._read = read
@@ -51,7 +51,7 @@ class _File(Generic[T]):
 
 @final
 class Webhook:
-    """Its methods block, and return what went wrong, or ""."""
+    """The alarm webhook. Its methods block, and return an error text or ""."""
 
     def __init__(self) -> None:
         self._url, self._ca = _File(_read_url), _File(trusting)
@@ -94,7 +94,7 @@ class Webhook:
 
 
 def _read_url(path: Path) -> str:
-    """Raises ValueError."""
+    """Parse a block map. Raises ValueError."""
     try:
         with path.open("rb") as file:
             url = decode(file.read(_FILE_BYTES_MAX)).content.strip()

@@ -20,7 +20,7 @@ _encode: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), all
 
 
 class Shape(NamedTuple):
-    """``levels_max``: of a topic, 0 = any number."""
+    """The layout of decoded messages. ``levels_max`` limits the levels of a topic; 0 = unlimited."""
 
     prefix: str
     per_metric: bool
@@ -34,7 +34,9 @@ class Output(NamedTuple):
 
 
 class Result(NamedTuple):
-    """``fault`` says why all or part of the message is missing. ``unnamed``: a node that should send its births."""
+    """A decoding result. ``fault`` says why all or part of the message is missing. ``unnamed`` is a node that needs a
+    rebirth.
+    """
 
     outputs: list[Output]
     fault: str = ""
@@ -44,7 +46,9 @@ class Result(NamedTuple):
 
 @final
 class Decoder:
-    """``births`` returns the stored births up to a message, in order, so the caches may be forgotten at any time."""
+    """Decodes Sparkplug messages. ``births`` returns the stored births up to a message, in order, so caches may be
+    dropped at any time.
+    """
 
     def __init__(self, shape: Shape, births: Callable[[Topic, int], list[Record]]) -> None:
         self.shape = shape

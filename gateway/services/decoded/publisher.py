@@ -137,7 +137,9 @@ class Decoding:
         self._waits = False
 
     def _take(self, record: Record) -> int:
-        """Decode and publish a message, and return the amount of work. One from before a restart only yields names."""
+        """Decode and publish a message, and return the amount of work. One published before a restart only updates
+        metric names.
+        """
         try:
             result = self._decoder.decode(record)
         except Exception as e:  # one message must not block all others

@@ -1,4 +1,4 @@
-"""Switch the decoded topics on and off, and remove what they leave behind."""
+"""Switch the decoded topics on and off, and remove their leftover state."""
 
 from typing import final
 

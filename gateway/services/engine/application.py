@@ -140,7 +140,7 @@ class Application:
         return self._connected
 
     def _missing(self, before: Sequence[str]) -> bool:
-        """Return whether it has yet to restore subscriptions that it had on another gateway."""
+        """Return whether the application has yet to restore subscriptions that it had on another gateway."""
         return any(one not in self._filters for one in before)
 
     async def close(self) -> None:

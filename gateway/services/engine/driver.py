@@ -265,7 +265,10 @@ class Driver:
             self._witness_due = number
 
     async def _find_witness(self, head: int) -> None:
-        """Send later records ahead, in order, until one is stored. Pause if none is."""
+        """Send later records ahead, in order, until one is stored and proves that the engine works.
+
+        Pause if none is.
+        """
         for _ in range(WITNESSES_MAX):
             witness = self._witness() or await self._await_witness()
             if witness is None:
@@ -286,7 +289,7 @@ class Driver:
         return None
 
     async def _await_witness(self) -> Queued | None:
-        """Wait for more of the backlog, or for new traffic."""
+        """Wait for a record to send ahead as a test, from the backlog or from new traffic."""
         self._tries += 1
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._pause_s()):

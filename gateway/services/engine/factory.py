@@ -16,7 +16,7 @@ IDENTITY: Final = "engine-identity"  # in the data folder
 
 
 def make(settings: Settings, lost: Callable[[], None]) -> Engine:
-    """``lost`` is called when its connection ends. Raises EngineRefused with one line."""
+    """Create the engine. ``lost`` is called when its connection ends. Raises EngineRefused with a one-line message."""
     name = settings.application_log_engine
     try:
         return _kafka(settings) if name == "kafka" else _nats(settings, lost)

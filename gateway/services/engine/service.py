@@ -1,4 +1,4 @@
-"""Start the configured engine. While it is held or cannot be created, its messages queue locally."""
+"""Start the configured engine. While it is suspended or cannot be created, its messages queue locally."""
 
 from typing import Final, final
 

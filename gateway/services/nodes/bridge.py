@@ -26,7 +26,10 @@ class BridgeError(Exception):
 
 @final
 class Bridge:
-    """All methods run on the event loop; ``now`` is gateway time in ms."""
+    """Tracks Sparkplug nodes and requests rebirths.
+
+    All methods run on the event loop; ``now`` is monotonic time in ms.
+    """
 
     def __init__(self, port: BridgePort, rows: Iterable[tuple[str, bytes]], alive_ms: int) -> None:
         found = [(key, data) for key, data in rows if key.startswith((KEY, HOST_KEY))]
@@ -142,7 +145,7 @@ class Bridge:
         }
 
     def want_birth(self, key: str) -> None:
-        """Ask a node for a rebirth when its backoff and the budget allow it."""
+        """Ask a node for a rebirth when its backoff and the rate limit allow it."""
         node = self._port.node(key)
         if node is not None:
             self._rebirths.want(node)

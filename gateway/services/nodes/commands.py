@@ -16,7 +16,7 @@ class WriteError(Exception):
 
 
 def write(node: Node, name: object, datatype: object, value: object, utc_ms: int) -> bytes:
-    """The payload of an NCMD: by alias where the birth gave the metric one, else by name
+    """Build an NCMD payload: by alias if the birth gave the metric one, else by name
     [tck-id-payloads-alias-data-cmd-requirement].
 
     Raises WriteError, also when the birth has no such metric.

@@ -6,7 +6,7 @@ MARK: Final = b"SPBV1.0_COMPRESSED"
 
 
 def inflated(data: bytes) -> bytes:
-    """Return the wrapped payload, or ``data`` if there is none. Raises PayloadError."""
+    """Return the decompressed payload, or ``data`` if it is not compressed. Raises PayloadError."""
     if MARK not in data:
         return data
     from sparkplug._codec.compression import uncompressed

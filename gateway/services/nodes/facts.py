@@ -21,7 +21,7 @@ class LossWindow:
 
 @dataclass(slots=True)
 class NodeFacts:
-    """The facts of one edge node and its devices. A value not yet seen is None; counters only increase."""
+    """The observations about one edge node and its devices. A value not yet seen is None; counters only increase."""
 
     node: str  # "group/edge node"
     client_id: str = ""  # of the last connection that published for it
@@ -61,14 +61,14 @@ class NodeFacts:
         return [sum(self.qos[name][qos] for name in DATA if name in self.qos) for qos in (0, 1, 2)]
 
     def upgrade_failed(self) -> bool:
-        """Tell whether data has come only at QoS 0 since an upgrade was written to the node."""
+        """Tell whether data has arrived only at QoS 0 since the node was commanded to raise its QoS."""
         since = _since(self.data_counts(), self.upgrade_written) if self.upgrade_written else [0]
         return since[0] > 0 and not any(since[1:])
 
     def data_qos(self) -> int | None:
         """Return the lowest QoS of NDATA and DDATA since ``mark``, or overall if none arrived since.
 
-        What an outage on the way to the gateway costs depends on it. None when no data came yet.
+        It determines what is lost in an outage between the node and the gateway. None if no data has arrived yet.
         """
         now = _lowest([_since(self.qos[name], self.since.get(name)) for name in DATA if name in self.qos])
         return now if now is not None else _lowest([self.qos[name] for name in DATA if name in self.qos])

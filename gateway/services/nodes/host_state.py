@@ -15,7 +15,7 @@ KEY: Final = "host"  # the row with the id that was used last
 
 @final
 class HostState:
-    """``known`` is the host id before this start, or ""."""
+    """Publishes the gateway's own STATE. ``known`` is the host id before this start, or ""."""
 
     def __init__(self, port: BridgePort, known: str) -> None:
         self._port = port

@@ -26,7 +26,9 @@ class _BirthMetrics:
 
 @final
 class Names:
-    """Must be given every message in arrival order, including the gateway's birth certificates."""
+    """Resolves metric aliases. It must be given every message in arrival order, including the gateway's birth
+    certificates.
+    """
 
     def __init__(self) -> None:
         self._births: dict[tuple[str, str | None], _BirthMetrics] = {}

@@ -35,7 +35,8 @@ Counts = dict[str, dict[str, list[int]]]  # device ("" = the node) -> message ty
 
 @final
 class Observed:
-    """One node. ``away``: since when and why its data is not received; None while connected or after a clean exit.
+    """The observed state of one node. ``away``: since when and why its data is not received; None while connected or
+    after a clean exit.
 
     ``gap``: the start, end and size of a sequence gap that may still be filled.
     """
@@ -207,7 +208,7 @@ class Observer:
         self.changed.add(node.key)
 
     def asked(self, key: str) -> None:
-        """The node was asked for a rebirth."""
+        """Record that the node was asked for a rebirth."""
         self.of(key).facts.rebirths_asked += 1
         self.changed.add(key)
 
@@ -246,7 +247,7 @@ class Observer:
         return stored.as_row()
 
     def counted(self, node: Node) -> bool:
-        """Whether messages came since the node was stored last."""
+        """Return whether messages arrived since the node was last stored."""
         return self.of(node.key).total != _total(node)
 
     def report(self, node: Node) -> NodeRow:

@@ -52,7 +52,9 @@ class _Gap:
 
 @final
 class RebirthScheduler:
-    """``reorder_ms``: how long a message may be missing. At most ``per_minute`` requests for all nodes; 0 = none."""
+    """Schedules rebirth requests. ``reorder_ms``: how long a message may be missing. At most ``per_minute`` requests
+    for all nodes; 0 = none.
+    """
 
     def __init__(self, port: BridgePort, observer: Observer) -> None:
         self.reorder_ms = 2000
@@ -74,7 +76,7 @@ class RebirthScheduler:
             self._rebirths = Rebirths(_BURST, every_ms)
 
     def event(self, event: Event, now: int) -> None:
-        """Handle a node event; ``now`` is gateway time in ms."""
+        """Handle a node event; ``now`` is monotonic time in ms."""
         key, kind = event.node.key, event.kind
         if kind == GAP:
             hole = self._holes.get(key)

@@ -25,7 +25,7 @@ def prefix_of(name: str) -> str:
 
 @final
 class Checkpoints:
-    """``head``: the offset up to which the caches are on disk."""
+    """Stores a replay's state. ``head`` is the offset up to which the caches are on disk."""
 
     def __init__(self, turn: Turn, name: str, replay: Replay) -> None:
         self.head = 0
@@ -59,7 +59,7 @@ class Checkpoints:
         return warnings
 
     def next_bd_seq(self, id: NodeId) -> int:
-        """Take a node's next bdSeq. It is on disk once ``stored`` says so."""
+        """Allocate a node's next bdSeq. It is on disk once ``stored`` confirms it."""
         bd_seq = self._bd_seqs[id] = (self._bd_seqs.get(id, -1) + 1) % SEQ_COUNT
         self._keep(f"bdSeq {id}", b"%d" % bd_seq)
         self._turn.router.streams.hurry(self._turn.now())
@@ -70,7 +70,7 @@ class Checkpoints:
         return self._turn.router.streams.is_stored(f"{self._prefix}bdSeq {id}")
 
     def changed(self, node: NodeReplay, after: int, now: int) -> None:
-        """Note that a node has taken messages after this offset."""
+        """Note that a node's state has changed through messages after this offset."""
         if node not in self._unsaved:
             wait_ms = min(self.interval_ms + len(self._rows.get(f"node {node.id}", b"")), INTERVAL_MS_MAX)
             self._unsaved[node] = (after, now + wait_ms)

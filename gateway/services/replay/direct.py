@@ -23,7 +23,9 @@ _PACKET_MARGIN: Final = 32  # for MQTT 5 properties
 
 @final
 class Direct:
-    """While the replay is ``paused`` or the disk fails, the host gets the nodes' messages as they are published."""
+    """A directly connected primary host. While the replay is ``paused`` or the disk fails, it gets the nodes' messages
+    as they are published.
+    """
 
     def __init__(self, pump: Pump, host_id: str, stand_in: bool) -> None:
         self.host_id = host_id
@@ -50,7 +52,7 @@ class Direct:
 
     @property
     def online(self) -> bool:
-        """Whether the host is connected, and says that it is online."""
+        """Whether the host is connected and its STATE is online."""
         return self._host.online
 
     def look(self) -> None:

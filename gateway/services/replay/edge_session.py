@@ -21,7 +21,7 @@ STORE_WAIT_S: Final = 2.0  # for the bdSeq to reach a failing disk
 
 
 class SessionOwner(Protocol):
-    """What a session needs of its uplink. ``upstream.Upstream`` implements it."""
+    """The interface that a session needs from its uplink. ``upstream.Upstream`` implements it."""
 
     pump: Pump
     context: Context
@@ -43,7 +43,7 @@ class SessionOwner(Protocol):
 
 @final
 class EdgeSession:
-    """It runs from its creation until ``SessionOwner.ended`` is called."""
+    """One edge node's upstream session. It runs from its creation until ``SessionOwner.ended`` is called."""
 
     def __init__(self, upstream: SessionOwner, node: NodeReplay, bd_seq: int) -> None:
         self.node = node
@@ -161,7 +161,7 @@ class EdgeSession:
             self._upstream.pump.wake(self.node)
 
     def _finish(self) -> None:
-        """Publish the node's death, and disconnect when the broker has confirmed all that went before."""
+        """Publish the node's death, and disconnect when the broker has confirmed all earlier messages."""
         if self._asking:
             return
         self._leaving = True

@@ -15,14 +15,14 @@ class Forecast:
         self._samples: deque[tuple[int, int]] = deque()
 
     def note(self, backlog: int, now: int) -> None:
-        """``backlog`` is 0 while nothing is being replayed."""
+        """Record a sample of the backlog. ``backlog`` is 0 while nothing is being replayed."""
         while self._samples and (not backlog or now - self._samples[0][0] > SPAN_MS):
             self._samples.popleft()
         if backlog:
             self._samples.append((now, backlog))
 
     def seconds_left(self) -> int | None:
-        """Return None if it is too early to tell, or the backlog is not shrinking."""
+        """Estimate the seconds until the backlog is empty; None if there are too few samples or it is not shrinking."""
         if not self._samples:
             return None
         (began, before), (now, backlog) = self._samples[0], self._samples[-1]

@@ -7,7 +7,8 @@ from sparkplug import state
 
 @final
 class HostView:
-    """The primary host as one connection sees it. Without a ``topic``, there is none, which counts as online.
+    """The primary host's state as seen on one connection. Without a ``topic`` there is no primary host, which counts as
+    online.
 
     ``ignored`` explains the last STATE if it was ignored. An online host is then ``in_doubt``: it may have left.
     """
@@ -23,7 +24,7 @@ class HostView:
 
     @property
     def offline(self) -> bool:
-        """Whether it is known to be offline, and not just unheard of."""
+        """Whether the host is known to be offline, rather than of unknown state."""
         return self.state is not None and not self.state.online
 
     @property
@@ -31,7 +32,7 @@ class HostView:
         return self.online and bool(self.ignored)
 
     def update(self, payload: bytes) -> bool:
-        """Take a STATE; return True if the host's session has ended, or may have."""
+        """Handle a STATE message; return True if the host's session has ended, or may have."""
         try:
             said = state.decode(payload, legacy=True)
         except state.StateError as e:

@@ -34,7 +34,8 @@ def view_of(sparkplug: SparkplugRow) -> HostView:
 
 @final
 class HostWatch:
-    """``lost(host_lost)`` is called when all sessions must end, and ``seen(time)`` when the host was online then.
+    """Follows the primary host. ``lost(host_lost)`` is called when all sessions must end, and ``seen(time)`` when the
+    host was online at that time.
 
     ``found(away_ms)`` is called when the host is available, after a time in which nothing was known about it.
     """
@@ -76,7 +77,7 @@ class HostWatch:
         return await dial(self._row, remote, shared=self._tls)
 
     def connect_packet(self, suffix: str, will: Will | None) -> Connect:
-        """Raises DialError."""
+        """Build the CONNECT packet with this client id suffix and will. Raises DialError."""
         row = self._row
         user, password = (row.user, password_of(row)) if row.user else (None, None)
         properties = Properties() if row.version == V5 else None

@@ -1,7 +1,7 @@
 """A clean MQTT session that publishes at QoS 0 and confirms by ping.
 
-A broker answers PINGREQ only after it has read everything before it. Unlike the general client, this one writes
-whole batches, and takes the connections of the uplink's dialler.
+A broker answers PINGREQ only after it has read everything before it. Unlike the general client, this one writes whole
+batches, and uses connections opened by the uplink's connection code.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ class Ping(NamedTuple):
 
 @final
 class Link(asyncio.Protocol):
-    """``now`` returns monotonic ms. ``on_message`` gets the topic, payload and retain flag.
+    """A QoS 0 MQTT session. ``now`` returns monotonic ms. ``on_message`` gets the topic, payload and retain flag.
 
     ``closed`` is resolved with the reason. ``fresh_at``: whatever arrives now was sent by the broker after this time.
     """
@@ -99,7 +99,7 @@ class Link(asyncio.Protocol):
 
     @property
     def buffered(self) -> int:
-        """The bytes that the socket has not taken yet."""
+        """The number of bytes not yet written to the socket."""
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
     @property

@@ -1,4 +1,6 @@
-"""Publish a primary host's STATE for the local edge nodes: as it is at an uplink's broker, or standing in for it."""
+"""Publish a primary host's STATE for the local edge nodes, either mirrored from an uplink's broker or on the host's
+behalf.
+"""
 
 from typing import final
 
@@ -18,7 +20,7 @@ class LocalState:
         return list(self._said)
 
     def say(self, host: str, online: bool, timestamp: int) -> None:
-        """Publish a changed STATE for Sparkplug 3.0 and 2.2. Nodes ignore a timestamp that goes back."""
+        """Publish a changed STATE for Sparkplug 3.0 and 2.2. Nodes ignore a timestamp older than the previous one."""
         if self._said.get(host) is online:
             return
         self._said[host] = online

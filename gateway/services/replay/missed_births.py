@@ -1,6 +1,6 @@
 """Recover births that a replay's stream has lost, from the gateway's own store of births.
 
-Without this, the data after a dropped birth would be named by the birth before it.
+Without this, aliases in the data after a dropped birth would be resolved with the previous birth.
 """
 
 from collections import deque
@@ -19,7 +19,9 @@ class MissedBirths:
         self._expected: deque[Record] = deque()
 
     def expect(self, nodes: Iterable[Node]) -> None:
-        """Look out for the stored births after the live cursor. Call it when the stream may have lost messages."""
+        """Schedule the stored births after the live cursor for recovery. Call it when the stream may have lost
+        messages.
+        """
         found = [
             (birth.id, source.kind, Record(birth.id, source.topic, birth.payload, birth.received))
             for node in nodes
@@ -38,7 +40,7 @@ class MissedBirths:
 
 
 def birth_at(node: Node | None, device: str | None, offset: int) -> Record | None:
-    """Return the stored birth of a source that was in force at an offset."""
+    """Return the stored birth of a source that was current at an offset."""
     source = None if node is None else node.birth_sources.get(device or "")
     birth = None if source is None else source.birth_at(offset)
     if source is None or birth is None or not birth.payload:

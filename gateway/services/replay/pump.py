@@ -1,4 +1,6 @@
-"""Drive one replay: read the stream with a live and a history cursor, and release what the host has."""
+"""Drive one replay: read the stream with a live and a history cursor, and release the messages that the host has
+received.
+"""
 
 import asyncio
 from dataclasses import dataclass
@@ -30,7 +32,7 @@ BLIND_MS: Final = 10_000  # of failing writes; no new value can be forwarded the
 @final
 @dataclass(frozen=True, slots=True)
 class Options:
-    """0 = no limit. The rates apply to history; ``default_rate`` replaces ``max_rate``.
+    """The options of a replay; 0 = no limit. The rates apply to history; ``default_rate`` replaces ``max_rate``.
 
     ``relayed``: a broker is in between, which may drop messages for the host.
     """
@@ -59,7 +61,9 @@ class Destination(Protocol):
         """Return how many bytes of history may be sent now."""
 
     def serve(self, node: NodeReplay, ready: bool) -> None:
-        """Send a node's output. Only if ``ready`` is its cache current, so that births may be made from it."""
+        """Send a node's output. Births may be built from its cache only if ``ready``, which means that the cache is
+        current.
+        """
 
     def abort(self, node: NodeReplay, error: str) -> None:
         """End a node's session after ``serve`` has failed, and rewind it, since output may have been lost."""
@@ -73,7 +77,7 @@ class Destination(Protocol):
 
 @final
 class Pump:
-    """Runs on the event loop between ``start`` and ``stop``."""
+    """Drives one replay. It runs on the event loop between ``start`` and ``stop``."""
 
     def __init__(self, context: Context, name: str, options: Options, rows: dict[str, bytes]) -> None:
         self.context = context
@@ -189,7 +193,7 @@ class Pump:
                 await self.stream.wait(wait_s - GATHER_S)
 
     async def _step(self) -> float:
-        """Read once with each cursor; return the time until the next step, unless there is news."""
+        """Read once with each cursor; return the time to wait before the next step, unless woken earlier."""
         try:
             await self._read_live()
             wait_s = await self._read_history() if self._current else 0
@@ -227,7 +231,7 @@ class Pump:
         self._serve()
 
     async def _read_history(self) -> float:
-        """Gather as much history as the destination takes, since each write and confirmation has a cost per node."""
+        """Batch as much history as the destination accepts, since each write and confirmation has a cost per node."""
         idle_s = TICK_MS / 1000
         self._room = 0 if self.destination is None else min(self.destination.room(), STEP_BYTES)
         for _ in range(STEP_READS):
@@ -354,7 +358,7 @@ class Pump:
             self.checkpoints.changed(node, self.replay.head, now)
 
     def _count_backlog(self, now: int) -> None:
-        """Share out the messages that have left the queue unsent, since only their total is known."""
+        """Attribute messages dropped from the queue to the nodes proportionally, since only their total is known."""
         nodes = self.replay.nodes.values()
         stored = sum(node.stored for node in nodes)
         excess = stored - self._port.queued(self.stream.name)
@@ -377,7 +381,7 @@ class Pump:
         return True
 
     def _skip_dropped(self) -> None:
-        """Follow the start of the stream, which the quota, a limit or an operator may have moved."""
+        """Advance to the start of the stream, which the quota, a limit or an operator may have moved."""
         start, lost = self.stream.start, self._port.lost(self.stream.name)
         unread = lost != self._lost and start > self.replay.head
         self._lost = lost
@@ -387,7 +391,7 @@ class Pump:
             node.needs_birth |= unread and node.cache.alive
 
     def _seed(self, nodes: list[Node]) -> None:
-        """Take the births of nodes whose messages the stream did not take so far."""
+        """Load the stored births of nodes whose messages the stream has not captured so far."""
         for node in nodes:
             stored = [source for source in node.sources if source.kind in (NBIRTH, DBIRTH) and source.births]
             since = max((source.births[-1].id for source in stored if source.kind == NBIRTH), default=0)

@@ -1,4 +1,4 @@
-"""The rate of history: the configured or default limits, and a lower one while the host cannot keep up.
+"""Rate limits for replayed history: the configured or default ones, and a lower one while the host cannot keep up.
 
 A broker drops QoS 0 messages for a slow subscriber. The only sign of that is the host's rebirth request, which many
 hosts never make, so the default rate has to be safe by itself.
@@ -21,7 +21,7 @@ EARNED_MAX: Final = 500
 
 @final
 class Pace:
-    """0 = no limit. Times are monotonic ms.
+    """A rate limiter for replayed history; 0 = no limit. Times are monotonic ms.
 
     With ``default``, the default limits apply as well, and messages that join the backlog are sent on top of them.
     """
@@ -60,7 +60,9 @@ class Pace:
         return not self.wait_ms(now)
 
     def earn(self, count: int) -> None:
-        """Note new messages that have to wait behind the backlog. The host would have had to take them anyway."""
+        """Add allowance for new messages that queue behind the backlog, since the host would have
+        received them anyway.
+        """
         if self._default:
             self._earned = min(self._earned + count, EARNED_MAX)
 
@@ -69,7 +71,9 @@ class Pace:
         return sum(self._recent(now)) >= BURST_MIN
 
     def host_missed(self, now: int) -> bool:
-        """Quarter the rate if a rebirth request follows much history. Return True if it has never been this low."""
+        """Cut the rate to a quarter if a rebirth request follows a burst of history. Return True if it has never been
+        this low.
+        """
         if not self.is_burst(now) or (self._changed_at is not None and now - self._changed_at < GRACE_MS):
             return False
         most = max(self._recent(now))

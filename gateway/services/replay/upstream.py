@@ -26,7 +26,9 @@ DELAY_MS: Final = 500  # above the shortest round trip
 
 @final
 class Upstream:
-    """``command_expiry_ms``: the age that a command may have; 0 = one keep alive."""
+    """The replay destination of a Sparkplug uplink. ``command_expiry_ms`` is the maximum age of a command; 0 = one keep
+    alive interval.
+    """
 
     def __init__(self, pump: Pump, row: UplinkRow, sparkplug: SparkplugRow, command_expiry_ms: int) -> None:
         self.pump, self.context, self.row, self.sparkplug = pump, pump.context, row, sparkplug
@@ -130,7 +132,7 @@ class Upstream:
         return min(link.keep_alive_ms // 2, (self.command_expiry_ms or link.keep_alive_ms) // 3)
 
     def confirmed(self, round_trip_ms: int) -> None:
-        """Adapt the window, at most once per round trip."""
+        """Adapt the send window to the round-trip time, at most once per round trip."""
         now = self.context.turn.now()
         self._round_trip_ms = min(self._round_trip_ms, round_trip_ms)
         if now - self._adapted_at < round_trip_ms:
@@ -157,7 +159,7 @@ class Upstream:
         self.pump.wake(node)
 
     def command(self, node: NodeReplay, topic: str, payload: bytes, age_ms: int | None) -> None:
-        """Handle Rebirth and Next Server; deliver the rest at once or never. ``age_ms`` is an upper bound."""
+        """Handle Rebirth and Next Server; deliver other commands at once or drop them. ``age_ms`` is an upper bound."""
         turn = self.context.turn
         try:
             found = parse(topic)

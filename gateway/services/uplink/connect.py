@@ -61,7 +61,7 @@ class OpenConnection(asyncio.Protocol):
             user.connection_lost(self.error)
 
     def without_send_timeout(self) -> None:
-        """Keep the connection however slowly the peer reads."""
+        """Disable the TCP send timeout, so that the connection stays open however slowly the peer reads."""
         if self.socket is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
             with contextlib.suppress(OSError):  # already closed
                 self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 0)

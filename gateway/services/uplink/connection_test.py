@@ -116,7 +116,7 @@ class _Trial:
         self._report("CONNECT", ", ".join([f"as {login.client_id}", *self._limits(found)]))
 
     async def _explained(self, error: DialError) -> DialError:
-        """Find out whether the broker objects to the will or the user property."""
+        """Find out whether the broker refuses the CONNECT because of the will or the user property."""
         login = self._login
         if login.status_topic:
             topic, login.status_topic = login.status_topic, ""
@@ -161,7 +161,7 @@ class _Trial:
         self._report("heartbeat", f"round trip in {(time.monotonic() - sent_at) * 1000:.0f} ms")
 
     async def status(self) -> None:
-        """Publish the state without RETAIN, so that nothing stays behind."""
+        """Publish the connection state without RETAIN, so that the test leaves no retained message."""
         topic, client = self._login.status_topic, self._client
         if not topic:
             return

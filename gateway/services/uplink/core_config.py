@@ -78,7 +78,7 @@ def status_topic_of(row: UplinkRow, client_id: str) -> str:
 
 
 def login_of(row: UplinkRow, remote: Remote, client_id: str) -> Login:
-    """Raises DialError if the password cannot be read."""
+    """Build the core's login from an uplink's settings. Raises DialError if the password cannot be read."""
     login = Login(row.name, f"{remote.host}:{remote.port}", client_id)
     login.version = row.version
     login.keep_alive_s = row.keep_alive_s

@@ -1,4 +1,4 @@
-"""The optional features that an uplink does without, because its remote broker has rejected them."""
+"""The optional features that an uplink disables because its remote broker has rejected them."""
 
 from typing import Final, final
 
@@ -13,7 +13,7 @@ BRIDGE: Final = "bridge"
 
 @final
 class Fallbacks:
-    """Keeps them per remote broker. Times are gateway ms."""
+    """Tracks the rejected features per remote broker. Times are monotonic ms."""
 
     def __init__(self) -> None:
         self._until: dict[tuple[str, str], int] = {}  # by broker and feature
@@ -31,7 +31,7 @@ class Fallbacks:
             login.bridge = False
 
     def reject(self, login: Login, feature: str, now: int) -> str:
-        """Do without the status topic or the heartbeat; return the warning."""
+        """Disable the status topic or the heartbeat; return the warning."""
         topic, advice = (login.status_topic, NO_STATUS) if feature == STATUS else (login.beat_topic, NO_HEARTBEAT)
         note = f"the remote broker rejects the {feature} topic {topic}, which is no longer used there: {advice}"
         self._until[login.remote, feature] = now + RETRY_MS
@@ -39,7 +39,9 @@ class Fallbacks:
         return note
 
     def drop_bridge_bit(self, login: Login, for_good: bool, now: int) -> None:
-        """Connect as an ordinary client. A close without CONNACK may be the link's fault, and counts only briefly."""
+        """Connect as an ordinary client, without the bridge flag. A close without CONNACK may be a network fault, so it
+        disables the flag only briefly.
+        """
         self._until[login.remote, BRIDGE] = now + (RETRY_MS if for_good else RETRY_MS // 100)
 
     def notes(self) -> list[str]:

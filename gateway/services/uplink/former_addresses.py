@@ -1,7 +1,7 @@
-"""The remote sessions that were still subscribed when their address or client id left an uplink's settings.
+"""The remote sessions that were still subscribed when their address or client id was removed from an uplink's settings.
 
-Each is visited only with the credentials that it was used with, so that its broker never sees newer ones. No
-credentials are stored: after a restart, the current ones must match a fingerprint.
+Each is reconnected only with its original credentials, so that its broker never sees newer ones. No credentials are
+stored: after a restart, the current ones must match a fingerprint.
 """
 
 import hashlib
@@ -32,7 +32,9 @@ def place_of(remote: Remote) -> str:
 
 @final
 class FormerSessions:
-    """Also records which filters each of the uplink's sessions may have. The caller saves ``saved``."""
+    """Tracks an uplink's former remote sessions, and the filters that each of its sessions may have. The caller saves
+    ``saved``.
+    """
 
     def __init__(self, row: UplinkRow, client_id: str, saved: SavedState, warn: Callable[[str], None]) -> None:
         self._saved, self._warn = saved, warn
@@ -94,7 +96,7 @@ class FormerSessions:
         return self._targets.get((one.place, one.client_id), Target(self._row, remote, one.client_id))
 
     def admits(self, target: Target, login: Login) -> bool:
-        """Tell whether this login may be used. If not, give the former session up with a warning."""
+        """Tell whether this login may be used. If not, abandon the former session with a warning."""
         for one in self.left():
             if (one.place, one.client_id) == (login.remote, login.client_id):
                 if advice := _obstacle(one, _fingerprint(target, login)):
@@ -121,7 +123,9 @@ def _obstacle(one: UsedSession, fingerprint: str) -> str:
 
 
 def _fingerprint(target: Target, login: Login) -> str:
-    """Digest what a broker learns at a login, and how it is verified. It is too short to identify a password."""
+    """Hash the credentials sent to a broker and how the broker is verified. The digest is too short to identify a
+    password.
+    """
     row = target.row
     parts = (
         login.client_id, login.username, login.password, str(target.remote), str(row.cert), str(row.ca),

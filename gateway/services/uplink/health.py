@@ -1,4 +1,4 @@
-"""The one measure of an uplink's health: the time without progress. It does no I/O; times are gateway ms.
+"""Measure an uplink's health as the time without progress. It does no I/O; times are monotonic ms.
 
 That time passes while the uplink is disconnected, while messages wait and none is delivered, and while a heartbeat is
 missing on an idle link. It stands still while a slow link carries bytes, and during an operator's pause.
@@ -68,7 +68,9 @@ class Health:
 
 
 def _is_busy(before: Traffic, after: Traffic, no_packet: bool) -> bool:
-    """Tell whether the link is the bottleneck: a packet arrives in pieces, or old bytes leave and others still wait."""
+    """Tell whether the link is the bottleneck: a packet is arriving in pieces, or bytes are being sent while more are
+    queued.
+    """
     if no_packet and after.received - before.received >= MOVED_BYTES_MIN:
         return True
     return MOVED_BYTES_MIN <= after.acknowledged - before.acknowledged < before.unacknowledged

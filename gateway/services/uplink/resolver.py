@@ -29,7 +29,9 @@ class Candidate:
 
 
 async def resolve(host: str, port: int) -> list[Candidate]:
-    """Raises OSError or UnicodeError. A lookup that hangs delays neither other lookups nor the gateway's exit."""
+    """Resolve a host name. Raises OSError or UnicodeError. A lookup that hangs delays neither other lookups nor the
+    gateway's exit.
+    """
     try:
         found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:

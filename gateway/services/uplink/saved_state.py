@@ -41,7 +41,8 @@ def stored_id(folder: Path) -> str:
 
 @final
 class SavedState:
-    """``note`` is a warning if the file could not be used; an unreadable file is moved aside.
+    """The persistent uplink state. ``note`` is a warning if the file could not be used; an unreadable file is moved
+    aside.
 
     The gateway ID never changes, because it is part of remote client IDs and marks forwarded messages.
     Changes take effect at once, and ``save`` puts them on disk.
@@ -161,7 +162,7 @@ class SavedState:
 def _session_of(
     scheme: str, host: str, port: int, path: str, client_id: str, fingerprint: str, filters: list[str], visits: int
 ) -> UsedSession:
-    """Raises TypeError or ValueError for a damaged row."""
+    """Parse a stored session row. Raises TypeError or ValueError if it is damaged."""
     texts = [str(one) for one in filters]
     return UsedSession(
         str(scheme), str(host), int(port), str(path), str(client_id), str(fingerprint), texts, int(visits)

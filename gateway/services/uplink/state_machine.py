@@ -1,6 +1,6 @@
 """Decide when an uplink connects, and to which address: backoff, failover and failback.
 
-It does no I/O: time (gateway ms) and randomness (0 to 1) are arguments. The supervisor reports events and connects to
+It does no I/O: time (monotonic ms) and randomness (0 to 1) are arguments. The supervisor reports events and connects to
 the address that ``tick`` returns.
 """
 
@@ -31,7 +31,9 @@ def pause_ms(rounds: int, chance: float) -> int:
 
 @final
 class UplinkStateMachine:
-    """``state`` is never FORWARDING or STALLED, which the supervisor derives from the uplink's health."""
+    """An uplink's connection state. ``state`` is never FORWARDING or STALLED, which the supervisor derives from the
+    uplink's health.
+    """
 
     def __init__(self, addresses: int, hold_off_ms: int, now: int, address: int = 0) -> None:
         self.state = WAITING
@@ -109,7 +111,7 @@ class UplinkStateMachine:
             self._enter(WAITING, now, now + pause_ms(rounds, chance))
 
     def retry(self, error: str, now: int, chance: float) -> None:
-        """Reconnect to the same address without backoff, to try something else there."""
+        """Reconnect to the same address without backoff, to try different connection options."""
         self.error = error
         self._enter(WAITING, now, now + pause_ms(1, chance))
 
@@ -127,7 +129,7 @@ class UplinkStateMachine:
         return lasted < STEADY_MS
 
     def pause(self, now: int) -> None:
-        """No connection until ``resume``."""
+        """Stop connecting until ``resume``."""
         self._enter(PAUSED, now, FAR)
         self.error = ""
 

@@ -81,7 +81,9 @@ class Link:
 
 @final
 class Supervisor:
-    """Runs on the event loop from ``start`` to ``stop``. With ``held``, it waits for ``resume`` as if paused."""
+    """Runs one uplink on the event loop from ``start`` to ``stop``. With ``held``, it waits for ``resume`` as if
+    paused.
+    """
 
     def __init__(self, row: UplinkRow, site: Site, paused: bool, held: bool = False) -> None:
         now = site.turn.now()
@@ -243,7 +245,7 @@ class Supervisor:
                 self._failed(attempt.remote, text, now, lasting, self._try_next_ip(attempt), attempt.address)
 
     def _again(self, attempt: Link, now: int) -> None:
-        """Repeat an attempt at once, without a feature that it was refused for."""
+        """Retry at once, without the feature that the broker refused."""
         if self._course.linked:
             self._dial(attempt.address, attempt.login.visits)
         else:
@@ -350,7 +352,7 @@ class Supervisor:
         self._site.save_soon()
 
     def _subscribing(self, link: Link, filters: set[str]) -> None:
-        """Record the filters of a session with the current settings, and how to return to it."""
+        """Record a session's filters, and the current settings needed to reconnect to it later."""
         self._ask(link.login, filters)
         self._former.note(Target(self.row, link.remote, self.client_id), link.login)
 
@@ -506,7 +508,7 @@ class Supervisor:
         self._settle(self._site.turn.now())
 
     async def _login(self, target: Target, visits: bool) -> Login:
-        """Raises DialError."""
+        """Build the CONNECT packet with this client id suffix and will. Raises DialError."""
         now = self._site.turn.now()
         login = login_of(*target)
         self._fallbacks.apply(login, now)

@@ -1,7 +1,8 @@
-"""Notice that another client uses an uplink's client id. Times are gateway ms.
+"""Detect that another client uses an uplink's client id. Times are monotonic ms.
 
-Only some MQTT 5 brokers say so. With the others, the sign is that working connections keep being closed while
-every reconnect succeeds. A broker closes in good order, so TCP resets alone point to the link and raise no alarm.
+Only some MQTT 5 brokers report a session takeover. With the others, the sign is that working connections keep being
+closed while every reconnect succeeds. A broker closes gracefully, so TCP resets alone point to the link and raise no
+alarm.
 """
 
 from typing import Final, final
@@ -32,11 +33,11 @@ class Takeovers:
         self._orderly += not named and not reset
 
     def explained(self) -> None:
-        """Forget the closes, whose cause was found."""
+        """Forget the recorded disconnects, since their cause was found."""
         self._unexplained = self._in_a_row = self._orderly = 0
 
     def unstable(self) -> None:
-        """Note a failure that no other client can cause. It holds the alarm back, but not the precautions."""
+        """Note a failure that no other client can cause. It suppresses the alarm, but not the precautions."""
         self._in_a_row = self._orderly = 0
 
     def contested(self, now: int) -> bool:

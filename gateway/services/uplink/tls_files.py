@@ -7,7 +7,7 @@ from typing import final
 
 @final
 class Files:
-    """Compares file metadata, not content."""
+    """Watches files for changes by comparing their metadata, not their content."""
 
     def __init__(self, paths: Iterable[Path | None]) -> None:
         self._paths = [path for path in paths if path is not None]

@@ -24,7 +24,9 @@ class CollectorRule(NamedTuple):
     topics: tuple[str, ...]  # filters that it is to hold
 
     def queued_topics(self) -> tuple[str, ...]:
-        """Ignition reads Sparkplug with a clean session, which has no queue."""
+        """The topics to queue for this collector. Sparkplug is excluded for Ignition, which reads it with a clean
+        session.
+        """
         return tuple(topic for topic in self.topics if not (self.product == "ignition" and is_sparkplug(topic)))
 
 

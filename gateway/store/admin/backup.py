@@ -33,7 +33,7 @@ _MANIFEST_BYTES_MAX: Final = 1 << 20
 
 
 class BackupError(Exception):
-    """One line for the operator: which file, and what is wrong with it."""
+    """A backup failed. The one-line message names the file and the problem."""
 
 
 @final
@@ -43,7 +43,7 @@ class VersionError(BackupError):
 
 @final
 class Upload:
-    """A backup that is known only as an open regular file."""
+    """An uploaded backup, available only as an open regular file."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -90,8 +90,8 @@ def take(
 ) -> Manifest:
     """Back up ``data_dir`` and ``files`` (path -> content), whether or not the gateway is running.
 
-    Includes everything acknowledged before the call, or tells ``warn`` what damage has destroyed.
-    ``keeps`` is False if the caller deletes it soon. Raises BackupError and leaves ``target`` unchanged.
+    Includes everything acknowledged before the call, and reports data lost to damage through ``warn``. ``keeps`` is
+    False if the caller deletes the backup soon. Raises BackupError and leaves ``target`` unchanged.
     """
     # a pipe would be read for ever
     if os.path.lexists(target) and not (target.is_file() and is_backup(target)):
@@ -175,7 +175,9 @@ def _copy(source: Path, copy: Path, progress: Progress, warn: Callable[[str], No
 
 
 def _complete(copy: Path, journal: JournalContent) -> tuple[int, int, list[str]]:
-    """Give the copy what it lacks of the journal. Return its versions, which may have changed, and the damage."""
+    """Apply the journal commits that the copy lacks. Return the copy's versions, which may have changed, and any
+    damage.
+    """
     with closing(sqlite3.connect(copy, isolation_level=None)) as connection, reading():
         connection.execute("PRAGMA synchronous = OFF")
         position = read_position(connection)
@@ -290,7 +292,7 @@ def _manifest(file: Archive, tar: tarfile.TarFile) -> Manifest:
 
 
 def _path(text: str) -> str:
-    """An absolute path that a file can have, or ValueError."""
+    """Return a valid absolute file path, or raise ValueError."""
     if not text.startswith("/") or b"\0" in os.fsencode(text):
         raise ValueError
     return text
@@ -314,7 +316,7 @@ def chunks(file: Archive, tar: tarfile.TarFile, name: str, member: Member) -> It
 
 
 def private(path: Path) -> IO[bytes]:
-    """A new file that only its owner can read."""
+    """Create a file that only its owner can read."""
     path.unlink(missing_ok=True)
     return os.fdopen(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600), "wb")
 

@@ -39,7 +39,7 @@ class QueueError(Exception):
 
 
 class Waiting(NamedTuple):
-    """A message that is not acknowledged. ``qos`` as it is delivered; times in gateway ms, ``expires`` 0 = never."""
+    """An unacknowledged message. ``qos`` is the delivery QoS; times are monotonic ms; ``expires`` 0 = never."""
 
     message: Message
     qos: int
@@ -71,7 +71,9 @@ def waiting(
 
 
 def _read_state(db: sqlite3.Connection, journal: JournalContent) -> tuple[Snapshot, Pending]:
-    """Return the sessions, cursors and ``meta`` of one moment, and the commits that only the journal has."""
+    """Return a consistent snapshot of the sessions, cursors and ``meta``, and the commits that are only
+    in the journal.
+    """
     state = Snapshot()
     with db, reading():
         db.execute("BEGIN")

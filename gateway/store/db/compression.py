@@ -32,7 +32,7 @@ class Compressor:
         self._zstd = zstd.ZstdCompressor(options=_OPTIONS, zstd_dict=dictionary and dictionary.as_digested_dict)
 
     def compress(self, data: bytes) -> bytes | None:
-        """Return None unless that saves an eighth, which pays for the parity."""
+        """Compress the data. Return None unless that saves an eighth, which offsets the size of the parity."""
         if not _BYTES_MIN <= len(data) <= BYTES_MAX:
             return None
         frame = self._zstd.compress(data, zstd.ZstdCompressor.FLUSH_FRAME)
@@ -57,7 +57,9 @@ def needs_dictionary(data: bytes) -> bool:
 
 
 def decompress(data: bytes, dictionary: Dictionary | None = None) -> bytes | None:
-    """Return uncompressed data as it is; None if the frame is corrupt, too large or for another dictionary."""
+    """Decompress the data, or return it unchanged if it is uncompressed. None if the frame is corrupt, too large or for
+    another dictionary.
+    """
     if not is_compressed(data):
         return data
     decompressor = zstd.ZstdDecompressor(dictionary)

@@ -23,7 +23,7 @@ _DAMAGE_CODES: Final = frozenset((sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB,
 
 
 def connect(path: Path, durability: str, cache_bytes: int) -> sqlite3.Connection:
-    """A connection in autocommit mode on a WAL database, which is created if need be.
+    """Open a WAL database in autocommit mode, creating it if needed.
 
     ``durability``: "fsync" = every commit is synced before it returns, "os" = only checkpoints are.
     Raises sqlite3.Error.
@@ -104,7 +104,7 @@ def file_bytes(path: Path) -> int:
 
 
 def is_damage(error: sqlite3.Error) -> bool:
-    """Whether the file is damaged, rather than unreadable, locked, full or not to be opened."""
+    """Whether the error means a damaged file, rather than one that is unreadable, locked, full or cannot be opened."""
     code = getattr(error, "sqlite_errorcode", None)
     # no code: Python rejected the data, for example invalid UTF-8
     return code is None or code & 0xFF in _DAMAGE_CODES or code == sqlite3.SQLITE_IOERR_SHORT_READ

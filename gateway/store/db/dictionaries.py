@@ -41,7 +41,7 @@ class StoredDictionary(NamedTuple):
 
 @final
 class LiveDictionaries:
-    """What the reader and the writer thread tell each other."""
+    """The dictionary state shared by the reader and writer threads."""
 
     def __init__(self) -> None:
         self.current: StoredDictionary | None = None  # the one that new rows use

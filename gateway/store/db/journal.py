@@ -36,7 +36,7 @@ _ZEROS: Final = bytes(PAGE_BYTES)
 
 
 class Position(NamedTuple):
-    """How much of the journal a database has taken."""
+    """The journal position up to which records have been applied to the database."""
 
     id: bytes = b""  # random, so that no payload can pose as a record; empty until the database has had a journal
     number: int = 0
@@ -45,7 +45,7 @@ class Position(NamedTuple):
 
 
 def read_position(connection: sqlite3.Connection) -> Position:
-    """Raises sqlite3.Error."""
+    """Read the database's journal position. Raises sqlite3.Error."""
     for table in ("meta", "meta_copy"):
         select = f"SELECT CAST(value AS BLOB) FROM {table} WHERE key = ?"
         for (value,) in connection.execute(select, (KEY_POSITION,)) if has_table(connection, table) else ():
@@ -57,7 +57,9 @@ def read_position(connection: sqlite3.Connection) -> Position:
 
 
 def write_position(connection: sqlite3.Connection, position: Position) -> None:
-    """End a transaction's changes. ``meta`` gets a copy on another page, since the journal is useless without it."""
+    """Store the journal position as a transaction's last change. ``meta`` is copied to another page, since the journal
+    is useless without it.
+    """
     text = f"{position.id.hex()} {position.number} {position.messages} {position.in_use:d}"
     connection.execute("INSERT OR REPLACE INTO meta VALUES (?, ?)", (KEY_POSITION, f"{text} {crc32(text.encode())}"))
     connection.execute("DELETE FROM meta_copy")
@@ -66,7 +68,7 @@ def write_position(connection: sqlite3.Connection, position: Position) -> None:
 
 @final
 class Journal:
-    """The writing end. Methods raise OSError."""
+    """The journal's writer. Methods raise OSError."""
 
     def __init__(self, database: Path, position: Position, syncs: bool) -> None:
         self.written = 0  # bytes
@@ -93,7 +95,7 @@ class Journal:
         return Position(self._id, self._number, self._messages, self._in_use)
 
     def open(self) -> None:
-        """Open or create the file, which must hold nothing that the database lacks."""
+        """Open or create the journal file. All records in it must already be in the database."""
         descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             first = (_MAGIC + self._id).ljust(PAGE_BYTES, b"\0")
@@ -113,7 +115,9 @@ class Journal:
         self._use(descriptor)
 
     def resume(self, offset: int) -> None:
-        """Go on behind the records of the previous run, which a full disk keeps from the database."""
+        """Continue appending after the previous run's records, which a full disk kept from being moved
+        to the database.
+        """
         self._use(os.open(self._path, os.O_RDWR | os.O_CLOEXEC))
         self._offset = offset
 
@@ -140,7 +144,9 @@ class Journal:
         return True
 
     def bypassed(self, messages: int) -> None:
-        """Add the messages of a commit that went to SQLite, so that the next record shows if it is lost there."""
+        """Count the messages of a commit that went straight to SQLite, so that the next record reveals if that commit
+        was lost.
+        """
         self._messages += messages
 
     def _write(self, descriptor: int, data: bytes, offset: int) -> None:
@@ -153,12 +159,12 @@ class Journal:
         self._offset = FILE_BYTES
 
     def rewind(self) -> None:
-        """Start at the front. Call when the database file has ``position``."""
+        """Restart writing at the start of the file. Call once ``position`` is stored in the database file."""
         if self.is_open:
             self._offset, self._outline = PAGE_BYTES, b""
 
     def missing_bytes(self) -> int:
-        """Return the room that ``open`` takes."""
+        """Return the disk space that ``open`` needs."""
         return max(0, FILE_BYTES - file_bytes(self._path))
 
     def is_gone(self) -> bool:
@@ -192,7 +198,7 @@ class _Record(NamedTuple):
 
 
 class Replay(NamedTuple):
-    """What a database lacks of its journal."""
+    """The journal's commits that are not in the database yet."""
 
     pending: Pending
     position: Position  # of the database once it has taken that
@@ -201,7 +207,7 @@ class Replay(NamedTuple):
 
 
 def apply_replay(connection: sqlite3.Connection, replay: Replay) -> None:
-    """Write it to the database. Raises sqlite3.Error."""
+    """Write the replayed journal commits to the database. Raises sqlite3.Error."""
     write_batch.prepare(connection)
     with transaction(connection):
         replay.pending.write(connection)
@@ -210,10 +216,10 @@ def apply_replay(connection: sqlite3.Connection, replay: Replay) -> None:
 
 @final
 class JournalContent:
-    """The journal of a database, read at one moment. Read it before the database, which may take records meanwhile."""
+    """A snapshot of a database's journal. Read it before the database, to which records may be moved meanwhile."""
 
     def __init__(self, database: Path, skip_unreadable: bool = False) -> None:
-        """Raises ReadError and OSError."""
+        """Read the journal. Raises ReadError and OSError."""
         self._path = beside(database, ENDING)
         self._unreadable = 0
         self._absent = False
@@ -267,7 +273,7 @@ class JournalContent:
         return Replay(pending, Position(position.id, number, total), damage, records[-1].end if intact else 0)
 
     def _fault(self, position: Position, has_records: bool) -> str:
-        """Describe damage that may have cost the latest records, whose messages nothing can count."""
+        """Describe damage that may have destroyed the latest records, whose messages cannot be counted."""
         owner = self._data[len(_MAGIC) : len(_MAGIC) + _ID_BYTES] if self._data.startswith(_MAGIC) else b""
         if owner != position.id and any(self._records(owner)):
             return "it belongs to another database, and the commits in it are not applied"

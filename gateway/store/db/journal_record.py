@@ -47,7 +47,9 @@ def encode(batch: Batch, rows: Sequence[SegmentRow], compressor: Compressor) -> 
 
 
 def decode(outline: bytes, content: bytes | None) -> tuple[Batch, list[SegmentRow]]:
-    """Without its content, a commit has rows that read as damaged. The record's checksum has covered both parts."""
+    """Decode a commit. Without ``content``, its rows read as damaged. The record's checksum has already covered both
+    parts.
+    """
     batch, rows = Batch(0), []
     at, content_at = _COUNT.size, 0
     for _ in range(_COUNT.unpack_from(outline)[0]):

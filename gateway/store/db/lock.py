@@ -14,7 +14,7 @@ class DirectoryLock:
     """An exclusive flock, released by the kernel when the process exits. The file holds the owner's pid."""
 
     def __init__(self, path: Path) -> None:
-        """Take the lock or raise StoreError with the holder's pid in its one line."""
+        """Take the lock, or raise StoreError with a one-line message that names the holder's pid."""
         try:
             self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             copy_owner(path, path.parent)

@@ -1,4 +1,4 @@
-"""The schema as numbered, additive migrations, and the rule which versions may open a database.
+"""The schema as numbered, additive migrations, and the rule that decides which versions may open a database.
 
 ``meta`` carries ``store.schema`` (the newest migration that ran) and ``store.min_reader`` (the oldest version of this
 module that still understands the data). A newer schema opens as long as its ``min_reader`` allows it.
@@ -183,9 +183,9 @@ def min_reader_of(path: Path) -> int:
 
 
 def versions(connection: sqlite3.Connection) -> tuple[int, int]:
-    """(schema, min_reader) of the database; (0, 0) when it is empty.
+    """Return the database's (schema, min_reader); (0, 0) if it is empty.
 
-    Raises sqlite3.DatabaseError when there are tables, but not ours.
+    Raises sqlite3.DatabaseError if it has tables that are not Forebay's.
     """
     tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
     if not tables:

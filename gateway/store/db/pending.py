@@ -17,7 +17,9 @@ _ROW_BYTES: Final = 32  # that SQLite adds to a row, roughly
 
 @final
 class Pending:
-    """The writer thread changes it. The reader thread only looks up ``rows``."""
+    """The merged commits that are only in the journal. The writer thread changes them; the reader thread only looks up
+    ``rows``.
+    """
 
     def __init__(self) -> None:
         self.commits = 0

@@ -17,7 +17,9 @@ _PIECE_BYTES: Final = 512
 
 
 class Stored(NamedTuple):
-    """``records`` as in a ReadRow. ``corrupt`` has the bytes on disk if they are corrupt."""
+    """A segment as read from disk. ``records`` is as in a ReadRow. ``corrupt`` has the bytes on disk if they are
+    corrupt.
+    """
 
     records: bytes
     corrupt: bytes | None = None
@@ -36,9 +38,8 @@ def read_records(
 ) -> Stored:
     """Read one segment. It is corrupt only if two reads succeed and return the same bad bytes.
 
-    ``pending`` is its row if only the journal has it.
-    Raises sqlite3.Error, which always means: keep it. If ``is_corrupt``, only a salvage can reach the row or its
-    dictionary.
+    ``pending`` is its row if that is only in the journal. Raises sqlite3.Error, in which case the segment must be kept.
+    If ``is_corrupt``, only a salvage can reach the row or its dictionary.
     """
 
     def read() -> Stored:

@@ -13,7 +13,7 @@ from gateway.store.db.damage.read_errors import retrying
 
 @final
 class SegmentRows(Sequence[SegmentRow]):
-    """(segment_id, segment_last, targets) of each; as tuples they would leave 200 bytes each behind in the heap."""
+    """Packed (segment_id, segment_last, targets) rows. As tuples, each would leave 200 bytes behind in the heap."""
 
     def __init__(self) -> None:
         self._numbers = array("Q")  # id, last, end of its targets
@@ -59,7 +59,7 @@ class BridgeRows:
         self._keys = keys
 
     def __iter__(self) -> Iterator[tuple[str, bytes]]:
-        """Raises StoreError."""
+        """Yield the rows. Raises StoreError."""
         try:
             for key in self._keys:
                 yield from retrying(partial(self._read, key))

@@ -76,7 +76,9 @@ def _share(uncompressed: int) -> int:
 
 
 def padding_for(values: Iterable[int | str | bytes], uncompressed: int) -> int:
-    """Size a last column so that the row takes its share of a leaf, which is lost with every row that begins in it."""
+    """Size a padding column so that the row fills its share of a leaf page, since a lost leaf loses every row that
+    begins in it.
+    """
     wanted, rest, padding = _share(uncompressed), 1 + sum(map(_value_bytes, values)), 0
     while (local := _local_bytes(rest + _blob_bytes(padding))) < wanted:
         # Just above a multiple of the overflow size only the minimum stays in the leaf, so approach it from below.

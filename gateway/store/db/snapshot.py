@@ -108,7 +108,7 @@ def _apply_retained_log(connection: sqlite3.Connection, snapshot: Snapshot, repa
 
 
 def _count_missing(snapshot: Snapshot, bridge_rows: int, large_rows: int, repairs: Repairs) -> None:
-    """Compare the rows that were found with the stored row counts, and take over the losses that were noted."""
+    """Compare the rows that were found with the stored row counts, and include the losses recorded earlier."""
     expected = {name: value for sid, name, value in snapshot.counters if sid == ROWS_SID}
     snapshot.counters = [row for row in snapshot.counters if row[0] != ROWS_SID]
     if expected.get(LOST):

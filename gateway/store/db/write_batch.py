@@ -1,8 +1,8 @@
-"""A Batch as the parameters of ONE SQL statement, so that a commit is one call into SQLite however many rows it has.
+"""A Batch as the parameters of one SQL statement, so that a commit is one call into SQLite however many rows it has.
 
-Each call into SQLite gives the interpreter lock up and has to win it back from an event loop that may never idle.
-So the rows go as JSON arrays of [key, offset, length, crc] over one packed blob into a view whose trigger distributes
-them; in autocommit mode that one statement is the whole transaction.
+Each call into SQLite releases the GIL and must reacquire it from an event loop that may never idle. So the rows are
+passed as JSON arrays of [key, offset, length, crc] over one packed blob, into a view whose trigger distributes them. In
+autocommit mode that one statement is the whole transaction.
 """
 
 import json
@@ -119,7 +119,7 @@ _NO_SEGMENT: Final = (0, 0, 0, 0, b"", b"", None)
 
 
 def prepare(connection: sqlite3.Connection) -> None:
-    """Make the views and their triggers; they are temporary, so that no file carries them."""
+    """Create the views and their triggers. They are temporary, so they are never stored in the database file."""
     every = _COLUMNS.split(",")
     for view, columns, steps in (("apply", every, _STEPS), ("apply_log", every[:_LOG_COLUMNS], _STEPS[:_LOG_STEPS])):
         nulls = ", ".join("NULL" for _ in columns)

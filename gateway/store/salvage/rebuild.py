@@ -91,7 +91,7 @@ def _raise_if_io_error(error: OSError) -> None:
 
 
 def salvage(path: Path, reason: str, bad: BadSectors, log_frames: int = 0) -> list[str]:
-    """Replace the damaged database by one with the rows that could be read; the lines to report.
+    """Replace the damaged database with one that has the readable rows; return the lines to report.
 
     ``log_frames`` were applied from a damaged write-ahead log. Raises OSError or sqlite3.Error when there is no room
     for the new one, or when a read fails outside the ``bad`` sectors; then the damaged one is still in place.
@@ -222,7 +222,7 @@ def _walk(path: Path, harvest: RowCopier) -> dict[int, Table]:
 
 
 def _tables(source: sqlite3.Connection) -> dict[int, Table]:
-    """Those of our tables that the file's schema still has, by root page."""
+    """Return Forebay's tables that the file's schema still has, by root page."""
     try:
         # tolerate a truncated file and a malformed schema
         source.execute("PRAGMA writable_schema = ON")

@@ -77,7 +77,7 @@ class RowCopier:
         self._before = {table.name: _count(target, table) for table in TABLES}
 
     def summary(self) -> str:
-        """As "1 session, 3 subscription, ...", in the order of the tables."""
+        """Format the row counts as "1 session, 3 subscription, ...", in the order of the tables."""
         kept = [(_count(self._target, table) - self._before[table.name], table.name) for table in TABLES]
         return ", ".join(f"{count} {name}" for count, name in kept if count) or "nothing"
 
@@ -112,7 +112,7 @@ class RowCopier:
                 raise_if_unreadable(error)
 
     def record_losses(self) -> None:
-        """Count the lost messages in the new database, and leave what start-up needs to recover sessions."""
+        """Count the lost messages in the new database, and store the data that start-up needs to recover sessions."""
         run = self._target.execute
         run("INSERT OR IGNORE INTO meta SELECT key, value FROM meta_copy")
         run("INSERT OR IGNORE INTO dictionary SELECT * FROM dictionary_copy")
@@ -130,7 +130,7 @@ class RowCopier:
             self.note(f"about {lost} message(s) in destroyed rows are counted as damaged")
 
     def _lost_from_log(self) -> int:
-        """Compare the log with its total, and estimate what that does not cover."""
+        """Count lost log messages from the stored total, and estimate the losses that the total does not cover."""
         totals = dict(self._target.execute("SELECT name, value FROM counter WHERE sid = ?", (ROWS_SID,)))
         missing: int = max(0, totals.get(LOG_TOTAL, 0) - self._deliveries)
         if self._format >= JOURNALED:
@@ -140,7 +140,7 @@ class RowCopier:
         return max(missing, self._lost_rows + sum(map(self._lost_after, {*self._log_gaps, *self._recent_gaps()})))
 
     def _recent_gaps(self) -> list[int]:
-        """Return the segment ids before the holes among those that the damaged write-ahead log may have held."""
+        """Return the segment id before each gap in the recent ids, which the damaged write-ahead log may have held."""
         rows = self._target.execute("SELECT id FROM segment ORDER BY id DESC LIMIT ?", (self.log_frames,)).fetchall()
         if len(rows) < self.log_frames:
             rows.append((0,))
@@ -227,7 +227,7 @@ class RowCopier:
 
 
 def _format_of(table: Table, row: Row) -> int:
-    """Return the ``min_reader`` that a row shows the database to have; 0 if it fits every format."""
+    """Return the ``min_reader`` version that this row's format implies; 0 if it fits every format."""
     if table.name == "segment":
         return JOURNALED if row[7] is not None else COMPRESSED * (isinstance(row[5], bytes) and is_compressed(row[5]))
     if table.name == "large":
@@ -246,7 +246,7 @@ def _count(connection: sqlite3.Connection, table: Table) -> int:
 
 
 def _checked(row: Row, kinds: str) -> Row | None:
-    """The row with its text decoded, None when a value is not of its column's kind."""
+    """Return the row with its text decoded, or None if a value does not match its column's kind."""
     values: list[object] = []
     for value, kind in zip(row, kinds, strict=True):
         if kind == "c" or (isinstance(value, int) and kind in "iv"):
@@ -318,7 +318,7 @@ class _Walk:
             last = landing
 
     def _run(self, lower: Bound | None, upper: Bound | None, order: str) -> Iterator[tuple[Row, Row]]:
-        """(keys, row) between two bounds until the end or the first error (``_broken``)."""
+        """Yield (keys, row) between two bounds, until the end or the first error (``_broken``)."""
         limit, found = "", True
         self._broken = False
         while found:
@@ -380,7 +380,7 @@ class _Walk:
 
 
 def _compare(keys: Row, values: Row) -> int | None:
-    """-1, 0 or 1 as the keys stand before, at or behind the values; None when they cannot be compared."""
+    """Return -1, 0 or 1 if the keys sort before, equal to or after the values; None if they cannot be compared."""
     for key, value in zip(keys, values, strict=False):
         ints = isinstance(key, int) and isinstance(value, int)
         if not ints and not (isinstance(key, bytes) and isinstance(value, bytes)):

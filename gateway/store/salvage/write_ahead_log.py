@@ -31,7 +31,7 @@ class _Frame(NamedTuple):
 
 
 class Recovery(NamedTuple):
-    """What a damaged log still holds."""
+    """The data recoverable from a damaged write-ahead log."""
 
     offsets: dict[int, int]  # of the latest intact content of each page
     pages: int
@@ -44,7 +44,9 @@ def has_good_header(log: Path) -> bool:
 
 
 def recovery_of(log: Path) -> Recovery | None:
-    """Return None unless only the header is bad, or a transaction began behind a bad frame. Raises OSError."""
+    """Return the recoverable data if only the header is bad or a transaction began after a bad frame; otherwise None.
+    Raises OSError.
+    """
     with log.open("rb") as file:
         start = _start(file.read(_HEADER_BYTES))
         salt, order, checksum = start or (_salt_of_frames(file), "<", (0, 0))
@@ -88,7 +90,9 @@ def apply(log: Path, recovery: Recovery, database: Path) -> bool:
 
 
 def _continues(frames: list[_Frame]) -> bool:
-    """Failed transactions leave commit frames behind the end too, but none that follow each other, and no holes."""
+    """Tell whether the log continues after a bad frame. Failed transactions also leave commit frames past the end, but
+    never consecutive ones or gaps.
+    """
     committed = hole = False
     for before, frame in pairwise(frames):
         ends = before.current and before.pages > 0

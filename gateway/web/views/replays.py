@@ -1,4 +1,4 @@
-"""The cards of the Sparkplug replays, which have the form of an uplink's."""
+"""Template values for the Sparkplug replay cards, which have the same layout as uplink cards."""
 
 from typing import Any, Final
 
@@ -13,7 +13,7 @@ def title(row: ReplayRow) -> str:
 
 
 def problem(rows: list[ReplayRow]) -> str:
-    """Name a host for which Sparkplug data waits; "" if there is none."""
+    """Name a host for which Sparkplug data is queued; "" if there is none."""
     waiting = [row for row in rows if row["backlog"] and row["state"] not in LEVELS]
     return f"Sparkplug data waits for {title(waiting[0])}: {waiting[0]['state'].replace('_', ' ')}" if waiting else ""
 

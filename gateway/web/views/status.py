@@ -227,7 +227,7 @@ def eta(seconds: int | None) -> str:
 
 
 def _wear(wear: WearStatus | None) -> str:
-    """How long the storage lasts, where that is known."""
+    """Describe the remaining life of the storage, if it is known."""
     if not wear or wear["life_left"] is None:
         return ""
     years = "" if wear["years_left"] is None else f", {wear['years_left']:.3g} years at this rate"

@@ -1,4 +1,5 @@
-"""Start-up time after kill -9, and RAM, with a long backlog: ``python -m tests.bench.extended.backlog [GB ...]``.
+"""Measure start-up time after kill -9, and RAM, with a long backlog: ``python -m tests.bench.extended.backlog [GB
+...]``.
 
 The backlog is an outage of 500 Sparkplug messages/s in commits of 70 ms. It is written straight into the database, and
 every commit has the same messages, so they are compressed only once.

@@ -1,7 +1,7 @@
-"""What queued messages cost in RAM by how many of them share a commit: a core without a disk, its client away.
+"""Measure the RAM of queued messages by commit size, on a core without a disk and with an offline client.
 
-``python -m tests.bench.extended.commits COUNT`` prints one line of JSON: for each group size RSS in bytes with COUNT
-messages queued, and what it grew by for each.
+``python -m tests.bench.extended.commits COUNT`` prints one line of JSON: for each commit size, the RSS in bytes with
+COUNT messages queued, and its growth per message.
 """
 
 import json
@@ -47,7 +47,7 @@ def queue(count: int, group: int) -> dict[str, float]:
 
 
 def measure(count: int) -> dict[str, dict[str, float]]:
-    """Each group size in a process of its own."""
+    """Measure each commit size in a separate process."""
     found = {}
     for group in GROUPS:
         line = [sys.executable, "-m", "tests.bench.extended.commits", str(count), str(group)]

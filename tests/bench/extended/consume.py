@@ -1,8 +1,8 @@
-"""What our clients take in from a broker that has it all: QoS 1, window 200, a handler that does nothing but settle.
+"""Measure how fast our clients drain a full queue: QoS 1, window 200, a handler that only acknowledges.
 
-``python -m tests.bench.extended.consume COUNT`` prints one line of JSON: messages/s and CPU microseconds of the client
-for each, for the client, for a consumer whose handler gets messages one by one or in batches, and for gmqtt alone.
-Broker and client have a core each.
+``python -m tests.bench.extended.consume COUNT`` prints one line of JSON: messages/s and client CPU microseconds per
+message. It covers the client, a consumer whose handler gets messages one by one or in batches, and gmqtt alone. Broker
+and client have a core each.
 """
 
 import asyncio
@@ -65,7 +65,7 @@ async def by_client(port: int, count: int) -> None:
 
 
 def consumer(port: int, name: str, taken: Callable[[int], object], batch: int | None = None) -> Consumer:
-    """``taken`` is told how many messages the handler got."""
+    """Create a consumer that calls ``taken`` with the number of messages its handler received."""
     app = Consumer(f"mqtt://127.0.0.1:{port}", client_id=name, receive_maximum=WINDOW)
 
     async def one(message: object) -> None:

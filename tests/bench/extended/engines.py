@@ -24,7 +24,9 @@ TRICKLE: Final = {
 
 
 def measure(bench: Bench, count: int) -> Figures:
-    """By engine: messages/s, CPU us of gateway and engine and bytes written for each; or "why" it is missing."""
+    """Return per engine: messages/s, and per message the CPU us of gateway and engine and the bytes written; or "why"
+    it is unavailable.
+    """
     found: Figures = {}
     for kind in KINDS:
         with tempfile.TemporaryDirectory(dir=bench.directory, ignore_cleanup_errors=True) as folder:
@@ -94,7 +96,7 @@ def servers(rig: EngineRig) -> list[Server]:
 
 
 def used(rig: EngineRig) -> tuple[float, int]:
-    """CPU seconds, and bytes written to the disk, of the engine's servers so far."""
+    """Return the CPU seconds and disk bytes written by the engine's servers so far."""
     return sum(process_cpu_s(one.pid) for one in servers(rig)), sum(written(one.pid) for one in servers(rig))
 
 

@@ -1,7 +1,7 @@
-"""The store's writer beside an event loop that never idles: what the interpreter lock costs a commit.
+"""Measure how much the interpreter lock slows the store's commits while the event loop is busy.
 
-``python -m tests.bench.extended.gil`` prints one line of JSON: milliseconds of a commit of 1,000 messages while the
-loop waits, and while it forwards QoS 0 without end.
+``python -m tests.bench.extended.gil`` prints one line of JSON: milliseconds per commit of 1,000 messages while the loop
+is idle, and while it forwards QoS 0 continuously.
 """
 
 import asyncio

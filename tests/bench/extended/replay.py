@@ -32,7 +32,7 @@ _PLACEHOLDER: Final = 1_700_000_000_000  # a timestamp that takes as many bytes 
 
 @final
 class Nodes:
-    """Each message has its number as the value of its first metric."""
+    """Simulated edge nodes. Each message has its number as the value of its first metric."""
 
     def __init__(self, port: int, count: int) -> None:
         self.published = 0
@@ -61,7 +61,7 @@ class Nodes:
             self.published += 1
 
     def wait_stored(self) -> None:
-        """A PINGRESP confirms the messages before it."""
+        """Wait for a PINGRESP, which confirms the messages sent before it."""
         for wire in self._wires:
             wire.ping()
 
@@ -161,7 +161,7 @@ def catch_up(bench: Bench, outage_s: int, nodes: int = NODES) -> Figures:
 
 
 def _wait_idle(gateway: Server) -> None:
-    """Let the live cursor finish: the backlog was published faster than a real one."""
+    """Wait until the live cursor has caught up, since the backlog was published faster than a real one."""
     while True:
         before = gateway.cpu_s()
         time.sleep(0.5)

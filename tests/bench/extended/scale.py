@@ -50,7 +50,7 @@ def connection_bytes(bench: Bench, kind: str, count: int, subscriptions: int) ->
 
 
 def first_connack_s(broker: Server) -> float:
-    """Start the process again; seconds until it answers a CONNECT."""
+    """Restart the process and return the seconds until it answers a CONNECT."""
     begin = time.monotonic()
     with pinned(cores()[0]):
         broker.start(wait=False)

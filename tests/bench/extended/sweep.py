@@ -20,7 +20,7 @@ PATHS: Final[Mapping[str, tuple[str, Mapping[str, float], Mapping[str, object]]]
 
 
 def row_of(path: str, count: int, rate: int) -> Row:
-    """One publisher, one collector."""
+    """Build a benchmark row with one publisher and one collector."""
     keys, load, settings = PATHS[path]
     shape = {"publishers": 1, "collectors": 1, "window": 1000, "ahead": 8000 if load["qos"] == 0 else 800, **load}
     if rate:
@@ -32,7 +32,7 @@ def row_of(path: str, count: int, rate: int) -> Row:
 def measure(
     bench: Bench, run_ms: int, counts: Sequence[int] = COUNTS, rates: Sequence[int] = RATES
 ) -> dict[str, Figures]:
-    """By name of the row: rate, syscalls for each message, median and p99 of the time from due to delivered."""
+    """Return per row name: rate, syscalls per message, and median and p99 latency from scheduled send to delivery."""
     found: dict[str, Figures] = {}
     for rate in rates:
         for path in PATHS:

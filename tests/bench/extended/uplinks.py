@@ -57,7 +57,7 @@ def stored(bench: Bench, broker: Server, count: int) -> Figures:
 
 
 def disk(bench: Bench, count: int) -> Figures:
-    """Bytes written for each message by how many uplinks wait for it."""
+    """Measure the bytes written per message by the number of uplinks that queue it."""
     found: Figures = {}
     for number in COUNTS:
         ports = [free_port() for _ in range(number)]

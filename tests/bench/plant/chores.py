@@ -1,4 +1,4 @@
-"""Costs beside the message path: logins after a restart, ``forebay status``, and the disk's own sync rate."""
+"""Costs outside the message path: logins after a restart, ``forebay status``, and the disk's own sync rate."""
 
 import os
 import resource

@@ -53,7 +53,7 @@ class Device:
 
 @final
 class Load:
-    """``sent`` and ``received`` count messages; ``payload_bytes`` is their average size."""
+    """The plant's load generator. ``sent`` and ``received`` count messages; ``payload_bytes`` is their average size."""
 
     def __init__(self, port: int, shape: Shape, seconds: float) -> None:
         """Connect, and prepare the messages for this long."""
@@ -156,7 +156,7 @@ class Load:
                 self._send(device)
 
     def _collect(self, data: bytes) -> None:
-        """Acknowledge the whole PUBLISH packets; all are shorter than 16 KiB."""
+        """Acknowledge each complete PUBLISH packet received; all are shorter than 16 KiB."""
         at = 0
         while at + 3 <= len(data):
             long = data[at + 1] > 127

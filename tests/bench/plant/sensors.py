@@ -44,14 +44,14 @@ class Sensors:
         return self._chance.gauss(self._levels[number], noise)
 
     def json(self, utc_ms: int) -> bytes:
-        """Three values in about 129 bytes."""
+        """Return a JSON payload of three values, about 129 bytes."""
         return (
             f'{{"timestamp_utc":{utc_ms},"quality":"good","motor_current_a":{self.read(0):.3f},'
             f'"motor_voltage_v":{self.read(1):.2f},"bearing_temperature_c":{self.read(4):.3f}}}'
         ).encode()
 
     def sparkplug(self, utc_ms: int, count: int) -> bytes:
-        """Named, timestamped floats in about 1,260 bytes; the first message is a birth."""
+        """Return a Sparkplug payload of named, timestamped floats, about 1,260 bytes; the first message is a birth."""
         metrics = []
         for at, name in enumerate(_NAMES):
             stamp = spb_bytes.number(3, utc_ms - self._chance.randrange(1000))  # each has changed at its own time

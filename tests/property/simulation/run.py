@@ -332,7 +332,9 @@ class Simulation:
         return found + (["the store reports an error"] if self.oracle.status()["store"]["error"] else [])
 
     def _accept_the_rest(self) -> None:
-        """Stop refusing once the uplink has only suspects left, which it keeps until another message is accepted."""
+        """Stop refusing once the uplink has only suspected poison messages left, which it keeps until another message
+        is accepted.
+        """
         row = self.broker.router.uplinks.row("up", self.broker.now)
         if row is not None and 0 < self.broker.router.core.sessions[UPLINK].owed() <= row["suspects"]:
             for client in self.clients:

@@ -1,7 +1,7 @@
-"""Sources that die, come back with other metrics and say things late, and a destination that comes and goes.
+"""Sources die, return with other metrics and send late data, while the destination disconnects and reconnects.
 
-Whatever happens, what our node says meets the requirements, and each value arrives once, with its time and its name.
-Only a late value of a source that has changed its aliases may be refused instead.
+The republishing node's output always meets the requirements, and each value arrives once, with its time and name. Only
+a late value of a source that has changed its aliases may be refused instead.
 """
 
 import os

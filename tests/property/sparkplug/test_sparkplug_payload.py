@@ -159,7 +159,7 @@ def test_payload_round_trip(payload: Payload) -> None:
 @pytest.mark.parametrize("datatype", [*SCALARS, *ARRAY_VALUES], ids=lambda datatype: datatype.name)
 @given(st.data())
 def test_every_datatype_round_trips(datatype: DataType, data: st.DataObject) -> None:
-    """With its datatype on the wire or known from the birth, and UInt32 in either field."""
+    """The datatype is either on the wire or known from the birth, and UInt32 may be in either field."""
     value = data.draw(value_of(datatype, 0))
     payload = Payload(metrics=[Metric("m", 7, 1, datatype, value)])
     assert decode(encode(payload)) == payload

@@ -22,7 +22,7 @@ class Collector:
         self.client.subscribe("plain", qos=1)
 
     def read(self) -> None:
-        """Take what has arrived, without letting time pass."""
+        """Read the messages that have arrived, without advancing time."""
         while self.client is not None and (self.client.link.inbox or self.client.data):
             got = self.client.expect("PUBLISH")
             self.unacknowledged.append(got)

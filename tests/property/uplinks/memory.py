@@ -1,4 +1,6 @@
-"""A world in memory: an event loop with virtual time, and the gateway's core, connections, supervisor and alarms."""
+"""An in-memory test environment: an event loop with virtual time, and the gateway's core, connections, supervisor and
+alarms.
+"""
 
 import asyncio
 import contextlib
@@ -198,7 +200,7 @@ class Gateway:
         self.start()
 
     async def look(self) -> tuple[dict, bool]:
-        """Return the uplink's row, and whether its offline alarm is active."""
+        """Return the uplink's status row, and whether its offline alarm is active."""
         at = self.process.now()
         rows = self.process.uplinks.status()
         rest = {"uplinks": rows, "replays": [], "certificates": [], "read_only": None, "safe_mode": None}

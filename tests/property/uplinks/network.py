@@ -16,7 +16,7 @@ Connector = Callable[[asyncio.Protocol], Awaitable[None]]
 
 
 class Record:
-    """What has reached the gateway, over all routes."""
+    """A record of the packets that have reached the gateway, over all routes."""
 
     def __init__(self) -> None:
         self.acknowledged: list[float] = []  # times at which a message of that connection was completed
@@ -27,7 +27,7 @@ class Record:
 
 
 class Route:
-    """With several brokers, it is a balancer that takes turns."""
+    """A network route to a broker. With several brokers, it acts as a round-robin load balancer."""
 
     def __init__(self, brokers: list[Connector], record: Record, version: int) -> None:
         self.brokers, self.record, self.version = brokers, record, version

@@ -1,4 +1,4 @@
-"""A world of processes on loopback: the gateway, and mosquitto as its remote broker."""
+"""A test environment of real processes on loopback: the gateway, and mosquitto as its remote broker."""
 
 import asyncio
 import contextlib

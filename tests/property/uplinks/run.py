@@ -1,4 +1,4 @@
-"""Play a scenario in a world, count at the receivers, and compare that with what the gateway claims."""
+"""Run a scenario in a test environment, count messages at the receivers, and compare with the gateway's own reports."""
 
 import asyncio
 import contextlib
@@ -189,7 +189,9 @@ class Run:
             assert not (repeats and scenario.exactly_once()), f"needless duplicates: {repeats}, {row}"
 
     def _check_alarms(self) -> None:
-        """The wire shows when there certainly was progress, and when there may have been."""
+        """Check the alarms against the recorded traffic, which shows when progress was certain and when it was
+        possible.
+        """
         scenario, record, slack_s = self.scenario, self.record, self.world.slack_s
         certain = [self.excused[0], *(record.acknowledged if scenario.out else record.published)]
         possible = sorted(self.excused + (record.completed if scenario.out else record.answered))

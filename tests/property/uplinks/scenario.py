@@ -1,4 +1,4 @@
-"""What a seed chooses: the topology, the uplink's settings and two or three mishaps that overlap."""
+"""A scenario generated from a seed: the topology, the uplink's settings and two or three overlapping faults."""
 
 import random
 from typing import Any, NamedTuple

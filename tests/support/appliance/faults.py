@@ -104,7 +104,7 @@ def restart(gateway: Gateway) -> None:
 
 
 def kill(gateway: Gateway) -> None:
-    """SIGKILL: started again, and no connection is refused meanwhile."""
+    """Send SIGKILL. The service must restart, and no connection may be refused meanwhile."""
     pid = main_pid()
     gateway.publish("before the kill")
     os.kill(pid, signal.SIGKILL)

@@ -11,7 +11,7 @@ import pytest
 
 @contextmanager
 def loop_device(file: Path) -> Iterator[Path]:
-    """A disk whose content is the file; skips the test where the system gives no loop devices."""
+    """Attach the file as a loop device; skip the test if loop devices are unavailable."""
     if os.geteuid():
         pytest.skip("loop devices need root")
     made = subprocess.run(["losetup", "--find", "--show", file], capture_output=True, text=True, check=False)

@@ -16,7 +16,7 @@ def kernel(text: str) -> bytes:
 
 
 def machine_root(root: Path, slot: str = "a", boot_id: str = "first") -> Path:
-    """Newly flashed, with slot a running."""
+    """Create the root folder of a newly flashed appliance that runs from slot a."""
     for folder in (
         "run",
         "etc/rauc",

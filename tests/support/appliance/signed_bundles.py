@@ -20,7 +20,7 @@ needs_rauc = pytest.mark.skipif(shutil.which("rauc") is None, reason="rauc is no
 
 
 def authority(folder: Path) -> Path:
-    """ca.crt, signer.crt and signer.key in the folder."""
+    """Create a CA and a signer in the folder: ca.crt, signer.crt and signer.key."""
     folder.mkdir()
     ca_key, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
     ca = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "authority")])
@@ -47,7 +47,7 @@ def authority(folder: Path) -> Path:
 
 
 def bundle(path: Path, keys: Path, version: Version, compatible: str = "forebay-test", root: bytes = b"root") -> Path:
-    """Create a bundle with that program version."""
+    """Create an update bundle with the given program version."""
     content = path.with_name(path.name + ".content")
     (content / "boot").mkdir(parents=True)
     (content / "boot" / "vmlinuz").write_bytes(kernel(version.version))

@@ -12,7 +12,9 @@ from tests.support.core.memory import MemoryBroker
 
 
 def broker(**limits: Any) -> MemoryBroker:
-    """Without delivery before the commit, so that each message goes through the log; ``limits`` by field name."""
+    """Return a broker that never delivers before the commit, so each message goes through the log. ``limits`` are set
+    by field name.
+    """
     made = MemoryBroker({})
     made.limits.commit_window_ms = 0
     for name, value in limits.items():
@@ -47,7 +49,7 @@ def backlog_of(b: MemoryBroker, name: str) -> Backlog:
 
 
 def fill(b: MemoryBroker, topic: str, count: int, qos: int = 1, start: int = 0) -> None:
-    """``count`` messages with their numbers as payloads, published to the end of their handshakes."""
+    """Publish ``count`` messages with their numbers as payloads, completing each QoS handshake."""
     publisher = connect(b, "filler", clean=True, expiry=0)
     for number in range(start, start + count):
         publisher.put(topic, str(number).encode(), qos)
@@ -55,13 +57,13 @@ def fill(b: MemoryBroker, topic: str, count: int, qos: int = 1, start: int = 0) 
 
 
 def pretend_usage(b: MemoryBroker, size: int) -> None:
-    """Report that the log takes so many bytes, until the next commit."""
+    """Make the store report the given log size in bytes, until the next commit."""
     b.router.core.quota.log_bytes = size
     b.router.on_store_usage(size, b.now)
 
 
 def trie_nodes(trie: Trie) -> int:
-    """How many nodes are held, the root and those without wildcards included; walks all of them."""
+    """Count the trie's nodes by walking all of them, including the root and those without wildcards."""
     count = len(trie._exact)
     open_nodes = [trie._root]
     while open_nodes:

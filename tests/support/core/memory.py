@@ -99,7 +99,7 @@ class DictStore:
 
 
 def entries(records: bytes) -> list[Entry]:
-    """The messages of a stored segment."""
+    """Return the messages of a stored segment."""
     found = Part(Segment(1), records).all()
     assert found is not None
     return found
@@ -156,18 +156,18 @@ class MemoryLink:
             self.broker.pump()
 
     def stall(self) -> None:
-        """The peer stops to read."""
+        """Make the peer stop reading."""
         self.stalled = True
 
     def read_some(self, size: int) -> None:
-        """The peer has taken so many bytes of those that wait, and stops again."""
+        """Let the peer read the given number of pending bytes, then stall again."""
         self.inbox += self.unsent[:size]
         del self.unsent[:size]
         self.broker.router.on_writable(self.client, len(self.unsent), self.broker.now)
         self.broker.pump()
 
     def read_on(self) -> None:
-        """The peer reads again: all that waits goes through."""
+        """Let the peer resume reading, which delivers all pending output."""
         self.stalled = False
         self.inbox += self.unsent
         self.unsent.clear()
@@ -301,7 +301,7 @@ class MemoryBroker:
         self.holding = True
 
     def release(self) -> None:
-        """The held commit is on disk, and those that follow go through again."""
+        """Complete the blocked commit, and stop blocking later ones."""
         self.holding = False
         self.pump()
 

@@ -11,7 +11,9 @@ EXPIRY_S = 3600
 
 @final
 class TimedClient:
-    """One connection; ``persistent`` gives it a session that outlives it. ``connack`` is None while it is held back."""
+    """One connection; with ``persistent`` its session outlives it. ``connack`` is None until the broker sends the
+    CONNACK.
+    """
 
     def __init__(
         self, broker: MemoryBroker, client_id: str, version: int = 5, *, persistent: bool = True, clean: bool = False,
@@ -45,7 +47,7 @@ class TimedClient:
         return [packet["pid"] for packet in self.come() if packet.type == kind]
 
     def subscribe(self, *filters: str, qos: int = 1) -> list[int]:
-        """Subscribe; the codes of the SUBACK, which must come at once."""
+        """Subscribe and return the codes of the SUBACK, which must arrive at once."""
         self.link.send(mqtt.subscribe([(name, qos) for name in filters], self.pid(), self.version))
         codes: list[int] = next(packet for packet in self.come() if packet.type == mqtt.SUBACK)["codes"]
         return codes
@@ -65,7 +67,7 @@ class TimedClient:
         self.link.send(b"".join(mqtt.ack(mqtt.PUBACK, pid, self.version, code) for pid in pids))
 
     def take(self) -> list[bytes]:
-        """Acknowledge every QoS 1 PUBLISH that has come; their payloads."""
+        """Acknowledge every received QoS 1 PUBLISH and return the payloads."""
         came = [*self.early, *self.come()]
         self.early = []
         got = [packet for packet in came if packet.type == mqtt.PUBLISH]

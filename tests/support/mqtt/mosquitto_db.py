@@ -1,4 +1,4 @@
-"""Write mosquitto.db in the formats and for the machines that the installed mosquitto cannot show."""
+"""Write mosquitto.db in formats and for architectures that the installed mosquitto cannot produce."""
 
 import struct
 from typing import Literal
@@ -63,7 +63,9 @@ def _text(text: str) -> bytes:
 
 
 def sample(version: int = 6, order: Literal["little", "big"] = "little", padding: bool = True) -> bytes:
-    """One session with a subscription and a message in each state, and one retained message."""
+    """Build a database with one session that has a subscription and a message in each state, and one
+    retained message.
+    """
     writer = Writer(version, order, padding)
     for number in range(1, 6):
         writer.message(number, f"line/{number}", b"value", expires=4_000_000_000, props=b"\x03\0\4json")

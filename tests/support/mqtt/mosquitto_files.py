@@ -7,7 +7,7 @@ _SALT = b"twelve bytes"
 
 
 def hashed(password: str, scheme: int = 7) -> str:
-    """A hash of mosquitto_passwd: 7 is PBKDF2 (2.0), 6 is salted SHA-512 (1.6)."""
+    """Return a mosquitto_passwd hash: type 7 is PBKDF2 (2.0), type 6 is salted SHA-512 (1.6)."""
     if scheme == 7:
         head, digest = "$7$101", hashlib.pbkdf2_hmac("sha512", password.encode(), _SALT, 101)
     else:

@@ -6,7 +6,7 @@ _ABSENT: tuple[object, ...] = (-1, None, [])
 
 
 def plain(value: object) -> object:
-    """Dicts instead of codec objects; empty properties are no properties, and a frame's bytes do not count."""
+    """Convert codec objects to dicts. Empty properties equal no properties, and a frame's raw bytes are ignored."""
     if isinstance(value, list):
         return [plain(item) for item in value]
     if isinstance(value, Properties):

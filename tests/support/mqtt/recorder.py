@@ -112,5 +112,5 @@ class Recorder:
         return f"{direction} {NAMES[packet.type]} {self._names.get((answered, packet['pid']), '?')}"
 
     def of(self, *names: str) -> list[str]:
-        """The lines about these messages, without the names."""
+        """Return the trace lines of these messages, without the message names."""
         return [line.rpartition(" ")[0] for line in self.trace if line.rpartition(" ")[2] in names]

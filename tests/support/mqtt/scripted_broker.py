@@ -55,7 +55,7 @@ class Peer:
             self._writer.write(bytes.fromhex(packet) if isinstance(packet, str) else packet)
 
     async def greet(self, connack: str = "") -> bytes:
-        """Take the CONNECT and answer it."""
+        """Read the CONNECT and send a CONNACK."""
         connect = await self.until(CONNECT)
         self.send(connack or (CONNACK if self.version == 5 else CONNACK_4))
         return connect

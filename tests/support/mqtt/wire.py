@@ -16,7 +16,7 @@ TIMEOUT_S = 30.0  # for what must come: a busy machine is no finding
 
 @final
 class Wire:
-    """One connection. ``pid`` is the next packet id that a publish or subscribe without one of its own takes."""
+    """One connection. ``pid`` is the next packet id for a publish or subscribe that specifies none."""
 
     def __init__(self, sock: socket.socket, version: int = 4, timeout: float = TIMEOUT_S) -> None:
         self.sock, self.version, self.timeout = sock, version, timeout
@@ -33,7 +33,7 @@ class Wire:
         cls, port: int, version: int = 4, host: str = "127.0.0.1", timeout: float = TIMEOUT_S,
         tls: ssl.SSLContext | None = None,
     ) -> Self:  # fmt: skip
-        """A TCP (or TLS) connection on which nothing was sent yet."""
+        """Open a TCP (or TLS) connection without sending anything."""
         sock = socket.create_connection((host, port), timeout)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return cls(tls.wrap_socket(sock, server_hostname="localhost") if tls else sock, version, timeout)
@@ -78,7 +78,7 @@ class Wire:
         self.sock.sendall(data)
 
     def read_packet(self, timeout: float | None = None) -> Packet | None:
-        """The next packet, None when the broker closed; silence for ``timeout`` seconds raises TimeoutError."""
+        """Return the next packet, or None if the broker closed. Raises TimeoutError after ``timeout`` seconds."""
         if self.waiting:
             return self.waiting.popleft()
         return self._read_fresh(self.timeout if timeout is None else timeout)
@@ -105,7 +105,7 @@ class Wire:
             self.data += more
 
     def recv_packet(self, timeout: float | None = None) -> Packet:
-        """The next packet; silence and a closed connection fail the test."""
+        """Return the next packet. A timeout or a closed connection fails the test."""
         try:
             packet = self.read_packet(timeout)
         except TimeoutError:
@@ -154,7 +154,7 @@ class Wire:
             self.waiting.append(fresh)
 
     def expect_nothing(self, seconds: float = 0.3) -> None:
-        """No packet and no close within this time."""
+        """Check that no packet arrives and the connection stays open for this time."""
         try:
             packet = self.read_packet(seconds)
         except TimeoutError:
@@ -164,7 +164,7 @@ class Wire:
         raise self.failure(f"expected silence, but {'the connection was closed' if packet is None else packet!r}")
 
     def expect_closed(self, timeout: float | None = None) -> None:
-        """The broker closes, without a packet before it."""
+        """Check that the broker closes the connection without sending a packet first."""
         try:
             packet = self.read_packet(timeout)
         except TimeoutError:
@@ -205,7 +205,9 @@ class Wire:
     def publish_done(
         self, topic: str, payload: bytes = b"", qos: int = 1, retain: bool = False, props: Props = ()
     ) -> Packet:
-        """Publish and see the handshake to its end; returns the PUBACK or PUBREC. Deliveries meanwhile are kept."""
+        """Publish and complete the QoS handshake; return the PUBACK or PUBREC. Deliveries that arrive meanwhile are
+        kept.
+        """
         pid = self.publish(topic, payload, qos, retain, props=props)
         if qos == 1:
             return self.wait_for(mqtt.PUBACK, pid=pid)
@@ -248,7 +250,7 @@ class Wire:
         self.ack(mqtt.PUBCOMP, pid, code)
 
     def settle(self, packet: Packet) -> None:
-        """Answer a received PUBLISH to the end of its handshake."""
+        """Acknowledge a received PUBLISH and complete its QoS handshake."""
         if packet["qos"] == 1:
             self.puback(packet["pid"])
         elif packet["qos"] == 2:
@@ -257,7 +259,7 @@ class Wire:
             self.pubcomp(packet["pid"])
 
     def take(self, count: int, timeout: float | None = None) -> list[Packet]:
-        """The next ``count`` PUBLISHes, each settled."""
+        """Receive, acknowledge and return the next ``count`` PUBLISH packets."""
         taken = []
         for _ in range(count):
             packet = self.expect(mqtt.PUBLISH, timeout)
@@ -266,7 +268,7 @@ class Wire:
         return taken
 
     def ping(self) -> None:
-        """PINGREQ, PINGRESP: everything sent before has been read by the broker once this returns."""
+        """Send PINGREQ and wait for PINGRESP, which shows that the broker has read everything sent before."""
         self.send(mqtt.frame(0xC0, b""))
         self.wait_for(mqtt.PINGRESP)
 

@@ -49,12 +49,12 @@ def text(value: str | bytes) -> bytes:
 
 
 def frame(first: int, body: bytes) -> bytes:
-    """A packet of its first byte (type and flags) and the rest."""
+    """Build a packet from its first byte (type and flags) and its body."""
     return bytes([first]) + varint(len(body)) + body
 
 
 def properties(props: Props) -> bytes:
-    """The property block with its length in front."""
+    """Encode a property block with its length prefix."""
     out = bytearray()
     for ident, value in props:
         out += varint(ident)
@@ -114,7 +114,7 @@ def publish(
 
 
 def ack(kind: int, pid: int, version: int = 4, code: int | None = None, props: Props | None = None) -> bytes:
-    """PUBACK, PUBREC, PUBREL or PUBCOMP; code and props only where given (v5)."""
+    """Encode a PUBACK, PUBREC, PUBREL or PUBCOMP, with code and props only if given (v5)."""
     body = struct.pack("!H", pid)
     if version == 5 and (code is not None or props is not None):
         body += bytes([code or 0])
@@ -124,7 +124,7 @@ def ack(kind: int, pid: int, version: int = 4, code: int | None = None, props: P
 
 
 def subscribe(filters: Sequence[tuple[str, int]], pid: int, version: int = 4, props: Props = ()) -> bytes:
-    """A SUBSCRIBE of (filter, options byte)."""
+    """Encode a SUBSCRIBE from (filter, options byte) pairs."""
     body = struct.pack("!H", pid) + (properties(props) if version == 5 else b"")
     return frame(0x82, body + b"".join(text(name) + bytes([options]) for name, options in filters))
 
@@ -224,7 +224,7 @@ class Reader:
 
 
 def frame_size(data: bytes | bytearray) -> int:
-    """Length of the whole first packet in ``data``, 0 when not enough is there to tell."""
+    """Return the length of the first packet in ``data``, or 0 if there are too few bytes to tell."""
     value = 0
     for index in range(1, min(len(data), 5)):
         value |= (data[index] & 0x7F) << 7 * (index - 1)
@@ -236,7 +236,7 @@ def frame_size(data: bytes | bytearray) -> int:
 
 
 def parse(raw: bytes, version: int) -> Packet:
-    """One whole packet that a server may send; all its bytes must be used."""
+    """Parse one complete server packet; leftover bytes are an error."""
     kind, flags = raw[0] >> 4, raw[0] & 15
     head = 1
     while raw[head] >= 0x80:

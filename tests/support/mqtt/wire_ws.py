@@ -41,7 +41,7 @@ class WebSocketSocket:
             self._frame((BINARY if number == 0 else CONTINUATION) | (0x80 if last else 0), part)
 
     def recv(self, size: int) -> bytes:
-        """The payload of the next frame of data, b"" when the other side closes."""
+        """Return the payload of the next data frame, or b"" when the peer closes."""
         while True:
             frame = self._take()
             if frame is None:

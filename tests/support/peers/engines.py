@@ -44,7 +44,9 @@ def nats_binary() -> tuple[str, str]:
 
 @final
 class NatsServer(Server):
-    """One nats-server with JetStream; ``cluster`` are the ports of all its servers, ``number`` says which this is."""
+    """One nats-server with JetStream. ``cluster`` has the ports of all servers in the cluster; ``number`` is this
+    server's index.
+    """
 
     def __init__(
         self, data_dir: Path, cluster: Sequence[int] = (), number: int = 0, sync: str = "always", binary: str = "",
@@ -208,6 +210,6 @@ def old_nats_binary(folder: Path) -> tuple[str, str]:
 
 
 def nats_version(binary: str) -> str:
-    """As in ``2.12.15``."""
+    """Return the nats-server version, such as ``2.12.15``."""
     shown = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True, timeout=30).stdout
     return shown.split()[-1].removeprefix("v")

@@ -25,7 +25,7 @@ READY_S: Final = 60.0
 
 @functools.cache
 def missing() -> str:
-    """Why no Kafka can be started here, "" where it can."""
+    """Return why Kafka cannot be started here, or "" if it can."""
     return maven.missing(POM, CACHE, "Kafka")
 
 
@@ -35,7 +35,7 @@ def classpath() -> str:
 
 @final
 class Kafka(Server):
-    """``settings`` are lines of its configuration; ``heap`` is the most of the JVM's heap."""
+    """A Kafka server. ``settings`` are lines of its configuration; ``heap`` is the JVM's maximum heap size."""
 
     def __init__(
         self, data_dir: Path, settings: Mapping[str, object] | None = None, port: int | None = None,

@@ -39,7 +39,7 @@ def classpath() -> str:
 
 
 class Event(NamedTuple):
-    """A line of a driver. ``source`` is GROUP/NODE or GROUP/NODE/DEVICE."""
+    """One output line of a driver. ``source`` is GROUP/NODE or GROUP/NODE/DEVICE."""
 
     event: str
     source: str
@@ -51,7 +51,7 @@ class Event(NamedTuple):
 
 @final
 class Tahu:
-    """``driver`` is "HostDriver" or "EdgeDriver". ``events`` accumulates over restarts."""
+    """A Tahu process. ``driver`` is "HostDriver" or "EdgeDriver". ``events`` accumulates over restarts."""
 
     def __init__(self, log: Path, driver: str, *arguments: object) -> None:
         self.events: list[Event] = []

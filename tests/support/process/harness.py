@@ -47,7 +47,9 @@ def free_port() -> int:
 
 
 def gateway_root() -> Path:
-    """The directory from which this interpreter imports ``gateway``: compiled or not, the broker must be the same."""
+    """Return the directory from which this interpreter imports ``gateway``, so that the broker uses the same build,
+    compiled or not.
+    """
     spec = importlib.util.find_spec("gateway")
     assert spec is not None and spec.submodule_search_locations, "gateway cannot be imported"
     return Path(next(iter(spec.submodule_search_locations))).resolve().parent
@@ -63,7 +65,7 @@ def modules_to_compile() -> list[str]:
 
 
 def beside_env() -> dict[str, str]:
-    """The environment of a process that runs a module of these tests with the gateway of this process."""
+    """Return the environment for a subprocess that runs a test module with the same gateway package as this process."""
     return {**os.environ, "PYTHONPATH": os.pathsep.join([str(gateway_root()), str(REPO)])}
 
 
@@ -80,7 +82,7 @@ def process_cpu_s(pid: int) -> float:
 
 
 def answers(port: int, timeout: float) -> bool:
-    """Whether a server on loopback reacts to a connection that ends at once.
+    """Return whether a server on loopback reacts to a connection that is closed at once.
 
     A successful connect proves only that this port listens: the kernel completes it while the server may still be
     opening its other ports. A reaction comes from its main loop.
@@ -160,7 +162,9 @@ class Server:
             self.process.wait()
 
     def sigterm(self, timeout: float = 60.0) -> int:
-        """SIGTERM, and the exit status; a process that outlives ``timeout`` seconds is killed and fails the test."""
+        """Send SIGTERM and return the exit status. A process that outlives ``timeout`` seconds is killed and fails the
+        test.
+        """
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
         try:
@@ -299,13 +303,13 @@ class Mosquitto(Server):
 
 
 def mosquitto_version() -> str:
-    """As in ``2.0.11``."""
+    """Return the mosquitto version, such as ``2.0.11``."""
     shown = subprocess.run(["mosquitto", "-h"], capture_output=True, text=True, check=False).stdout
     return shown.split("version", 1)[1].split()[0]
 
 
 def build_c(source: Path, output: Path, *flags: str) -> Path:
-    """Compile one C file of the tests (cc must be there)."""
+    """Compile one C file of the tests (requires cc)."""
     made = subprocess.run(
         ["cc", "-O2", "-Wall", "-Wextra", "-o", str(output), str(source), *flags],
         capture_output=True, text=True, check=False,

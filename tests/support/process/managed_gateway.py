@@ -57,7 +57,7 @@ class Managed(NamedTuple):
         return [*words, "--password-file", "-", *more]
 
     def files(self) -> dict[Path, bytes]:
-        """Everything that a refused request must leave alone."""
+        """Return a snapshot of the files that a refused request must not change."""
         folders = (self.system.data_dir, self.system.own, self.system.config.parent, self.system.root / "dev")
         in_background = ("forebay.db", "starts", "alarms.json")  # the broker writes these by itself
         paths = [path for folder in folders for path in folder.rglob("*") if path.is_file()]
@@ -66,7 +66,9 @@ class Managed(NamedTuple):
 
 @contextlib.contextmanager
 def managed(card: str = "", with_root_service: bool = True) -> Iterator[Managed]:
-    """``card`` has further lines of the card file, top-level keys first."""
+    """Provide a provisioned gateway. ``card`` has extra lines for the SD card's provisioning file, top-level keys
+    first.
+    """
     top = Path(tempfile.mkdtemp(prefix="forebay-"))  # short enough for a socket
     with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
         stack.callback(shutil.rmtree, top)

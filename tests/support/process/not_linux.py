@@ -34,7 +34,7 @@ MISSING = {
 
 
 class Windows:
-    """``sys`` for Forebay's own modules only."""
+    """A stand-in for ``sys`` that reports Windows, seen only by Forebay's own modules."""
 
     platform = "win32"
 

@@ -38,7 +38,7 @@ ROWS: Final = (
 
 
 def markdown() -> str:
-    """The table of the page."""
+    """Return the permissions table as Markdown."""
     lines = ["| | device | application | operator |", "|---|---|---|---|"]
     for row in ROWS:
         cells = ("yes" if allowed else "no" for allowed in row[2:])

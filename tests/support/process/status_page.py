@@ -41,14 +41,14 @@ async def until(true: Callable[[], object], what: str) -> None:
 
 @final
 class Page:
-    """``port`` is the one of the HTTP listener."""
+    """An HTTP client for the status page. ``port`` is the port of the HTTP listener."""
 
     def __init__(self, port: int, tls: ssl.SSLContext | None = None, host: str = "127.0.0.1") -> None:
         self.port, self.tls, self.host = port, tls, host
         self.cookie = ""
 
     def ask(self, method: str, path: str, body: str | None = None, headers: Mapping[str, str] | None = None) -> Answer:
-        """One request on a connection of its own; the cookie that came last goes with it."""
+        """Send one request on a new connection, with the most recently received cookie."""
         given = {**({"Cookie": self.cookie} if self.cookie else {}), **(headers or {})}
         if body is not None:
             given.setdefault("Content-Type", "application/x-www-form-urlencoded")
@@ -86,7 +86,7 @@ class Page:
         return self
 
     def metrics(self) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
-        """Every sample, by name and sorted labels; through Prometheus' parser."""
+        """Return every sample by name and sorted labels, as read by Prometheus' parser."""
         answer = self.get("/metrics")
         assert answer.status == 200, answer.text
         return {

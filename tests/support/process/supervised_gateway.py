@@ -43,7 +43,9 @@ class Supervised:
         self.token = ""
 
     def provision(self, settings: dict[str, object] | None = None, more: str = "") -> list[str]:
-        """Boot with a card that has these settings too, and ``more`` above its sections. Return its errors."""
+        """Boot with a provisioning file that also has these settings, and ``more`` above its sections. Return the
+        errors.
+        """
         lines = "".join(f"{name} = {toml(value)}\n" for name, value in (self.settings | (settings or {})).items())
         user = f'[[user]]\nname = "admin"\nrole = "admin"\npassword = "{"" if self.config.exists() else PASSWORD}"\n'
         (self.card / "forebay.toml").write_text(f"{more}\n{user}[settings]\n{lines}")

@@ -86,7 +86,7 @@ class Supervisor:
             time.sleep(0.02)
 
     def restart(self) -> None:
-        """``systemctl restart``: SIGTERM, and when it is over a new start, until that is ready."""
+        """Act like ``systemctl restart``: send SIGTERM, wait for the exit, start again and wait until ready."""
         before = self.starts
         self._ready.clear()
         self._fed = 0.0

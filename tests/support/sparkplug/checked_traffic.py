@@ -61,7 +61,7 @@ def left(reason: int | None = 0) -> Disconnected:
 
 
 def changed(message: Message, text: str) -> Message:
-    """The message with fields set by protobuf's text format, on top of what it has."""
+    """Return the message with additional fields set from protobuf's text format."""
     from google.protobuf import text_format
 
     found = Pb()

@@ -18,7 +18,7 @@ def utc_ms() -> int:
 
 
 def split(buffer: bytearray) -> list[bytes]:
-    """The whole packets at the front of the buffer, taken out of it."""
+    """Remove and return the complete packets at the front of the buffer."""
     found: list[bytes] = []
     while len(buffer) >= 2:
         length = at = 0
@@ -38,7 +38,7 @@ def split(buffer: bytearray) -> list[bytes]:
 
 
 class _Connection:
-    """One client's; ``name`` is its client id."""
+    """One client's relayed connection; ``name`` is its client id."""
 
     def __init__(self, relay: "Relay", client: asyncio.StreamWriter, broker: asyncio.StreamWriter) -> None:
         self.relay, self.client, self.broker = relay, client, broker
@@ -53,7 +53,7 @@ class _Connection:
             self.relay.observe(seen)
 
     def end(self, reason: int | None) -> None:
-        """The client left, or the connection broke."""
+        """Handle a client disconnect or a broken connection."""
         if self.name and not self.over:
             self.observe(Disconnected(self.name, utc_ms(), reason, self.relay.name))
         self.over = True

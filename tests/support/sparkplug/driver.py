@@ -12,7 +12,7 @@ _TICK_S = 0.05
 
 
 class Machine(Protocol):
-    """What EdgeNode and Host have in common."""
+    """The interface shared by the EdgeNode and Host state machines."""
 
     def connect(self, now: int) -> Connect: ...
     def connected(self, now: int) -> list[Action]: ...
@@ -33,7 +33,7 @@ class Driver:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def open(self) -> None:
-        """A new session."""
+        """Start a new session."""
         wanted = self.machine.connect(utc_ms())
         will = wanted.will
         self.over.clear()

@@ -19,7 +19,10 @@ LATENCY_MS = 1
 
 
 class Net:
-    """Virtual time and the faults of the links from the servers; the links to them are TCP without faults."""
+    """Virtual time and link faults.
+
+    Only server-to-client links have faults; client-to-server links are reliable TCP.
+    """
 
     def __init__(self, seed: int = 0, observe: Callable[[Observation], None] = lambda seen: None) -> None:
         self.now = T0
@@ -36,7 +39,7 @@ class Net:
         heapq.heappush(self._events, (self.now + ms, self._count, call))
 
     def run(self, ms: int) -> None:
-        """Let time pass; every 100 ms each machine gets its tick."""
+        """Advance time, ticking each state machine every 100 ms."""
         end = self.now + ms
         while self.now < end:
             until = min(end, self.now - self.now % 100 + 100)
@@ -56,7 +59,10 @@ class _Session:
 
 
 class Server:
-    """As much of an MQTT server as Sparkplug needs; ``aware`` keeps certificates and stamps deaths."""
+    """A minimal MQTT server for Sparkplug.
+
+    With ``aware`` it retains birth certificates and updates death timestamps.
+    """
 
     def __init__(self, net: Net, name: str, *, aware: bool = False) -> None:
         self.net, self.name, self.aware = net, name, aware
@@ -107,7 +113,7 @@ class Server:
 
 
 class Machine(Protocol):
-    """What EdgeNode and Host have in common."""
+    """The interface shared by the EdgeNode and Host state machines."""
 
     def connect(self, now: int) -> Connect: ...
     def connected(self, now: int) -> list[Action]: ...
@@ -118,7 +124,7 @@ class Machine(Protocol):
 
 
 class Peer:
-    """Drives one machine over one connection at a time."""
+    """Drives one state machine over one connection at a time."""
 
     def __init__(self, net: Net, name: str, machine: Machine, servers: list[Server], *, version: int = 5) -> None:
         self.net, self.name, self.machine, self.servers, self.version = net, name, machine, servers, version
@@ -156,7 +162,7 @@ class Peer:
                     self.net.observe(Marked(self.name, self.net.now, action.id, action.device, action.at, True))
 
     def send(self, message: Publish) -> None:
-        """The server sends a message to this client."""
+        """Deliver a message from the server to this client."""
         net, session = self.net, self._session
         times = 1
         if message.qos == 0 and not message.retain:
@@ -174,7 +180,7 @@ class Peer:
         self.do(self.machine.tick(self.net.now))
 
     def close(self, reason: int | None, *, unseen_ms: int = LATENCY_MS) -> None:
-        """The connection ends: by DISCONNECT with that reason, or (None) without; the server sees it later."""
+        """End the connection with a DISCONNECT of that reason, or without one for None. The server notices later."""
         server = self.server
         if server is None:
             return
@@ -190,7 +196,7 @@ class Peer:
 
 
 class Watcher:
-    """A machine that subscribes and listens."""
+    """A state machine that only subscribes and receives."""
 
     def __init__(self, filters: tuple[tuple[str, int], ...]) -> None:
         self.filters = filters

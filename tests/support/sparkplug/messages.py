@@ -41,7 +41,7 @@ def nbirth(
     metrics: Sequence[Metric] = (),
     id: NodeId = ID,
 ) -> Message:
-    """One with the metric ``speed``, alias 1, unless others are given."""
+    """Build an NBIRTH with the metric ``speed``, alias 1, unless other metrics are given."""
     own = [Metric(REBIRTH, None, at, DataType.Boolean, False)]
     if bd_seq is not None:
         own.append(Metric(BD_SEQ, None, at, DataType.Int64, bd_seq))
@@ -49,14 +49,14 @@ def nbirth(
 
 
 def dbirth(at: int, seq: int, device: str = "d", metrics: Sequence[Metric] = ()) -> Message:
-    """One with the metric ``temp``, alias 2, unless others are given."""
+    """Build a DBIRTH with the metric ``temp``, alias 2, unless other metrics are given."""
     return topic("DBIRTH", device), encode(Payload(at, list(metrics) or [metric("temp", 2, 20)], seq))
 
 
 def data(
     at: int | None, seq: int | None, value: int, *, device: str | None = None, alias: int = 1, historical: bool = False
 ) -> Message:
-    """Data of the node, or of a device (then give the alias too)."""
+    """Build a data message of the node, or of a device (which also needs the alias)."""
     one = Metric(None, alias, at, DataType.Int32, value, is_historical=historical)
     return topic("DDATA" if device else "NDATA", device), encode(Payload(at, [one], seq), with_datatypes=False)
 
@@ -71,7 +71,7 @@ def ndeath(bd_seq: int | None = 0, id: NodeId = ID) -> Message:
 
 
 def rich_metrics() -> list[Metric]:
-    """One of each structure that has requirements of its own."""
+    """Return one metric of each structure that has its own Sparkplug requirements."""
     members = [Metric("x", datatype=DataType.Int32, value=1), Metric("y", datatype=DataType.Double, value=0.5)]
     size = Parameter("size", DataType.Int32, 4)
     properties = PropertySet(

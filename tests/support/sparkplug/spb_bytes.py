@@ -22,7 +22,7 @@ def number(field: int, value: int) -> bytes:
 def metric(
     name: str = "", value: int = 0, alias: int | None = None, datatype: int = 4, historical: bool = False
 ) -> bytes:
-    """Its Int64 ``value`` in long_value; no name: alias only."""
+    """Encode a metric with the Int64 ``value`` in long_value. Without a name it has only the alias."""
     out = chunk(1, name.encode()) if name else b""
     if alias is not None:
         out += number(2, alias)

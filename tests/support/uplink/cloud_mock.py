@@ -1,4 +1,6 @@
-"""A loopback broker that enforces what a cloud service documents. Its limits are written out apart from the presets."""
+"""A loopback broker that enforces a cloud service's documented limits, which are defined independently
+of the presets.
+"""
 
 import socket
 import threading

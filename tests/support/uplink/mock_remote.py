@@ -29,7 +29,7 @@ from gateway.net.websocket import ServerWebSocket
 
 
 class Told(asyncio.Protocol):
-    """One connection to it."""
+    """One client connection to the mock remote broker."""
 
     def __init__(self, remote: "FakeRemote") -> None:
         self.remote = remote
@@ -96,7 +96,9 @@ class Told(asyncio.Protocol):
 
 @final
 class FakeRemote:
-    """``async with``: it listens on ``port``. What it does is set by its attributes, at any time."""
+    """A mock broker that listens on ``port`` inside ``async with``. Its attributes control its behaviour and can change
+    at any time.
+    """
 
     def __init__(self, tls: ssl.SSLContext | None = None, port: int = 0, websocket: bool = False) -> None:
         self.port = port
@@ -124,7 +126,7 @@ class FakeRemote:
                 link.write(encode_publish(link.decoder.version, packet.topic, packet.payload, 0, False, False, 0, b""))
 
     def cut(self) -> None:
-        """Every connection breaks."""
+        """Break every connection."""
         for link in list(self.links):
             if link.transport is not None:
                 link.transport.abort()

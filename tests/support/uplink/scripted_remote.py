@@ -1,4 +1,6 @@
-"""A remote broker in memory that judges each message, with the reconnects that the uplink's driver would make."""
+"""An in-memory remote broker that accepts or rejects each message, with the reconnects that the uplink's driver would
+make.
+"""
 
 from collections.abc import Callable
 from typing import final

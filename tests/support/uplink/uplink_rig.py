@@ -45,7 +45,7 @@ class Peer:
         return found
 
     def expect(self, kind: type[P]) -> P:
-        """The next packet is of this kind."""
+        """Check that the next packet is of this kind."""
         found = self.packets()
         assert found, f"no {kind.__name__} came"
         self.waiting = found[1:]
@@ -66,7 +66,7 @@ class Peer:
         self.link.send(encode(packet, self.decoder.version))
 
     def accept(self, present: bool = False, **values: int) -> Connect:
-        """Take the CONNECT and answer it; ``values`` are properties of the CONNACK."""
+        """Read the CONNECT and send a CONNACK with the properties in ``values``."""
         connect = self.expect(Connect)
         properties = Properties()
         for name, value in values.items():
@@ -84,7 +84,7 @@ class Peer:
         self.send(Ack(PUBACK, packet_id, reason))
 
     def take(self) -> Publish:
-        """The next PUBLISH, acknowledged to the end of its handshake."""
+        """Receive the next PUBLISH and complete its QoS handshake."""
         p = self.expect(Publish)
         if p.qos == 1:
             self.puback(p.packet_id)
@@ -162,7 +162,7 @@ class Joined:
 
 
 def settle(*joined: Joined) -> int:
-    """Until nothing moves; returns the rounds that took."""
+    """Transfer data until none is pending; return the number of rounds."""
     rounds = 0
     while True:
         moved = [one.carry() for one in joined]

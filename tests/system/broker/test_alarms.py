@@ -111,7 +111,7 @@ def test_offline_collector_and_uplink_alarms_reach_a_webhook_url_kept_secret(tmp
 def test_notice_is_sent_even_if_the_disk_with_the_webhook_files_has_failed(
     tmp_path: Path, forebay: Forebay, failing: str, reloaded: bool
 ) -> None:
-    """No notice came before the failure. A reload keeps the content, but a removed file is forgotten."""
+    """No notice was sent before the failure. A reload keeps the cached file content, unless the file was removed."""
     port, authority, tls = free_port(), trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.1").configure_cert(tls)
     url, ca, config = tmp_path / "url", tmp_path / "ca.pem", tmp_path / "forebay.toml"

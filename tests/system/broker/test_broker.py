@@ -64,7 +64,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
 
 @pytest.fixture
 def impatient(tmp_path: Path) -> Iterator[Broker]:
-    """Connections have 1.5 s to CONNECT."""
+    """A broker that gives connections 1.5 s to send CONNECT."""
     with Broker(tmp_path / "data", {"mqtt.connect_timeout": "1500ms"}) as started:
         yield started
 
@@ -87,7 +87,7 @@ def test_every_listener_is_open_once_one_has_answered(tmp_path: Path) -> None:
 
 
 def test_protobuf_is_imported_with_the_first_sparkplug_payload(broker: Broker) -> None:
-    """It costs megabytes that a gateway without Sparkplug nodes never needs."""
+    """Protobuf takes megabytes of memory that a gateway without Sparkplug nodes does not need."""
     maps = Path(f"/proc/{broker.pid}/maps")
     assert "google/_upb" not in maps.read_text()
     with Wire.connect(broker.port, "edge") as edge:
@@ -138,7 +138,7 @@ def test_broker_runs_without_uvloop(tmp_path: Path) -> None:
 
 
 def stuffed(broker: Broker) -> Wire:
-    """A subscriber that reads nothing, with more on the way than its sockets hold."""
+    """Return a subscriber that reads nothing and has more pending output than its socket buffers hold."""
     deaf = Wire.connect(broker.port, "deaf", version=5)
     deaf.subscribe("flood")
     with Wire.connect(broker.port, "source", version=5) as source:
@@ -234,7 +234,7 @@ def test_listener_pauses_and_recovers_when_out_of_descriptors(tmp_path: Path) ->
 
 
 def sockets_of(broker: Broker) -> int:
-    """Connections to its port that it has not closed."""
+    """Count the connections to the broker's port that the broker has not closed."""
     here = f"0100007F:{broker.port:04X}"
     lines = Path("/proc/net/tcp").read_text().splitlines()[1:]
     return sum(1 for line in lines if line.split()[1] == here and line.split()[3] in ("01", "08"))

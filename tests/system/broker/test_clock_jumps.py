@@ -48,7 +48,7 @@ def wall_clock(broker: Broker) -> float:
 
 
 def jump(broker: Broker, offset: str) -> None:
-    """The wall clock of the broker jumps; returns once it has seen it."""
+    """Step the broker's wall clock, and wait until the broker has noticed."""
     broker.set_faketime(offset)
     time.sleep(TAKEN_OVER_S)
     assert abs(wall_clock(broker)) > 13 * 86_400
@@ -62,7 +62,7 @@ def has_session(broker: Broker, client_id: str) -> bool:
 
 
 def wait_until_gone(broker: Broker, client_id: str) -> float:
-    """The moment at which the session has expired."""
+    """Wait until the session has expired, and return that time."""
     give_up = time.monotonic() + SHORT_S + 30
     while has_session(broker, client_id):
         assert time.monotonic() < give_up, "the session does not expire"
@@ -163,7 +163,9 @@ def test_clock_jumps_do_not_affect_connections_and_keep_alive(tmp_path: Path) ->
 
 @pytest.mark.parametrize("offset", ["-1y"])
 def test_clock_jump_does_not_affect_deferred_writes(tmp_path: Path, offset: str) -> None:
-    """The window in which a receiver may answer ends 20 ms later, whatever the wall clock says."""
+    """The window in which a receiver's acknowledgement avoids the write ends after 20 ms, regardless of
+    the wall clock.
+    """
     with Broker(tmp_path / "data", faketime="+0") as broker:
         with (
             Wire.connect(broker.port, "r", 5, clean=False, props=AWAY) as receiver,
@@ -202,7 +204,7 @@ def wait_until(port: int, trust: ssl.SSLContext, *, let_in: bool) -> None:
 
 
 def test_certificates_follow_the_wall_clock_and_open_connections_stay(tmp_path: Path) -> None:
-    """Ten years ahead a client's certificate has expired; with the right time it is let in again."""
+    """Ten years ahead, a client's certificate has expired. With the correct time it is accepted again."""
     authority, port = trustme.CA(), free_port()
     in_a_year = datetime.datetime.fromtimestamp(time.clock_gettime(time.CLOCK_REALTIME) + 31_536_000, datetime.UTC)
     server = authority.issue_cert("127.0.0.1", "localhost")

@@ -1,6 +1,6 @@
-"""Delayed messages over kill -9 at random moments, and over a wall clock that jumps.
+"""Delayed messages across kill -9 at random moments, and across wall clock jumps.
 
-FOREBAY_KILL_ROUNDS sets the number of kills (3), FOREBAY_SEED what is random.
+FOREBAY_KILL_ROUNDS sets the number of kills (3), FOREBAY_SEED the random seed.
 """
 
 import os
@@ -29,7 +29,7 @@ def subscribe_and_leave(broker: Broker) -> None:
 
 
 def publish_until_killed(broker: Broker, chance: random.Random, first: int) -> tuple[int, set[int]]:
-    """The next number, and those that were acknowledged."""
+    """Publish until the broker is killed; return the next number and the acknowledged numbers."""
     acknowledged: set[int] = set()
     flight: dict[int, int] = {}
     number = first

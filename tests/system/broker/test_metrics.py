@@ -97,7 +97,7 @@ def chaos(broker: Broker, seed: int) -> int:
 
 
 def settle(broker: Broker) -> None:
-    """Everything that was sent has been read: the last one in is answered."""
+    """Complete a QoS 2 publish from a new client, which shows that the broker has read everything sent before."""
     with Wire.connect(broker.port, "last") as wire:
         wire.publish_done("plant/0", b"", qos=2)
         wire.send(mqtt.disconnect(4))

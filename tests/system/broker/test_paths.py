@@ -91,7 +91,7 @@ class Taker:
         return found
 
     def published(self) -> Packet:
-        """The first PUBLISH that comes along with an answer to a PINGREQ: it may have to be on disk before."""
+        """Return the first PUBLISH that arrives with a PINGRESP. The message may have to be stored first."""
         end = time.monotonic() + SOON_S
         while time.monotonic() < end:
             self.wire.send(b"\xc0\x00")
@@ -321,7 +321,9 @@ def test_shutdown_flushes_all_buffers(tmp_path: Path, version: int) -> None:
 
 @paths
 def test_buffered_messages_do_not_leak_to_the_next_connection(broker: Broker, path: str) -> None:
-    """QoS 1 of a persistent session comes again on the next connection, as a new message there; QoS 0 was sent."""
+    """A persistent session gets a QoS 1 message again on the next connection, as a new message. A QoS 0 message counts
+    as sent.
+    """
     taker, giver = Taker(broker, path, 1), Giver(broker)
     giver.give(taker, 0)
     taker.wire.close()
@@ -389,7 +391,7 @@ def test_changing_client_type_keeps_the_queue(tmp_path: Path) -> None:
 
 
 def test_buffered_messages_are_not_yet_written_to_the_socket(broker: Broker) -> None:
-    """A message that waits was not written: the socket of the subscriber has nothing to read."""
+    """The subscriber's socket has nothing to read while a message is buffered."""
     taker, giver = Taker(broker, DIRECT, 0), Giver(broker)
     giver.give(taker, 0)
     taker.wire.sock.setblocking(False)

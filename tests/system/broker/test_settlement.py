@@ -1,7 +1,7 @@
 """The consumer's settlement table, checked case by case on the wire.
 
-It runs against Forebay, which delays copies itself, and mosquitto, which does not. Unlike in RustStream, a copy is safe
-before its original is acknowledged, and a delayed copy is on disk (docs/reference/consumer.md).
+It runs against Forebay, which delays retry copies itself, and mosquitto, which does not. Unlike in RustStream, a copy
+is confirmed before its original is acknowledged, and a delayed copy is on disk (docs/reference/consumer.md).
 """
 
 import asyncio
@@ -119,7 +119,7 @@ def delays(case: Case) -> bool:
 
 
 def copied(topic: str, count: int | None) -> list[str]:
-    """A copy, of QoS 1 whatever its original had, and the broker's acknowledgement of it."""
+    """Return the trace lines of a retry copy, which is always QoS 1, and of the broker's acknowledgement."""
     return [f"out PUBLISH {topic}" + (f" #{count}" if count is not None else ""), "in PUBACK"]
 
 
@@ -128,7 +128,7 @@ def delivered(topic: str, count: int | None = None) -> str:
 
 
 def answered(qos: int) -> list[str]:
-    """The acknowledgement of a delivery; at QoS 2 to the end of the handshake."""
+    """Return the trace lines that acknowledge a delivery, with the full handshake at QoS 2."""
     return [[], ["out PUBACK"], ["out PUBREC", "in PUBREL", "out PUBCOMP"]][qos]
 
 
@@ -279,7 +279,7 @@ async def test_unsettled_deliveries_fill_the_window_until_the_session_resumes(
 
 
 async def test_acknowledgements_are_sent_in_the_order_of_receipt(case: Case) -> None:
-    """[MQTT-4.6.0-2]: a handler that takes its time holds those behind it; one left unsettled does not."""
+    """[MQTT-4.6.0-2]: a slow handler delays later acknowledgements; a message left unsettled does not."""
     going = {b"slow": asyncio.Event()}
 
     async def handler(message: Message[bytes]) -> Outcome | None:

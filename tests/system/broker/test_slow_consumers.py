@@ -24,7 +24,7 @@ ROOM = QUEUE + 14 * MB  # what waits, and what the allocator keeps of what has g
 
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[Broker]:
-    """A fresh one each time: memory that another test has left free would hide what this one takes."""
+    """Start a new broker for each test, since memory freed by an earlier test would hide this test's usage."""
     settings = {
         "client_type": "app-*=application",
         "mqtt.max_mqueue_bytes": QUEUE,
@@ -38,7 +38,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 def consumer(broker: Broker, path: str, name: str, qos: int, *, narrow: bool = False) -> Wire:
-    """A subscriber of ``t`` on this path; ``narrow``: its socket takes little."""
+    """Return a subscriber of ``t`` on this outbound path. ``narrow`` gives it a small socket buffer."""
     persistent = path != "direct"
     sock = socket.socket()
     if narrow:
@@ -61,7 +61,9 @@ def run(
     qos: int = 1,
     count: int = COUNT,
 ) -> int:
-    """Publish all, and see each batch arrive at the healthy one; the most memory that the broker took."""
+    """Publish all messages, check that each batch reaches the healthy subscriber, and return the
+    broker's peak memory.
+    """
     most = 0
     with Wire.connect(broker.port, version=5) as publisher:
         for start in range(0, count, BATCH):
@@ -90,7 +92,7 @@ paths = pytest.mark.parametrize("path", PATHS)
 
 @paths
 def test_consumer_that_stops_acknowledging_does_not_affect_others(broker: Broker, path: str) -> None:
-    """It gets its window and no more; its queue is bounded; the publisher is answered."""
+    """The consumer gets only its inflight window, its queue is bounded, and the publisher is still acknowledged."""
     before = broker.rss_bytes()
     healthy, silent = consumer(broker, path, "ack.good", 1), consumer(broker, path, "ack.bad", 1)
     got: list[int] = []
@@ -115,7 +117,9 @@ def test_consumer_that_stops_acknowledging_does_not_affect_others(broker: Broker
 @paths
 @pytest.mark.parametrize("qos", [0, 1])
 def test_consumer_that_reads_byte_by_byte_does_not_affect_others(broker: Broker, path: str, qos: int) -> None:
-    """What its socket does not take waits within the limits, or on disk, or is dropped and counted (QoS 0)."""
+    """Output that does not fit the consumer's socket is queued within the limits, stored on disk, or dropped and
+    counted (QoS 0).
+    """
     before = broker.rss_bytes()
     name = f"slow{qos}"
     healthy, slow = consumer(broker, path, name + ".good", qos), consumer(broker, path, name + ".bad", qos, narrow=True)
@@ -166,7 +170,7 @@ def test_flood_of_acknowledgements_with_unknown_ids_does_not_affect_others(
 
 
 def test_consumers_that_read_nothing_share_a_memory_limit(tmp_path: Path) -> None:
-    """30 with 5 MB each would be 150 MB; together they have 40."""
+    """30 consumers with 5 MB each would need 150 MB; their shared limit is 40 MB."""
     settings = {"mqtt.max_waiting_bytes": 40 * MB, "mqtt.max_inflight": 4}
     with Broker(tmp_path / "data", settings) as broker:
         slow = [consumer(broker, "direct", f"many.{n}", 1, narrow=True) for n in range(30)]

@@ -1,4 +1,6 @@
-"""An edge node on mqtt-spb-wrapper that counts at QoS 1, online or not: PORT GROUP NODE INTERVAL_MS."""
+"""An mqtt-spb-wrapper edge node that publishes a counter at QoS 1, online or not. Arguments: PORT GROUP NODE
+INTERVAL_MS.
+"""
 
 import contextlib
 import itertools

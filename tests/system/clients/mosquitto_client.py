@@ -34,7 +34,7 @@ class Publisher:
         self.lock = threading.Lock()
 
     def run_once(self) -> None:
-        """One mosquitto_pub until it ends or everything is acknowledged after the stop."""
+        """Run one mosquitto_pub until it exits, or until everything is acknowledged after the stop request."""
         self.runs += 1
         process = subprocess.Popen(
             [*self.command, f"{self.name}-{self.runs}"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,

@@ -21,7 +21,7 @@ def say(*words: object) -> None:
 
 
 class Client(paho.Client):
-    """paho without one fault: after a failed attempt to reconnect it forgets that it had released a message.
+    """paho with one bug fixed: after a failed reconnect, paho forgets that it had sent a PUBREL.
 
     It would then publish the message again, and a broker that has seen the PUBREL must take that for a new one.
     """

@@ -110,7 +110,10 @@ def with_paho(node: Node, port: int, interval_s: float, keep_alive_s: int, qos: 
 
 
 def by_hand(node: Node, port: int, interval_s: float, keep_alive_s: int, journal: Path | None) -> None:
-    """QoS 1 on a bare socket; with a journal what has no PUBACK is on disk and comes again."""
+    """Publish at QoS 1 on a raw socket.
+
+    With a journal, unacknowledged messages are stored on disk and retransmitted.
+    """
     open_: dict[int, tuple[int, int]] = {}  # packet id -> (count, made)
     if journal is not None and journal.exists():
         kept = json.loads(journal.read_text())
@@ -183,7 +186,7 @@ def _send(link: socket.socket, data: bytes) -> None:
 
 
 def _read(link: socket.socket, data: bytearray) -> bool:
-    """False when the link has ended."""
+    """Read from the socket; return False if the connection has ended."""
     if select.select([link], [], [], 0.01)[0]:
         try:
             more = link.recv(65_536)

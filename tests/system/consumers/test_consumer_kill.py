@@ -1,8 +1,8 @@
 """kill -9 of a consumer at every step of retry_after: each message is handled at least once, none is lost.
 
-The steps are the packets of an undisturbed run, one after another, each before or after it passed, and those inside the
-process. What follows is the same consumer again, or a second one that takes the session over while the first still
-hangs. FOREBAY_LONG=1 tries each step in all four ways, and QoS 2; else the ways take turns.
+The steps are the packets of an undisturbed run, each before or after it passed, and the steps inside the process. Then
+the same consumer restarts, or a second one takes the session over while the first still hangs. FOREBAY_LONG=1 tries
+each step in all four variants, and QoS 2; otherwise the variants alternate.
 """
 
 import asyncio
@@ -74,7 +74,7 @@ class Run:
             raise AssertionError(f"{self.name}\n{trace}\n{(self.path / 'log').read_text()}") from None
 
     def prepare(self) -> None:
-        """The session with its subscription, and messages that wait in it."""
+        """Create the session with its subscription and queued messages."""
         topic = f"{self.name}/t"
         kept = [(mqtt.SESSION_EXPIRY, 3600)]
         with Wire.connect(self.broker.port, self.name, version=5, clean=False, props=kept) as wire:
@@ -85,7 +85,7 @@ class Run:
                 wire.publish_done(topic, b"m%d" % number, self.qos)
 
     def done(self) -> set[str]:
-        """Messages whose second or later attempt was handled, and how often each was tried."""
+        """Return the messages whose second or later attempt was handled, and how often each was tried."""
         return set(self.notes.read_text().split("\n")) if self.notes.exists() else set()
 
     def all_done(self) -> bool:

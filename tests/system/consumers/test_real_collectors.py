@@ -159,7 +159,7 @@ def test_node_red_receives_all_messages_across_an_outage(gateway: Installed, tmp
         return found
 
     def deploy() -> None:
-        """The editor's request, which moves the credentials into their own file."""
+        """Send the Node-RED editor's deploy request, which moves the credentials into their own file."""
         until(lambda: "Started flows" in log.read_text(), "Node-RED does not start", PATIENCE_S)
         with closing(HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as editor:
             editor.request("POST", "/flows", json.dumps(nodes), {"Content-Type": "application/json"})

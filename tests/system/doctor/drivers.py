@@ -34,18 +34,18 @@ def wait_until(true: Callable[[], bool], what: str, timeout: float = WAIT_S) -> 
 
 
 class Device(Protocol):
-    """One client. ``received`` counts what came, by number."""
+    """One client. ``received`` counts the received messages by number."""
 
     received: Counter[int]
 
     def open(self) -> None:
-        """Connect, and subscribe to what its settings say; returns when that is done."""
+        """Connect, subscribe to the configured filters, and wait until both are done."""
 
     def publish(self, number: int, size: int = 0) -> None:
         """Hand a message to the library, connected or not."""
 
     def settle(self, numbers: Iterable[int]) -> None:
-        """Wait until the gateway has answered for these, or at QoS 0 until they are written."""
+        """Wait until the gateway has acknowledged these messages, or at QoS 0 until they are written."""
 
     def is_connected(self) -> bool: ...
 
@@ -55,7 +55,9 @@ class Device(Protocol):
 
 @final
 class Paho:
-    """``ack``: "at once", "never" (the output never writes), in Telegraf's manner after the message was handled."""
+    """A paho client. With ``never_ack`` it acknowledges nothing, like a collector whose output never writes. With
+    ``once`` it subscribes only if no session is present, like Telegraf.
+    """
 
     def __init__(
         self, port: int, client_id: str, topic: str = "", qos: int = 1, version: int = 4, clean: bool = False,
@@ -217,7 +219,7 @@ class Gmqtt:
 
 @final
 class Node:
-    """The process in which all mqtt.js clients live."""
+    """The Node.js process that runs all mqtt.js clients."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
@@ -256,7 +258,9 @@ class Node:
 
 @final
 class MqttJs:
-    """``options`` are mqtt.js's own; ``nodered``: it publishes only while it believes to be connected."""
+    """An mqtt.js client with its native ``options``. With ``nodered`` it publishes only while it considers itself
+    connected.
+    """
 
     def __init__(
         self, node: Node, port: int, name: str, topic: str = "", qos: int = 1, subscribe: tuple[str, ...] = (),

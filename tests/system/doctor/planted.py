@@ -1,4 +1,4 @@
-"""Test plants with one misconfiguration each, and correct ones.
+"""Test deployments with one misconfiguration each, and correct ones.
 
 A case builds its clients on a port, with ids named after it. A case with its own ``settings`` gets its own gateway.
 """
@@ -15,7 +15,7 @@ NEVER: Final = 0xFFFFFFFF
 @final
 @dataclass(slots=True)
 class Site:
-    """What a case needs to make its clients."""
+    """The context in which a case creates its clients."""
 
     loop: Loop
     node: Node
@@ -68,7 +68,7 @@ def paho(**how: Any) -> Callable[[Site, str], Device]:
 
 
 def telegraf(**how: Any) -> Callable[[Site, str], Device]:
-    """inputs.mqtt_consumer: 3.1.1, subscribes only without a session."""
+    """Imitate Telegraf's inputs.mqtt_consumer: MQTT 3.1.1, subscribing only if no session is present."""
     return lambda site, name: Paho(
         site.port, f"telegraf-{name}", subscribe=(f"{name}/#",), once=True, **{"keepalive": 60, **how}
     )
@@ -130,7 +130,7 @@ def with_stale_filter(site: Site, name: str) -> Plant:
 
 
 def late(site: Site, name: str) -> Plant:
-    """The collector comes for the first time after the outage."""
+    """Build a case whose collector first connects after the outage."""
     collector = right_collector(site, name)
     return Plant(right_publisher(site, name), Absent(collector))
 

@@ -1,4 +1,4 @@
-"""The writes of a Raspberry Pi profile with its wear allowance spent, counted at a block device.
+"""Disk writes of a Raspberry Pi profile whose flash wear allowance is used up, counted at a block device.
 
 At 1,000 messages/s of 200 bytes, only the clock is written while the collector is online. While it is offline, at most
 four times the payload is written, including the drain. ``forebay size`` must predict both within 20%, for the rate that
@@ -74,7 +74,7 @@ class Publisher:
 
 
 def collect(port: int, taken: Any, stop: Any) -> None:
-    """Take and acknowledge whatever comes, at once."""
+    """Receive and acknowledge every message at once."""
     wire = Wire.connect(port, "historian", clean=False, timeout=60)
     while not stop.is_set():
         try:

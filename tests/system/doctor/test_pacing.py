@@ -1,4 +1,4 @@
-"""Commit pacing on a running broker: who is slowed down, and what doctor says."""
+"""Commit rate limiting (pacing) on a running broker: which publishers are slowed, and what doctor reports."""
 
 from pathlib import Path
 from typing import Any

@@ -33,7 +33,7 @@ pytestmark = pytest.mark.timeout(400)
 
 
 class Stage:
-    """All plants, on as few gateways as can be, through one outage."""
+    """Runs all test deployments through one outage, on as few gateways as possible."""
 
     def __init__(self, folder: Path) -> None:
         self.site = Site(Loop(), Node())
@@ -88,7 +88,7 @@ class Stage:
         return self.reports[case.name if case.settings else "common"]
 
     def start_all(self) -> None:
-        """Two at a time: more would only take longer each."""
+        """Start the gateways two at a time, since more would only slow each other down."""
         with ThreadPoolExecutor(2) as starting:
             list(starting.map(lambda broker: broker.start(), self.brokers.values()))
 

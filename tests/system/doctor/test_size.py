@@ -44,7 +44,7 @@ def store(broker: Broker) -> dict[str, Any]:
 
 
 def settled(broker: Broker) -> dict[str, Any]:
-    """Return the figures after a commit that is too large for the journal, so that SQLite has taken all."""
+    """Return the figures after a commit too large for the journal, which moves all data into SQLite."""
     with Wire.connect(broker.port, "flush") as wire:
         wire.publish_done("flush", bytes(BLOCK_LOSS_BYTES + 1))
     time.sleep(1.3)  # the checkpoint that follows is metered after an idle second
@@ -114,7 +114,7 @@ def test_default_compression_estimate_holds_for_sensor_data(broker: Broker, kind
 
 
 def drain(broker: Broker, count: int) -> int:
-    """The collector takes all; the bytes written when that is over."""
+    """Let the collector receive everything, and return the total bytes written by then."""
     with Wire.connect(broker.port, "s", clean=False) as collector:
         for _ in range(count):
             packet = collector.wait_for(mqtt.PUBLISH)

@@ -2,7 +2,7 @@
 inflight messages are duplicated. An application that changes gateways continues at its position.
 
 FOREBAY_ENGINE_S is how long servers are killed (6 s), FOREBAY_ENGINE_MOVES how often the application moves (4 times; 20
-in the long form), FOREBAY_SEED what is random.
+in the long form), FOREBAY_SEED the random seed.
 """
 
 import contextlib

@@ -60,7 +60,7 @@ def send(site: Site, topic: str, payload: bytes, props: mqtt.Props = ()) -> None
 
 
 def dead_topics(site: Site, count: int) -> list[str]:
-    """Wait for that many dead letters, and read them as an operator does."""
+    """Wait for the given number of dead letters, and read them as an operator would."""
     site.until(lambda: site.engine()["dead_letters"] >= count and sum(site.status()["drops"].values()) >= count)
     return [json.loads(line)["topic"] for line in queue(site, "export").splitlines()]
 

@@ -31,7 +31,7 @@ def kafka() -> Kafka:
 
 @pytest.fixture
 async def engine(kafka: Kafka, request: pytest.FixtureRequest) -> AsyncIterator[KafkaEngine]:
-    """Each test has topics of its own."""
+    """Create an engine with topics unique to the test."""
     made = engine_of(kafka, request.node.name)
     await made.connect()
     yield made
@@ -96,7 +96,7 @@ async def test_record_round_trip(engine: KafkaEngine) -> None:
 
 
 async def test_at_most_one_batch_is_read_ahead_of_the_committed_offset(engine: KafkaEngine) -> None:
-    """An unacknowledged message blocks reading beyond its pack, so a crash repeats at most one pack."""
+    """An unacknowledged message blocks reading beyond its batch, so a crash repeats at most one batch."""
     cursor = await engine.open("app", ["#"], False, False)
     await append(engine, 1, records(0, 3 * PACK))
     entries = await cursor.read(1000, 5)
@@ -164,7 +164,7 @@ async def test_foreign_records_are_skipped(engine: KafkaEngine, kafka: Kafka) ->
 
 
 async def test_session_end_during_a_kafka_outage_blocks_no_other_session(engine: KafkaEngine, kafka: Kafka) -> None:
-    """Its topic is deleted while something is on its way there."""
+    """The session's topic is deleted while records for it are in flight."""
     await engine.declare("gone", ["#"], False)
     await engine.declare("stays", ["#"], False)
     await append(engine, 1, records(0, 1))
@@ -268,7 +268,7 @@ async def test_record_rejected_by_its_topic_is_reported(kafka: Kafka) -> None:
 async def test_killing_kafka_under_load_loses_and_duplicates_nothing(
     engine: KafkaEngine, kafka: Kafka, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """FOREBAY_KAFKA_KILLS is how often (1)."""
+    """FOREBAY_KAFKA_KILLS sets the number of kills (default 1)."""
     caplog.set_level(logging.CRITICAL, "gateway.store")
     chance = random.Random(7)
     cursor = await engine.open("app", ["#"], False, False)

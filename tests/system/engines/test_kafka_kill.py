@@ -1,7 +1,7 @@
 """Kafka and the gateway are killed at random under load: no acknowledged message is lost, order is kept, and only
 inflight messages are duplicated.
 
-FOREBAY_KAFKA_S is how long (5 s), FOREBAY_SEED what is random.
+FOREBAY_KAFKA_S sets the duration (default 5 s), FOREBAY_SEED the random seed.
 """
 
 import os
@@ -81,6 +81,6 @@ def hammer(chance: random.Random, kafka: Kafka, gateway: Broker) -> list[str]:
 
 
 def waiting(gateway: Broker) -> int:
-    """Messages in the store here that Kafka has not got."""
+    """Count the messages in the local store that Kafka has not received."""
     status: dict[str, dict[str, int]] = ask(gateway.data_dir / "control.sock", {"cmd": "status"})
     return status["engine"]["waiting"]

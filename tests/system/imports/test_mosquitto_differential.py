@@ -1,4 +1,6 @@
-"""Generated configurations run on real mosquitto and on their import. The same clients never get more from Forebay."""
+"""Run generated configurations on real mosquitto and, imported, on Forebay. Forebay never allows a client more than
+mosquitto does.
+"""
 
 import contextlib
 import os

@@ -33,7 +33,7 @@ WEB: Final = "https://plant.example"
 
 @final
 class Guest:
-    """A paho client. ``code``: of the CONNACK, None when none came."""
+    """A paho client. ``code`` is the CONNACK code, or None if no CONNACK arrived."""
 
     def __init__(
         self, client_id: str = "guest", version: int = 4, clean: bool = True, user: str = "", password: str = "pw",
@@ -112,7 +112,7 @@ class Gateway(Server):
         return [*line, "--listen", f"127.0.0.1:{self.port}"] if self.listen else line
 
     def wait_ready(self, timeout: float = WAIT_S) -> None:
-        """Not every file has a listener for TCP."""
+        """Wait until the gateway is ready; not every configuration has a TCP listener."""
         wait_until(self._serves, "the gateway serves", timeout)
 
     def _serves(self) -> bool:
@@ -127,7 +127,9 @@ class Gateway(Server):
 @final
 @dataclass
 class Site:
-    """``port`` and ``other`` are what P and Q stand for in the file; ``far`` (R) is the port of another broker."""
+    """A test setup. ``port`` and ``other`` replace P and Q in the configuration file; ``far`` (R) is the port of
+    another broker.
+    """
 
     folder: Path
     authority: Authority
@@ -156,7 +158,7 @@ class Site:
 
 
 def run(*arguments: str, stdin: str = "") -> tuple[str, str]:
-    """The command, which must succeed: its output, and what it says on stderr."""
+    """Run the command, require success, and return its stdout and stderr."""
     line = [sys.executable, "-m", "gateway", *arguments]
     done = subprocess.run(line, input=stdin, capture_output=True, text=True, env=beside_env(), check=False)
     assert done.returncode == 0, done.stderr
@@ -170,7 +172,9 @@ def wait_for(guest: Guest, *messages: tuple[str, bytes]) -> None:
 
 @dataclass(frozen=True)
 class Case:
-    """``said``: the expected remarks in order. ``users``: its password file. ``listens``: it has a listener."""
+    """A test configuration. ``said`` has the expected remarks in order, ``users`` is its password file, and ``listens``
+    is true if it has a listener.
+    """
 
     text: str
     said: Sequence[str]
@@ -277,7 +281,7 @@ def unix_socket(site: Site) -> None:
 
 
 def bridge(site: Site) -> None:
-    """To mosquitto with TLS: out under a prefix, in from a filter of its own."""
+    """Check a TLS bridge to mosquitto: outbound under a prefix, inbound with a separate filter."""
     there, here = site.guest("there", where=site.far, tls=site.trust()), site.guest("here")
     assert there.subscribe("site1/#") == [1]
     assert here.subscribe("orders/#") == [1]
@@ -383,7 +387,7 @@ def authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 @contextmanager
 def remote(authority: Authority, folder: Path, port: int) -> Iterator[None]:
-    """mosquitto with TLS."""
+    """Run a remote mosquitto with TLS."""
     issued = authority.folder / "issued"
     files = {"certfile": issued / "gateway.crt", "keyfile": issued / "gateway.key"}
     with Mosquitto(folder / "far", files, port=port):

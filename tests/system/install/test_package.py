@@ -1,7 +1,7 @@
-"""The Debian package on a clean Debian under a real systemd: installed, sandboxed, upgraded, broken, removed, purged.
+"""Install, sandbox, upgrade, break, remove and purge the Debian package on a clean Debian under a real systemd.
 
-It builds the package twice and makes a Debian, minutes of work: only with FOREBAY_PACKAGE=1, or with the paths of two
-packages there, versions 1.0.0 and 1.0.1, divided by a colon.
+Building the package twice and bootstrapping Debian takes minutes, so this runs only with FOREBAY_PACKAGE=1, or with
+FOREBAY_PACKAGE set to the colon-separated paths of two packages, versions 1.0.0 and 1.0.1.
 """
 
 import gzip
@@ -120,7 +120,7 @@ def test_broker_and_web_ui_run_inside_the_systemd_sandbox(machine: Machine, port
 
 
 def test_users_and_boot_id_work_in_the_sandbox(machine: Machine, port: int) -> None:
-    """Hashing by cffi, the control socket and files that root wrote, all through the sandbox."""
+    """Password hashing through cffi, the control socket and files written by root all work inside the sandbox."""
     machine.run("forebay", "user", "add", "ana", env={"FOREBAY_PASSWORD": "secret"})
     assert machine.asks("stat", "-c", "%U %a", "/var/lib/forebay/passwd") == "forebay 600"
     Wire.connect(port, "a", 5, username="ana", password="secret").close()
@@ -160,7 +160,7 @@ def test_upgrade_keeps_sessions_and_refuses_no_connection(
 
 
 def test_service_recovers_from_system_faults(machine: Machine, port: int, disk: str) -> None:
-    """kill -9, a frozen process, a full disk, then a file system that finds itself damaged."""
+    """The faults are kill -9, a frozen process, a full disk, and then a file system error."""
     machine.run("mkdir", "-p", "/etc/systemd/system/forebay.service.d")
     drop_in = machine.root / "etc/systemd/system/forebay.service.d/soon.conf"
     drop_in.write_text("[Service]\nWatchdogSec=6s\nTimeoutAbortSec=2s\n")

@@ -1,4 +1,4 @@
-"""The broker under a supervisor that does what systemd does: readiness, watchdog, sockets that outlive it."""
+"""The broker under a systemd-like supervisor: readiness, watchdog, and sockets that outlive the process."""
 
 import contextlib
 import os
@@ -142,7 +142,7 @@ gateway.settings.table.Settings.reload = spin
 
 
 def test_watchdog_kills_a_broker_with_a_hung_disk(tmp_path: Path, port: int, queue: Queue) -> None:
-    """The event loop goes on, the thread that commits does not."""
+    """The event loop keeps running, but the commit thread hangs."""
     library = build_c(REPO / "tests/system/hang.c", tmp_path / "hang.so", "-shared", "-fPIC")
     flag = tmp_path / "hangs"
     env = {"LD_PRELOAD": str(library), "HANG": str(flag)}

@@ -1,4 +1,4 @@
-"""Every setting and card key with its plausible mistakes: the change is refused, is undone, or its cause is named.
+"""Try plausible mistakes in every setting and SD card key: the change is refused, is undone, or its cause is reported.
 
 Each mistake is tried through the API and the card. Restarts are slow, so only a seeded sample of the accepted mistakes,
 and of those written into the file by hand, is followed by one. ``make sweep-settings`` restarts after all of them.
@@ -81,7 +81,7 @@ def outcome(unit: Supervised, name: str, change: dict[str, object]) -> str:
 
 
 def gather(batches: list[dict], name: str, value: object) -> None:
-    """Let mistakes in different settings share a restart, if they concern neither listeners nor users."""
+    """Group mistakes in different settings into one restart, unless they concern listeners or users."""
     if name == "uplink":
         batches[:] = batches or [{}]
         rows = batches[0].setdefault(name, [])
@@ -93,7 +93,7 @@ def gather(batches: list[dict], name: str, value: object) -> None:
 
 
 def moves_management(unit: Supervised, change: dict[str, object]) -> bool:
-    """Management wins against an MQTT listener, so it works at that port."""
+    """Tell whether the mistake moves management to an MQTT listener's port, where management takes precedence."""
     return change == {"http.listen_tls": [f"0.0.0.0:{unit.mqtt}"]}
 
 

@@ -56,7 +56,7 @@ def level(forebay: Forebay) -> tuple[str, str, str]:
 
 
 def counts_around(port: int, absence: contextlib.AbstractContextManager[object]) -> list[int]:
-    """Return the counts that a collector gets from before until after an absence of itself."""
+    """Return the counter values that a collector receives before, during and after its own disconnection."""
     counts: list[int] = []
 
     def read(more: int) -> None:

@@ -1,4 +1,6 @@
-"""A marker in every secret appears in no response below admin, and in no log, audit entry or support bundle."""
+"""Every secret contains a marker, which must not appear in responses to non-admins, logs, audit entries or support
+bundles.
+"""
 
 import http.client
 import io

@@ -1,4 +1,4 @@
-"""Under a service manager, management outlives a broker that cannot start, and a failed change is undone."""
+"""Under a service manager, management stays available when the broker cannot start, and a failed change is undone."""
 
 import asyncio
 import io

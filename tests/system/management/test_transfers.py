@@ -34,7 +34,7 @@ def put(gateway: Managed, path: str, body: bytes, length: int | None, cut: bool 
 
 
 def with_path(backup: Path, path: str) -> Path:
-    """Copy a backup, and send its password file to another path."""
+    """Copy a backup, changing the restore path of its password file."""
     target = backup.with_name("changed.backup")
     with tarfile.open(backup) as old, tarfile.open(target, "w") as new:
         for entry in old:

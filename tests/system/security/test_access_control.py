@@ -1,4 +1,4 @@
-"""Access control in a real broker: removed users, session owners, stated names, and the log."""
+"""Access control in a real broker: removed users, session owners, unverified user names, and the log."""
 
 import json
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Root's local commands do not follow the links that the broker's account makes."""
+"""Local commands run as root do not follow links created by the broker's account."""
 
 import os
 import subprocess
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to own fi
 
 @pytest.fixture
 def top() -> Iterator[Path]:
-    """The folders of a package installation, and one that is root's alone."""
+    """Create the folders of a package installation, and one that only root can access."""
     with tempfile.TemporaryDirectory() as name:
         top = Path(name)
         top.chmod(0o755)

@@ -100,7 +100,7 @@ def planted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Planted]:
 
 
 def forebay(*words: str) -> str:
-    """What the command says, on both outputs."""
+    """Run the command and return its stdout and stderr."""
     line = [sys.executable, "-m", "gateway", *words]
     env = {**beside_env(), "FOREBAY_PASSWORD": ENVIRONMENT}
     done = subprocess.run(line, capture_output=True, text=True, env=env, check=False, timeout=60)
@@ -210,7 +210,7 @@ def test_changed_settings_file_is_shown_without_its_passwords(planted: Planted) 
 
 
 def test_no_process_has_a_secret_among_its_arguments(planted: Planted) -> None:
-    """Nor does the status page get one in its environment that it was not started with."""
+    """The status page's environment also has no secret that it was not started with."""
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
         try:

@@ -48,7 +48,7 @@ class Plant(NamedTuple):
         return context
 
     def socket(self, listener: str, user: str) -> Any:
-        """Connected, and through the handshakes below MQTT."""
+        """Return a connected socket that has completed the transport handshakes."""
         if listener == "unix":
             made = socket.socket(socket.AF_UNIX)
             made.settimeout(WAIT_S)
@@ -67,7 +67,9 @@ class Plant(NamedTuple):
     def connect(
         self, listener: str, user: str, version: int, will: mqtt.Will | None = None, client_id: str = ""
     ) -> tuple[Wire, int]:
-        """With the code of the CONNACK, -1 = closed without; a certificate makes name and password needless."""
+        """Connect and also return the CONNACK code, or -1 if closed without one. A certificate replaces name and
+        password.
+        """
         wire = Wire(self.socket(listener, user), version, WAIT_S)
         named = {} if listener in BY_CERTIFICATE else {"username": user, "password": SECRET}
         name = client_id or f"{user}-{listener}-{version}"
@@ -237,7 +239,7 @@ def test_renewed_certificates_apply_to_new_connections_only(plant: Plant) -> Non
 
 
 def forebay(plant: Plant, *command: str) -> None:
-    """The command on the broker's data, in this process."""
+    """Run the command in this process, on the broker's data folder."""
     app([*command, "--data-dir", str(plant.broker.data_dir)], prog_name="forebay", standalone_mode=False)
 
 

@@ -104,7 +104,9 @@ def known_on_disk(broker: Broker, restarts: int) -> bool:
 
 
 def sessions(messages: list[tuple[int, str, bytes]]) -> dict[str, list[list[int]]]:
-    """By node: the sequence numbers between one NBIRTH and the next, wills left out; [[]] what came before any."""
+    """Return each node's sequence numbers from one NBIRTH to the next, without wills. The first list has those before
+    any NBIRTH.
+    """
     found: dict[str, list[list[int]]] = {}
     scan = Scan()
     for _, topic, payload in messages:

@@ -76,7 +76,7 @@ def plant(tmp_path: Path, *kinds: str) -> Iterator[tuple[Broker, dict[str, Devic
 
 
 def online(broker: Broker) -> set[str]:
-    """The nodes that are connected and born."""
+    """Return the nodes that are connected and have sent a birth."""
     rows = ask(broker.data_dir / "control.sock", {"cmd": "sparkplug_nodes"})
     return {row["node"] for row in rows if row["connected"] and row["born"]}
 
@@ -107,7 +107,7 @@ class Probe:
         self.said = b""
 
     def answer(self, question: str, meanwhile: Callable[[], None] = lambda: None) -> None:
-        """Wait for the question on stderr, do what it asks for, and say yes."""
+        """Wait for the prompt on stderr, perform the requested action, and confirm."""
         self.wait_for(question)
         meanwhile()
         assert self.process.stdin is not None
@@ -144,7 +144,10 @@ VERDICTS = {
 
 @pytest.fixture(scope="module")
 def results(tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[dict[str, Any], Profile]]:
-    """All devices at one broker, probed at the same time; the one with a journal is restarted when it is asked for."""
+    """Probe all devices concurrently on one broker.
+
+    The device with a journal is restarted when the probe asks for it.
+    """
     folder = tmp_path_factory.mktemp("probes")
     kinds = [kind for kind in VERDICTS if kind != "mqttjs" or not missing("mqttjs")]
     with plant(folder, *kinds) as (broker, devices):

@@ -1,4 +1,6 @@
-"""``forebay sparkplug republish`` between two gateways: the destination is away, both are killed, all values arrive."""
+"""``forebay sparkplug republish`` between two gateways: all values arrive although the destination is offline and both
+are killed.
+"""
 
 import asyncio
 import json
@@ -49,7 +51,9 @@ class Collector:
                     self.counts[device[0]].append((one.value, one.timestamp, one.is_historical))
 
     def has_everything(self) -> bool:
-        """A device that is born only for its backlog also dies between two parts of it."""
+        """Tell whether all values have arrived. A device whose birth is sent only for its backlog also gets a death
+        between two parts of it.
+        """
         return all(
             self.last.get(name) == "DDEATH" and any(value == COUNT for value, _, _ in seen)
             for name, seen in self.counts.items()

@@ -44,7 +44,7 @@ async def until(holds: Callable[[], object], what: str) -> None:
 
 
 class Plant:
-    """A host on two brokers, one node that follows it as its primary host, and one that does not."""
+    """A host on two brokers, one node that uses it as its primary host, and one that does not."""
 
     def __init__(self, checker: Checker, a: Relay, b: Relay) -> None:
         self.checker, self.a, self.b = checker, a, b
@@ -108,7 +108,7 @@ class Plant:
         await until(lambda: self.value(N1, "d", "temp") == -4, "with its device")
 
     async def disorder(self) -> None:
-        """A message that changes place with the next, one that is lost."""
+        """Swap one message with the next, and lose another."""
         fates = iter(["keep", "pass", "lose"])
 
         def fate(client: str, topic: str) -> str:

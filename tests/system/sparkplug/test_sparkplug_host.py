@@ -41,7 +41,9 @@ def _peers() -> None:
 
 
 class Plant:
-    """Two edge nodes, a gateway and a host. The WAN leads to the central broker, or from a direct host."""
+    """Two edge nodes, a gateway and a host. The WAN link is either to the central broker or from a directly connected
+    host.
+    """
 
     def __init__(self, folder: Path, gateway: Broker, wan: Wan, host_port: int, checker: Checker) -> None:
         self.gateway, self.wan, self.checker = gateway, wan, checker
@@ -88,7 +90,9 @@ class Plant:
                 await asyncio.sleep(0.2)
 
     async def recovers(self) -> None:
-        """Check that the host gets every value, none of the old ones as live, without a storm or a violation."""
+        """Check that the host gets every value and no old one as live, without a rebirth storm or a specification
+        violation.
+        """
         await self.is_live()
         published = {event[1:5] for event in self.edges.of("published") if event.name == "Counter"}
         with contextlib.suppress(TimeoutError):

@@ -102,7 +102,7 @@ def published(collectors: list[Collector], broker: Broker) -> None:
 
 
 def quiet(there: Collecting) -> None:
-    """Nothing more has come for a second."""
+    """Tell whether no message has arrived for a second."""
     count, since = -1, time.monotonic()
     while time.monotonic() < since + 1:
         if there.count != count:

@@ -60,7 +60,7 @@ def meant(values: dict[str, list[Any]]) -> dict[str, Any]:
 
 
 def said(payload: Payload, births: dict[int | str | None, str]) -> dict[str, Any]:
-    """Values by name, without what the libraries add of their own and prefix."""
+    """Return values by name, without the metrics and prefixes that the libraries add."""
     found = {}
     for metric in payload.metrics:
         name = births.get(metric.alias, metric.name or "") if metric.name is None else metric.name
@@ -70,7 +70,7 @@ def said(payload: Payload, births: dict[int | str | None, str]) -> dict[str, Any
 
 
 async def collected(port: int, peer: peers.Peer, plan: dict[str, Any]) -> dict[str, list[bytes]]:
-    """Payloads by message type and device, until the peer is done and all of it has come."""
+    """Collect payloads by message type and device, until the peer is done and all have arrived."""
     found: dict[str, list[bytes]] = {}
 
     def deliver(one: Delivery) -> None:

@@ -32,7 +32,7 @@ STATE = "spBv1.0/STATE/scada"
 
 
 class Host(StrictHost):
-    """A primary host on a real connection. ``faults`` has what would have made it request a rebirth."""
+    """A primary host on a real connection. ``faults`` lists the events that would have made it request a rebirth."""
 
     def __init__(self, port: int, **login: Any) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""The gateway is killed in mid-stream: data that only has aliases is still named, or its births are asked for, once."""
+"""The gateway is killed mid-stream. Alias-only data is still resolved to names, or a rebirth is requested once."""
 
 import json
 import subprocess
@@ -24,7 +24,7 @@ NCMD = "spBv1.0/g/NCMD/e"
 
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[Broker]:
-    """With a collector that is away: births are on disk with their PUBACK."""
+    """Start a broker with an offline collector, so that births are on disk before their PUBACK."""
     with Broker(tmp_path / "data", {"bridge.reorder_timeout": "0.3s"}) as running:
         with Wire.connect(running.port, "collector", 4, clean=False) as collector:
             collector.subscribe("spBv1.0/#", qos=1)
@@ -32,7 +32,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 def edge(broker: Broker, bd_seq: int) -> Wire:
-    """The node's connection; it listens to commands."""
+    """Connect as the edge node and subscribe to its commands."""
     will = mqtt.Will("spBv1.0/g/NDEATH/e", ndeath(bd_seq), 1)
     link = Wire.connect(broker.port, "edge", 4, clean=True, will=will)
     link.subscribe(NCMD, qos=1)
@@ -81,14 +81,14 @@ def facts(broker: Broker) -> Any:
 
 
 def take_command(link: Wire) -> None:
-    """The request for a rebirth."""
+    """Receive the rebirth request."""
     command = link.wait_for(mqtt.PUBLISH)
     assert command["topic"] == NCMD
     assert b"Node Control/Rebirth" in command["payload"]
 
 
 def talk(link: Wire, numbers: range) -> None:
-    """Data of the node and its device, by alias alone."""
+    """Publish alias-only data for the node and its device."""
     for count in numbers:
         link.publish("spBv1.0/g/NDATA/e", data(2 * count % 256, count, T + 10 * count))
         device = payload(metric("", count, 2), time=T + 10 * count + 1, seq=(2 * count + 1) % 256)

@@ -1,4 +1,4 @@
-"""Compression lengthens the buffer, and the quota still holds."""
+"""Compression lets the store buffer more messages, and the quota is still enforced."""
 
 import os
 from contextlib import closing

@@ -20,7 +20,7 @@ ASIDE = re.compile(r"forebay\.db\.damaged-\d{8}-\d{6}")
 
 
 def filled(data: Path, clean: bool) -> Broker:
-    """A broker that has stopped with a queue for its collector on disk."""
+    """Return a stopped broker that has a queue for its collector on disk."""
     with Broker(data) as broker:
         leave_behind(broker)
         with Wire.connect(broker.port, "p") as publisher:

@@ -1,6 +1,6 @@
-"""kill -9 at random moments under load: what was acknowledged is delivered, in order, and at QoS 2 exactly once.
+"""kill -9 at random moments under load: acknowledged messages are delivered in order, and at QoS 2 exactly once.
 
-FOREBAY_KILL_ROUNDS sets the number of kills (3; a full run takes 30), FOREBAY_SEED what is random.
+FOREBAY_KILL_ROUNDS sets the number of kills (default 3; a full run takes 30), FOREBAY_SEED the random seed.
 """
 
 import os
@@ -72,7 +72,9 @@ def wait_for_all(accounts: Sequence[Published], got: Callable[[], list[tuple[str
 
 
 def seen_by(subscriber: Driver) -> list[tuple[str, int]]:
-    """A client that does not drop repeats itself may get a message first with DUP."""
+    """Return the messages that a client saw. One that does not drop duplicates itself may first get a message with DUP
+    set.
+    """
     known = set(subscriber.received)
     return list(subscriber.received) + [pair for pair in dict.fromkeys(subscriber.repeated) if pair not in known]
 
@@ -91,7 +93,9 @@ def came_back(subscriber: Driver) -> list[str]:
 @pytest.mark.timeout(400 + 20 * ROUNDS)
 @pytest.mark.parametrize("path", ["device", "application"])
 def test_real_clients_lose_no_message_when_the_broker_is_killed(tmp_path: Path, path: str) -> None:
-    """Each subscriber gets everything, on either path; applications read a log that is trimmed, paced and kept, too."""
+    """Each subscriber gets every message on either delivery path. Applications also read a log that is trimmed, rate
+    limited and retained.
+    """
     kinds = KINDS if path == "device" else KINDS[:2]
     for kind in kinds:
         assert not (why := missing(kind)), f"{kind}: {why}"

@@ -145,5 +145,5 @@ def test_drops_are_reported_with_their_reason_even_after_a_crash(
 
 
 def stored_drops(broker: Broker, reason: str) -> int:
-    """The counter as it is on disk."""
+    """Return the drop counter that is stored on disk."""
     return sum(value for *key, value in on_disk(broker.data_dir).counters if key == [0, f"dropped.{reason}"])

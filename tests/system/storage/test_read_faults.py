@@ -1,4 +1,4 @@
-"""The store on a disk whose reads fail: in bursts, or for good in one sector."""
+"""The store on a disk whose reads fail, in bursts or permanently in one sector."""
 
 import subprocess
 import sys

@@ -43,7 +43,7 @@ def crash(broker: Broker, times: int) -> None:
 
 
 def findings(broker: Broker) -> set[str]:
-    """The codes of what the doctor finds."""
+    """Return the codes of the doctor's findings."""
     told = report(ask(broker.data_dir / "control.sock", {"cmd": "doctor"}), Ask())
     return {finding["code"] for finding in told["findings"]}
 
@@ -222,7 +222,7 @@ DATA_REASON="%s"
 
 
 def on_an_image(folder: Path) -> tuple[Broker, Path]:
-    """A broker with a /run of its own, and what the initrd has written there."""
+    """Return a broker with its own /run, containing the files that the initrd writes there."""
     if os.geteuid() != 0:
         pytest.skip("a /run of its own needs root")
     own_run = folder / "run"

@@ -35,7 +35,7 @@ def far(request: pytest.FixtureRequest, stack: ExitStack, tmp_path: Path) -> Ser
 
 @pytest.fixture
 def near(stack: ExitStack, tmp_path: Path) -> Make:
-    """A gateway with an uplink to a broker; ``rules``, and other keys of the uplink."""
+    """Create a gateway with an uplink to a broker, using ``rules`` and any other uplink keys."""
 
     def make(far: Server, *rules: dict[str, object], **keys: object) -> Broker:
         row = {"name": "far", "addresses": [f"mqtt://127.0.0.1:{far.port}"], "rules": rules, **keys}
@@ -166,7 +166,7 @@ def test_qos_2_arrives_once_despite_kills(stack: ExitStack, tmp_path: Path, near
 
 
 def test_refused_messages_are_dead_lettered(stack: ExitStack, tmp_path: Path, near: Make) -> None:
-    """A gateway lets nobody publish below $SYS."""
+    """The remote gateway refuses every publish under $SYS."""
     far = stack.enter_context(Broker(tmp_path / "far"))
     rule = {"direction": "out", "filter": "line/#", "remote_prefix": "$SYS/"}
     gateway = near(far, rule, dead_letter="dead/far")

@@ -1,7 +1,8 @@
 """An uplink carries 2,000 messages/s at QoS 1 through random failures: nothing is lost and order is kept. Only messages
 in flight at a disconnect, or acknowledged just before a kill, are duplicated.
 
-FOREBAY_CHAOS_S is how long each remote is tried (12 s; ``make soak-uplinks`` takes 150), FOREBAY_SEED what is random.
+FOREBAY_CHAOS_S sets the duration per remote (default 12 s; ``make soak-uplinks`` takes 150), FOREBAY_SEED the random
+seed.
 """
 
 import os
@@ -109,7 +110,7 @@ class Site:
         self.gateway.start()
 
     def hammer(self) -> list[str]:
-        """Every fault once, in any order, then at random until the time is over."""
+        """Inject each fault once in any order, then random ones until the time is up."""
         faults: list[Callable[[], None]] = [self.cut, self.blackhole, self.kill_remote, self.kill_gateway, self.renew]
         due = self.chance.sample(faults, len(faults))
         told: list[str] = []
@@ -138,7 +139,7 @@ def site(folder: Path, kind: str) -> Iterator[Site]:
 
 @pytest.mark.timeout(4 * PATIENCE_S + 3 * SECONDS)
 def test_uplink_to_mosquitto_loses_nothing_under_random_faults(tmp_path: Path) -> None:
-    """What mosquitto has acknowledged counts as arrived: it forgets that itself when it is killed."""
+    """A message that mosquitto has acknowledged counts as delivered, because mosquitto itself loses it when killed."""
     print("seed", SEED)
     with site(tmp_path, "mosquitto") as here:
         with Source(here.gateway.port, TOPIC, RATE) as source:

@@ -27,7 +27,7 @@ def stack() -> Iterator[ExitStack]:
 
 
 def gateways(stack: ExitStack, folder: Path, links: dict[str, str], direction: str) -> dict[str, Broker]:
-    """Gateways by name, each with an uplink to the one that ``links`` says, once all of them forward."""
+    """Return gateways by name once all are forwarding. Each has an uplink to the gateway given in ``links``."""
     ports = {name: free_port() for name in NAMES[: len(set(links) | set(links.values()))]}
     made: dict[str, Broker] = {}
     for name, port in ports.items():

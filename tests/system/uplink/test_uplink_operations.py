@@ -1,4 +1,4 @@
-"""Stuck messages and bridges as an operator meets them: real commands, and a real mosquitto."""
+"""Stuck messages and bridges from an operator's view, with real commands and a real mosquitto."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""Datatypes: numbers, and every form of a value in its field."""
+"""Datatype numbers, and every encoding of a value in its protobuf field."""
 
 import math
 from typing import Any

@@ -26,7 +26,7 @@ def get(one: Host, *messages: Message, now: int = T0, retained: bool = False) ->
 
 
 def asked(actions: list[Action]) -> list[str]:
-    """Topics of requests for a rebirth."""
+    """Return the topics of the rebirth requests."""
     sent = [one for one in actions if isinstance(one, Publish)]
     for one in sent:
         payload = decode(one.payload)

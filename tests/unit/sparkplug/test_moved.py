@@ -1,4 +1,4 @@
-"""The released import paths. tests/compat/test_interface.py checks that the table is complete."""
+"""Import paths from earlier releases. tests/compat/test_interface.py checks that the table is complete."""
 
 import importlib
 import pickle
@@ -28,7 +28,7 @@ def test_pickle_from_an_earlier_release_loads():
 
 
 def test_old_module_name_is_an_attribute_of_the_package():
-    """A released program could use a module that another one had imported."""
+    """In earlier releases, a program could use a submodule that only another module had imported."""
     code = "import sparkplug.payload; print(sparkplug.reading.__name__, hasattr(sparkplug, 'unknown'))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout == "sparkplug._codec.decoder False\n"

@@ -45,7 +45,7 @@ def meant_otherwise(case: Case, encoder: str) -> dict[str, Any]:
     [pytest.param(case, encoder, id=f"{case.name}-{encoder}") for case in CASES for encoder in case.others],
 )
 def test_other_encoders_payloads_decode_correctly(case: Case, encoder: str) -> None:
-    """Masked integers and UInt32 in long_value mean the same; what aiospb rounds and drops is gone in its bytes."""
+    """Masked integers and UInt32 in long_value decode to the same values; data that aiospb rounds or drops is lost."""
     payload = decode(case.others[encoder])
     assert plain(payload) == meant_otherwise(case, encoder)
     if plain(payload) == case.expected:

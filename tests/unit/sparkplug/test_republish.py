@@ -24,7 +24,9 @@ OWN = NodeId("G", "E")
 
 
 class Rig:
-    """The machine with messages under keys 1, 2, 3 ..., and what it publishes, by our names."""
+    """Feeds the republish state machine messages with keys 1, 2, 3 ... and decodes its output, resolving aliases to
+    names.
+    """
 
     def __init__(self, *, born: bool = True, **options: object) -> None:
         self.machine = Republisher(OWN, **options)  # type: ignore[arg-type]
@@ -47,7 +49,7 @@ class Rig:
         return self.said(self.machine.tick(self.now))
 
     def said(self, actions: Sequence[Output]) -> list[tuple[str, dict[str, object], bool]]:
-        """``TYPE[/DEVICE]``, values by name, all of them historical."""
+        """Return for each publish its ``TYPE[/DEVICE]``, its values by name, and whether all of them are historical."""
         found = []
         for action in actions:
             if not isinstance(action, Publish):

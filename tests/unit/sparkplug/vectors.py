@@ -1,4 +1,4 @@
-"""The payloads of vectors.json: what other implementations encoded, and what it means."""
+"""The payloads in vectors.json, as encoded by other implementations, with their expected values."""
 
 import json
 from pathlib import Path
@@ -8,7 +8,9 @@ _FILE: Final = json.loads((Path(__file__).parent / "vectors.json").read_text())
 
 
 class Case(NamedTuple):
-    """``reference`` is what the specification makes of it, ``others`` what the named encoders made otherwise."""
+    """A test vector. ``reference`` is the encoding per the specification; ``others`` has the differing output of the
+    named encoders.
+    """
 
     name: str
     expected: dict[str, Any]

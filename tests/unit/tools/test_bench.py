@@ -1,4 +1,4 @@
-"""The benchmark's own parts: the load against a real broker, the figures, the targets."""
+"""The benchmark's load generator (against a real broker), results and targets."""
 
 import io
 import json

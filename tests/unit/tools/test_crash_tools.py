@@ -1,4 +1,4 @@
-"""The crash tools themselves, tried on SQLite alone: a cut must keep what was synced and lose what was not."""
+"""The crash tools, tested on plain SQLite: a simulated power cut must keep synced data and lose unsynced data."""
 
 import os
 import random

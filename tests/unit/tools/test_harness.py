@@ -1,4 +1,4 @@
-"""The harness that starts servers, tried with a server that is not ours."""
+"""The harness that starts servers, tested with Mosquitto."""
 
 import shutil
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The soak's measure of a stall."""
+"""How the soak test measures a stall."""
 
 import pytest
 

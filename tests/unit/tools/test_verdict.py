@@ -1,4 +1,4 @@
-"""The verdict of the kill campaigns detects each kind of violation."""
+"""The result check of the process-kill tests detects each kind of violation."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The raw test client, tried against a broker that is not ours."""
+"""The raw test client, tested against a third-party broker."""
 
 import shutil
 from collections.abc import Iterator

@@ -16,7 +16,7 @@ CACHED_TOPIC_BYTES_MAX: Final = 256
 
 @final
 class Leaving:
-    """The last phase of a connection whose replacement is ready."""
+    """The shutdown phase of an uplink connection whose replacement is ready."""
 
     def __init__(self, since: i64, until: i64) -> None:
         self.since = since

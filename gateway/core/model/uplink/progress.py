@@ -1,4 +1,4 @@
-"""What an uplink remembers about failed deliveries, across connections. Times are monotonic ms."""
+"""An uplink's record of failed deliveries, kept across connections. Times are monotonic ms."""
 
 from typing import TYPE_CHECKING, Final, final
 

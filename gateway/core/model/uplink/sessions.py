@@ -1,4 +1,4 @@
-"""What an uplink knows about its sessions at remote brokers. It is stored, and outlasts connections and restarts."""
+"""An uplink's record of its sessions at remote brokers. It is persisted across connections and restarts."""
 
 from typing import Final, final
 
@@ -8,7 +8,7 @@ OPEN_IDS_MAX: Final = 1024  # per address
 
 @final
 class RemoteSessions:
-    """An address here is the client id together with the host and port."""
+    """An uplink's remote sessions by address, which here is the client id together with the host and port."""
 
     def __init__(self) -> None:
         self.last: str = ""  # the address of the last CONNACK

@@ -44,7 +44,7 @@ class Files:
     key: Path | None = None
 
     def __call__(self) -> Login:
-        """Raises EngineRefused."""
+        """Read the files and return the login. Raises EngineRefused."""
         with _named("nats.creds", self.creds) as creds:
             token, sign = ("", None) if creds is None else _credentials(decode(creds.read_bytes()).content)
         with _named("engine_password_file", self.password) as file:

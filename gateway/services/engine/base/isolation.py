@@ -75,7 +75,7 @@ class Isolation:
         return suspect.confirmed >= (1 if suspect.rejected else WITNESSES)
 
     def needs_witness(self, number: int, now: int) -> bool:
-        """Return whether another failure of this record would prove nothing."""
+        """Return whether a later record must be stored first, before another failure can prove this one is poison."""
         suspect = self._suspects.get(number)
         if suspect is None or suspect.seen < self._witnesses:
             return False
@@ -84,10 +84,10 @@ class Isolation:
         return suspect.failures >= (FAILURES_UNSTABLE if now < self._unstable_until else FAILURES)
 
     def may_witness(self, number: int) -> bool:
-        """Return False for a record that seems to be poison too."""
+        """Return whether a record may be sent ahead to test the engine; False if it seems to be poison too."""
         suspect = self._suspects.get(number)
         return suspect is None or not (suspect.rejected or suspect.failures >= FAILURES)
 
     def retry_witnesses(self, head: int) -> None:
-        """Give the failed witnesses another chance, since the engine may have changed."""
+        """Retry the test records (witnesses) that failed, since the engine may have changed."""
         self._suspects = {number: one for number, one in self._suspects.items() if number == head}

@@ -24,7 +24,7 @@ class EngineRefused(EngineError):
 
 
 class Unconfirmed(EngineDown):
-    """An append met silence or a close. The cause may be the link or one of the records."""
+    """An append timed out or its connection closed. The cause may be the link or one of the records."""
 
 
 class Rejected(EngineRefused):
@@ -61,7 +61,9 @@ class Kept(Protocol):
     """Reports the progress of an append."""
 
     def __call__(self, n: int, undelivered: Mapping[int, str] = ..., /) -> None:
-        """The first n records are done. ``undelivered`` maps the numbers of any that missed an application to why."""
+        """Report that the first n records are done. ``undelivered`` maps each record that missed an application, by
+        number, to the reason.
+        """
 
 
 class Cursor(Protocol):
@@ -69,7 +71,7 @@ class Cursor(Protocol):
 
     @property
     def before(self) -> Sequence[str]:
-        """The filters from before it was opened. They apply until narrow()."""
+        """The filters in effect before the cursor was opened. They apply until narrow()."""
 
     async def read(self, most: int, wait_s: float) -> list[Entry]:
         """Read up to about the given number of entries, in order and without duplicates; [] on timeout.
@@ -90,7 +92,7 @@ class Cursor(Protocol):
         """Continue after the last entry read, following a reconnect. Raises EngineDown, CursorTaken."""
 
     async def lag(self) -> int:
-        """Messages that were not read yet."""
+        """Return the number of unread messages."""
 
     async def close(self) -> None:
         """Stop reading. The next reader gets the unacknowledged entries again."""
@@ -143,5 +145,5 @@ class Engine(Protocol):
 
 
 def wanted(filters: Sequence[str], topic: str) -> bool:
-    """Whether one of the filters matches."""
+    """Return whether any of the filters matches the topic."""
     return any(matches(filter, topic) for filter in filters)

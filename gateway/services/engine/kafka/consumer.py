@@ -77,7 +77,9 @@ class ApplicationState:
         self.retry_s = 0.0  # loop time of the next attempt to write
 
     def start(self, saved: int | None, first: int, end: int) -> int:
-        """Return the offset to read from, given the group's and the topic's. Count the records deleted after it."""
+        """Return the offset to read from, given the group's and the topic's offsets. Count the records that were
+        deleted unread.
+        """
         if self.unsaved or saved is None:  # Kafka expires the offsets of a group after an idle week
             saved = self.committed
         if saved > end:
@@ -100,7 +102,7 @@ class ApplicationState:
             log.warning("topic %s: retention limit reached: %d messages fell off unread", self.lane.topic, count)
 
     def recreated(self) -> None:
-        """Start over on a new topic. What was unread in a predecessor is lost."""
+        """Start over on a recreated topic. Unread records of the old topic are lost."""
         count = self.lane.end - max(self.committed, self._counted)
         if self.committed >= 0 and count > 0:
             self.lost += count

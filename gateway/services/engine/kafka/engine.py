@@ -38,7 +38,7 @@ log: Final = logging.getLogger(__name__)
 
 @final
 class KafkaEngine:
-    """Assumes that no other gateway uses the same prefix."""
+    """The Kafka engine. Assumes that no other gateway uses the same prefix."""
 
     name: Final = "kafka"
 
@@ -69,7 +69,9 @@ class KafkaEngine:
         await self._append(number, [record], kept, True)
 
     def can_witness(self, record: Record) -> bool:
-        """After silence, only the same topics prove anything, and only while they have their replicas."""
+        """Return whether this record can test the engine. After a timeout it must go to the same topics, with healthy
+        replicas.
+        """
         readers = self._readers(record.topic)
         if self._silent:
             return all(place in readers and not place.degraded for place in self._silent)
@@ -322,6 +324,8 @@ def _bypassed(place: ApplicationState) -> bool:
 
 
 def _may_change(place: ApplicationState) -> bool:
-    """Return whether an offline application's offsets need a look: unknown, exposed to retention or about to expire."""
+    """Return whether an offline application's offsets need checking: unknown, exposed to retention or
+    about to expire.
+    """
     stale = asyncio.get_running_loop().time() - place.committed_s > topics.REMIND_S
     return stale or place.unsaved or place.committed != place.lane.end

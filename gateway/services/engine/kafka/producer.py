@@ -61,7 +61,7 @@ class Lane:
 
 @final
 class Writer:
-    """Runs on the event loop; one ``put`` for a lane at a time."""
+    """Writes records to Kafka on the event loop, with one ``put`` at a time for each topic."""
 
     def __init__(self, options: KafkaOptions) -> None:
         self._options = options

@@ -20,7 +20,7 @@ DELETION_DISABLED: Final = 73  # an error code that aiokafka does not name
 
 
 class Replicas(NamedTuple):
-    """The servers of a topic's partition."""
+    """The Kafka servers that hold the replicas of a topic's partition."""
 
     all: Sequence[int]
     in_sync: Sequence[int]
@@ -66,7 +66,7 @@ async def make(options: KafkaOptions, topics: Sequence[str]) -> tuple[set[str], 
 
 
 async def delete(options: KafkaOptions, topic: str) -> str:
-    """Delete a topic, and with it the group's offset. Return why it remains, or ""."""
+    """Delete a topic, and with it the group's offset. Return the reason if it was not deleted, or ""."""
     async with asking(options) as admin:
         for _, code, *_ in (await admin.delete_topics([topic])).topic_error_codes:
             error = for_code(code)
@@ -76,7 +76,7 @@ async def delete(options: KafkaOptions, topic: str) -> str:
 
 
 async def delete_records(options: KafkaOptions, topic: str, before: int) -> str:
-    """Delete the records below an offset. Return why they remain, or ""."""
+    """Delete the records below an offset. Return the reason if they were not deleted, or ""."""
     async with asking(options) as admin:
         try:
             await admin.delete_records({TopicPartition(topic, 0): RecordsToDelete(before)})

@@ -36,7 +36,9 @@ log: Final = logging.getLogger(__name__)
 
 @final
 class Consumers:
-    """``request(subject, payload, timeout_s)`` asks the server. Raises EngineDown."""
+    """Manages the JetStream consumers. ``request(subject, payload, timeout_s)`` sends a request to the server. Raises
+    EngineDown.
+    """
 
     def __init__(
         self, stream: str, identity: str, timeout_s: float, request: Callable[[str, bytes, float], Awaitable[bytes]]
@@ -267,7 +269,7 @@ class NatsCursor:
 
     @property
     def name(self) -> str:
-        """The name of its consumer."""
+        """The name of this cursor's JetStream consumer."""
         return self._name
 
     # opening

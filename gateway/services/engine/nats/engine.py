@@ -170,7 +170,9 @@ class NatsEngine:
             self._lost()
 
     async def _on_error(self, error: Exception) -> None:
-        """Fail what the server denied, which gets no other reply. Network errors also surface elsewhere."""
+        """Fail the requests that the server denied, since they get no other reply. Network errors are also reported
+        elsewhere.
+        """
         if not isinstance(error, OSError | nats.errors.Error):
             logging.getLogger(__name__).error("nats", exc_info=error)
         _, found, denied = str(error).lower().partition("permissions violation for publish to ")
@@ -373,7 +375,9 @@ class NatsEngine:
 
 
 def _fault(stream: str, error: dict[str, Any]) -> EngineError:
-    """Classify the error reply to a message. An unknown "bad request" may be temporary, so it counts like silence."""
+    """Classify the error reply to a message. An unknown "bad request" may be temporary, so it is treated like a missing
+    reply.
+    """
     text = f"stream {stream}: {error.get('description', 'refused')}"
     too_large = error.get("err_code") in TOO_LARGE or "large" in error.get("description", "")
     if too_large or error.get("code") == DENIED:
@@ -400,7 +404,9 @@ def describe(record: Record) -> str:
 
 
 def described(topic: str, payload: bytes, text: str) -> Record:
-    """Decode that header, skipping invalid parts. Messages from other programs do not have it."""
+    """Decode the metadata header written by ``describe``, skipping invalid parts. Messages from other programs do not
+    have it.
+    """
     qos, retain, props, expires_ms = 1, False, b"", 0
     for part in text.split(";") if text else ():
         key, _, value = part.partition("=")

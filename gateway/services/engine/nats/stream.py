@@ -29,7 +29,7 @@ Api = Callable[[str, dict[str, Any]], Awaitable[dict[str, Any]]]
 
 @final
 class Stream:
-    """All coroutines raise EngineDown and EngineRefused."""
+    """Manages the JetStream stream. All coroutines raise EngineDown and EngineRefused."""
 
     def __init__(self, name: str, replicas: int, max_bytes: int, api: Api, consumers: Consumers) -> None:
         self.warnings: dict[str, str] = {}
@@ -136,7 +136,9 @@ class Stream:
                 await self._reserve(application, False)
 
     async def _reserve(self, application: str, on: bool) -> None:
-        """Keep the position in the stream's metadata, where it survives restarts and binds other gateways."""
+        """Store the reserved position in the stream's metadata, where it survives restarts and applies to other
+        gateways too.
+        """
         info = await self.info()
         key, config = RESERVED + base(application), info["config"]
         metadata = config["metadata"] = config.get("metadata") or {}

@@ -14,7 +14,7 @@ SUBJECT_BYTES_MAX: Final = 1500  # a 4096-byte protocol line also holds a second
 
 
 def token(level: str, first: bool) -> str:
-    """One level of a topic as a token."""
+    """Convert one MQTT topic level to a NATS subject token."""
     if not level:
         return _EMPTY
     escaped = _SPECIAL.sub(_escape, level)
@@ -26,7 +26,7 @@ def _escape(found: re.Match[str]) -> str:
 
 
 def level(token: str) -> str:
-    """The level that a token stands for."""
+    """Convert a NATS subject token back to an MQTT topic level."""
     return "" if token == _EMPTY else _ESCAPED.sub(_unescape, token)
 
 
@@ -35,7 +35,7 @@ def _unescape(found: re.Match[str]) -> str:
 
 
 def subject(prefix: str, topic: str) -> str:
-    """The subject of a topic. One that is too long has a hash in place of its levels: see ``is_long``."""
+    """Convert a topic to a subject. An overlong topic gets a hash in place of its levels: see ``is_long``."""
     levels = topic.split("/")
     made = ".".join([prefix, *(token(one, at == 0) for at, one in enumerate(levels))])
     if len(made.encode()) <= SUBJECT_BYTES_MAX:
@@ -49,12 +49,12 @@ def is_long(prefix: str, subject: str) -> bool:
 
 
 def topic(prefix: str, subject: str) -> str:
-    """The topic of a subject that is not long."""
+    """Convert a subject that is not hashed back to its topic."""
     return "/".join(level(one) for one in subject[len(prefix) + 1 :].split("."))
 
 
 def of_filter(prefix: str, filter: str) -> list[str]:
-    """The subjects that a topic filter asks for: a/# is a and a.> (``a/#`` matches ``a``, too)."""
+    """Return the subjects for a topic filter: a/# becomes a and a.> (``a/#`` matches ``a``, too)."""
     levels = filter.split("/")
     tokens = [prefix]
     for at, one in enumerate(levels):
@@ -67,7 +67,7 @@ def of_filter(prefix: str, filter: str) -> list[str]:
 
 
 def collide(first: str, second: str) -> bool:
-    """Whether some subject matches both."""
+    """Return whether some subject matches both patterns."""
     a, b = first.split("."), second.split(".")
     for x, y in zip(a, b, strict=False):
         if ">" in (x, y):
@@ -78,7 +78,7 @@ def collide(first: str, second: str) -> bool:
 
 
 def join(first: str, second: str) -> str:
-    """A subject with wildcards that matches all that either does."""
+    """Return a wildcard subject that matches everything that either pattern matches."""
     a, b = first.split("."), second.split(".")
     out: list[str] = []
     for x, y in zip(a, b, strict=False):

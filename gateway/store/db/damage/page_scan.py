@@ -22,7 +22,8 @@ _DEPTH_MAX: Final = 20
 
 
 def each_leaf(copy: Path, roots: dict[int, str]) -> Generator[tuple[str, sqlite3.Connection], None, None]:
-    """(table, connection in which the table consists of one of its leaves), for every leaf below the given roots.
+    """Yield (table, connection) for every leaf page below the given roots; in that connection the table consists of
+    that one leaf.
 
     ``copy`` is written to. What the connection reads may still be damaged.
     """

@@ -32,7 +32,7 @@ if sys.platform.startswith("linux"):  # elsewhere only the remote CLI imports th
 
 @final
 class ReadError(sqlite3.OperationalError):
-    """The disk did not return the bytes. This says nothing about the data."""
+    """The disk failed to read the bytes. The data itself may be intact."""
 
     sqlite_errorcode = sqlite3.SQLITE_IOERR_READ
 

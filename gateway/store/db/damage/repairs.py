@@ -16,7 +16,7 @@ COUNT_LOST: Final = (
 
 @final
 class Repairs:
-    """Collected while loading. A read-only store does not apply them."""
+    """The repairs collected while loading. A read-only store does not apply them."""
 
     def __init__(self) -> None:
         self.statements: list[tuple[str, tuple[object, ...]]] = []

@@ -14,7 +14,9 @@ BadSectors = dict[Path, set[int]]  # offsets of the unreadable pages of each fil
 
 
 def find_bad(*paths: Path) -> BadSectors:
-    """Read the files. Raises ReadError if most of one is unreadable: that is a failing disk, not a bad sector."""
+    """Read the files to find their bad sectors. Raises ReadError if most of one is unreadable, which indicates a
+    failing disk.
+    """
     bad: BadSectors = {}
     for path in filter(Path.exists, paths):
         offsets = range(0, path.stat().st_size, PAGE_BYTES)

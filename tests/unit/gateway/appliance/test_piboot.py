@@ -25,7 +25,7 @@ def boot(tmp_path: Path) -> Path:
 def starts(boot: Path) -> str:
     """Simulate a boot: return the folder that the firmware loads, marked if it is a trial.
 
-    It says so when that is a trial.
+    A trial is a boot of an update that is not confirmed yet.
     """
     text = (boot / CONFIG).read_text()
     slot = next(line[len("os_prefix=")] for line in text.splitlines() if line.startswith("os_prefix="))

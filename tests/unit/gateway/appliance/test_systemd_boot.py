@@ -10,7 +10,7 @@ TEMPLATE = "title Forebay 1.3.0 (@)\nversion 1.3.0\nsort-key forebay\nlinux /@/v
 
 @pytest.fixture
 def boot(tmp_path: Path) -> Path:
-    """As an image ships it: slot a, and nothing in b."""
+    """Create the boot partition as an image ships it: slot a is installed and b is empty."""
     (tmp_path / FOLDER).mkdir(parents=True)
     (tmp_path / FOLDER / "a.conf").write_text(SHIPPED)
     (tmp_path / FOLDER / "other-system.conf").write_text("title X\nversion 99\n")
@@ -25,7 +25,7 @@ def names(boot: Path) -> list[str]:
 
 
 def firmware_boots(boot: Path) -> str:
-    """What systemd-boot does: take the best entry, and count the try by its name."""
+    """Simulate systemd-boot: pick the best entry and count the attempt in its file name."""
     entry = SystemdBoot(boot, "a").entries()[0]
     if entry.left:
         done = int(entry.path.stem.partition("-")[2] or 0)

@@ -35,7 +35,7 @@ def updates(root: Path) -> Updates:
 
 
 def installed(root: Path, no_rollback: bool = False) -> None:
-    """As after an installation of the new version into b."""
+    """Set up the state after installing the new version into slot b."""
     bundle = root / "run/rauc/bundle/boot"
     bundle.mkdir(parents=True, exist_ok=True)
     (bundle / "vmlinuz").write_bytes(kernel("1.3.0"))
@@ -158,7 +158,7 @@ def test_interrupted_installation_is_recorded_as_failed(root: Path) -> None:
 
 
 def test_overwritten_slot_is_not_bootable(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """So that a start after a power cut does not take it for the new one."""
+    """Otherwise a boot after a power cut could mistake the slot for the new version."""
     installed(root)
     boot_next(root, "second")
     updates(root).confirm(healthy)

@@ -15,7 +15,7 @@ def digest(block: bytes) -> bytes:
 
 
 def test_two_level_root_hash_matches_a_direct_calculation(tmp_path: Path) -> None:
-    """130 blocks need two blocks of hashes, and those one above them."""
+    """130 data blocks need two hash blocks, and one more hash block above those."""
     data = os.urandom(130 * BLOCK)
     (tmp_path / "file").write_bytes(data + b"what follows does not count")
     leaves = [digest(data[at : at + BLOCK]) for at in range(0, len(data), BLOCK)]

@@ -25,7 +25,7 @@ def authority(tmp_path: Path) -> Authority:
 
 
 def shown(authority: Authority, server: tuple[Path, Path], client: tuple[Path, Path]) -> dict[str, Any]:
-    """The client's certificate after a handshake with the gateway. Raises ssl.SSLError."""
+    """Return the client's certificate after a handshake with the gateway. Raises ssl.SSLError."""
     here = Files(*server, authority.certificate, authority.revocations).context(required=True)
     there = ssl.create_default_context(cafile=str(authority.certificate))
     there.load_cert_chain(*client)

@@ -1,4 +1,4 @@
-"""Passwords compared in a process of its own, with real processes."""
+"""Password verification in worker processes, tested with real processes."""
 
 import os
 import subprocess

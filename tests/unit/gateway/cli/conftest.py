@@ -1,4 +1,4 @@
-"""The command run in this process, with its exit code and what it wrote."""
+"""Fixtures that run the CLI in this process and capture its exit code and output."""
 
 import io
 import sys

@@ -1,4 +1,4 @@
-"""``forebay backup`` and ``restore``, beside a gateway that serves."""
+"""``forebay backup`` and ``restore``, against a running gateway."""
 
 import json
 import threading
@@ -28,7 +28,7 @@ RETAINED = 100
 
 
 def answered(wire: Wire) -> bytes | None:
-    """Take the next packet and answer it; the payload, None where it was a PUBREL."""
+    """Receive and acknowledge the next packet; return its payload, or None for a PUBREL."""
     packet = wire.recv_packet()
     if packet.type == mqtt.PUBREL:
         wire.pubcomp(packet["pid"])

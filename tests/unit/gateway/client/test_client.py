@@ -46,7 +46,7 @@ async def soon(true: Callable[[], object]) -> None:
 
 
 async def opened_and_lost(client: Client) -> None:
-    """A connection that may be over before it is used."""
+    """Open a connection that may be lost before it is used."""
     try:
         await client.open()
     except LostError:
@@ -85,7 +85,7 @@ async def test_message_is_not_acknowledged_until_the_application_calls_ack(versi
 
 @pytest.mark.parametrize("qos", [1, 2])
 async def test_slow_first_handler_delays_later_acknowledgements(qos: int) -> None:
-    """Handlers are tasks of their own; the answers leave in order of receipt [MQTT-4.6.0-2] [MQTT-4.6.0-3]."""
+    """Handlers run as separate tasks; acknowledgements are sent in order of receipt [MQTT-4.6.0-2] [MQTT-4.6.0-3]."""
     done = asyncio.Event()
     finished: list[int] = []
 
@@ -802,7 +802,7 @@ async def test_poison_message_is_not_resent_for_ever() -> None:
 
 
 async def test_subscriptions_are_split_to_the_maximum_packet_size() -> None:
-    """Maximum Packet Size 60 in its CONNACK, for SUBSCRIBE and UNSUBSCRIBE."""
+    """The broker's CONNACK sets Maximum Packet Size 60, which applies to SUBSCRIBE and UNSUBSCRIBE."""
     names = [f"topic/{number:02}/#" for number in range(20)]
     asked: list[bytes] = []
 

@@ -100,7 +100,9 @@ async def test_nothing_is_lost_over_a_restart_of_the_broker(server: Server, qos:
 
 
 async def test_reconnects_after_kills_and_loses_nothing(server: Server) -> None:
-    """Publisher, consumer and broker; the consumer settles from tasks of its own, the first of each dozen late."""
+    """A publisher, a consumer and a broker. The consumer acknowledges from separate tasks and delays the first of each
+    dozen.
+    """
     got: set[bytes] = set()
     tasks: set[asyncio.Task[None]] = set()
 

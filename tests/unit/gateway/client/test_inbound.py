@@ -15,7 +15,7 @@ from gateway.mqtt.properties import encode_properties
 
 
 class Written:
-    """What a connection wrote, packet by packet."""
+    """Records the packets that a connection writes."""
 
     def __init__(self) -> None:
         self.packets: list[bytes] = []
@@ -273,7 +273,7 @@ steps = st.lists(
 
 @given(steps)
 def test_acknowledgements_are_always_ordered_and_unique(steps: list[tuple[str, int]]) -> None:
-    """A broker that sends again, in order, what it has no answer for, each time the client comes back."""
+    """Models a broker that retransmits unacknowledged messages in order at each reconnect."""
     inbox = Inbox()
     sent: dict[int, int] = {}  # packet id: QoS, in the order in which they were sent first
     answered: dict[int, list[int]] = {1: [], 2: []}  # on this connection

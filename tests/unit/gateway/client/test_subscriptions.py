@@ -1,4 +1,4 @@
-"""Subscriptions, byte by byte."""
+"""Subscriptions, checked by the bytes sent."""
 
 import pytest
 

@@ -30,7 +30,7 @@ class Answers:
 
 
 class Memory:
-    """A file that can be held up and can fail."""
+    """An in-memory output file whose writes can be blocked or made to fail."""
 
     def __init__(self) -> None:
         self.batches: list[list[Row]] = []
@@ -96,7 +96,7 @@ async def test_acks_wait_for_the_write_while_the_next_batch_accumulates() -> Non
 
 
 async def test_batch_size_adapts_to_the_inflight_window_of_the_broker() -> None:
-    """Two batches wait in vain for more than ten, the others do not."""
+    """The first two batches time out waiting for more than ten messages; later ones do not wait."""
     rig = Rig()
     loop = asyncio.get_running_loop()
     waits = []

@@ -195,7 +195,7 @@ class Device:
 
 @final
 class Lab:
-    """Runs a probe to its end; ``told`` are its lines, ``asked`` its questions, ``done`` the actions."""
+    """Runs a probe to completion. ``told`` has its output lines, ``asked`` its questions and ``done`` its actions."""
 
     def __init__(
         self, policy: Policy, plan: Plan = SHORT, answer: Callable[[Question], bool] = lambda _: True,

@@ -1,4 +1,4 @@
-"""From findings to verdict, evidence and profile."""
+"""Conversion of probe findings to a verdict, evidence and a profile."""
 
 import tomllib
 from pathlib import Path

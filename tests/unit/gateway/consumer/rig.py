@@ -10,7 +10,7 @@ from gateway.mqtt.packets import Properties
 
 @final
 class Given:
-    """A delivery that notes its answer."""
+    """A fake delivery that records how it was acknowledged."""
 
     def __init__(
         self, topic: str, payload: bytes = b"", qos: int = 1, properties: Properties | None = None, *,

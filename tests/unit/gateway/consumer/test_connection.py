@@ -22,7 +22,7 @@ from tests.unit.gateway.consumer.rig import said
 
 
 class Scripted:
-    """A broker that answers with what it is told to."""
+    """A broker that sends scripted responses."""
 
     def __init__(self) -> None:
         self.properties = Properties()

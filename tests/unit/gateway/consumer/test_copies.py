@@ -1,4 +1,6 @@
-"""Copies: at once, through the broker, through the journal."""
+"""Publishing retry and dead-letter copies of a message: immediately, delayed by the broker, or delayed
+in the journal.
+"""
 
 import asyncio
 import logging

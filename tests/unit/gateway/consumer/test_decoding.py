@@ -1,4 +1,4 @@
-"""Payloads to values."""
+"""Decoding of payloads to values."""
 
 import json
 from collections.abc import Callable
@@ -31,7 +31,7 @@ class Reading:
 
 
 class Model:
-    """What a pydantic model looks like from outside."""
+    """A stand-in with the interface of a pydantic model."""
 
     def __init__(self, press: int) -> None:
         self.press = press

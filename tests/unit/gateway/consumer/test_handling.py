@@ -1,4 +1,4 @@
-"""Handlers: workers, batches, failures and the end."""
+"""Running handlers: workers, batches, failures and shutdown."""
 
 import asyncio
 import threading

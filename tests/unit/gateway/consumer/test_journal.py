@@ -1,4 +1,4 @@
-"""Copies on disk."""
+"""The on-disk journal of delayed retry copies."""
 
 import sqlite3
 from pathlib import Path

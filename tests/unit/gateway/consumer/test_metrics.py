@@ -1,4 +1,4 @@
-"""The consumer's numbers for Prometheus."""
+"""The consumer's Prometheus metrics."""
 
 import prometheus_client
 from prometheus_client.parser import text_string_to_metric_families

@@ -1,4 +1,4 @@
-"""Outcomes."""
+"""Handler outcomes, such as ack, retry and drop."""
 
 from datetime import timedelta
 

@@ -1,4 +1,4 @@
-"""The execution order of settlement actions."""
+"""The order of acknowledgements, retry copies and dead letters when a consumer settles a message."""
 
 import asyncio
 import logging
@@ -25,7 +25,7 @@ async def handler(message: object) -> None:
 
 
 class Bench:
-    """A settler with its surroundings; ``log`` is what went over the wire."""
+    """A ``Settler`` with its test doubles; ``log`` lists the packets exchanged."""
 
     def __init__(self, path: Path, source: Source | None = None, version: int = 5, **declared: Any) -> None:
         self.log: list[str] = []

@@ -1,4 +1,4 @@
-"""The broker in memory."""
+"""``TestConsumer``, which runs a consumer on an in-memory broker."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Threads for plain functions."""
+"""The thread pool that runs synchronous handlers."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""Publishers wait for the engine while it is up, and for the local disk while it is down."""
+"""Publishers wait for the external log engine (NATS, Kafka) while it is up, and for the local disk while it is down."""
 
 from gateway.core.model.engine_state import CLOSED, ENDED, ENGINE_ID, FILTERS, KNOWN, OPENED
 from tests.support.core.engine_rig import application, come_up, keep, payloads, port_of, taken, with_engine

@@ -1,4 +1,4 @@
-"""The replay's access to a directly connected primary host."""
+"""The Sparkplug replay's access to a directly connected primary host."""
 
 from gateway.core.base.acl import READ, WRITE, Acl, Rule
 from tests.support.core.core_rig import broker, connect

@@ -43,7 +43,7 @@ def test_router_reports_full_at_the_connection_limit() -> None:
 
 
 def test_late_results_are_ignored() -> None:
-    """A read for a queue that was unloaded, a commit for a client that is gone."""
+    """Covers a read result for an unloaded queue and a commit result for a disconnected client."""
     b = broker(window_messages=2)
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)

@@ -19,7 +19,9 @@ def scene(
     gateway: dict[str, Any] | None = None,
     **others: Any,
 ) -> Snapshot:
-    """``plc`` publishes ``line/1`` at QoS 1, ``historian`` holds ``line/#`` at QoS 1; each argument changes fields."""
+    """Build a plant snapshot: ``plc`` publishes ``line/1`` and ``historian`` subscribes to ``line/#``, both at QoS 1.
+    Each argument overrides fields.
+    """
     plc = Client(client_id=PLC, peer="10.0.0.1:4711", publishes=True, largest=100)
     historian = Client(client_id=HISTORIAN, peer="10.0.0.2:4712", asked={"line/#": 1})
     held = Session(client_id=HISTORIAN, subscriptions={"line/#": 1}, window=32)

@@ -1,4 +1,4 @@
-"""The verdict on each flow."""
+"""The doctor's verdict on whether each flow (publisher to collector) is buffered."""
 
 import dataclasses
 from typing import Any

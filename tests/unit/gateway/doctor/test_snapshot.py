@@ -1,4 +1,4 @@
-"""Rows of the core become typed values."""
+"""Conversion of the core's diagnostic rows to typed values."""
 
 from typing import Any
 

@@ -18,7 +18,7 @@ VERSION = Version("1.3.0", 4, 3)
 
 
 def built(folder: Path, *more: str) -> Path:
-    """The output folder of a build."""
+    """Create the output folder of a build."""
     slot = folder / "slot"
     slot.mkdir(parents=True)
     (slot / "root.squashfs").write_bytes(os.urandom(100_000))

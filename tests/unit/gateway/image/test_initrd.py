@@ -100,7 +100,7 @@ def test_init_script_has_valid_shell_syntax() -> None:
 @pytest.mark.parametrize("mount", ["settings", "boot"])
 @pytest.mark.parametrize("name", ["factory-reset", "factory-reset.txt"])
 def test_factory_reset_flag_is_removed_through_a_writable_mount(tmp_path: Path, mount: str, name: str) -> None:
-    """On a Raspberry Pi that is /boot: /settings is the same file system again, mounted read-only."""
+    """On a Raspberry Pi the writable mount is /boot; /settings is the same file system, mounted read-only."""
     (tmp_path / mount).mkdir()
     flag = tmp_path / mount / name
     flag.touch()

@@ -185,7 +185,7 @@ def test_priority_that_emqx_would_reject_is_an_error(entry: str, said: str) -> N
 
 
 def test_invalid_filter_is_omitted_and_named() -> None:
-    """EMQX takes any text there, though no topic can match it."""
+    """EMQX accepts any text as a priority filter, even if no topic can match it."""
     result = convert(EMQX, read('mqtt.mqueue_priorities { "fine" = 3, "a/#/b" = 9 }\n', MAPS))
     assert "mqtt.mqueue_priorities" not in result.taken
     assert any('"a/#/b" = 9' in remark and "priority from 1 to 255" in remark for remark in result.remarks)

@@ -1,4 +1,4 @@
-"""The files that TBMQ's settings are in."""
+"""Parsing of the file formats that hold TBMQ's settings."""
 
 import pytest
 

@@ -18,7 +18,7 @@ MANUAL = Path("/usr/share/man/man5/mosquitto.conf.5.gz")
 
 
 def imported(folder: Path, text: str, **files: str) -> tuple[Settings, list[str]]:
-    """The settings that come out, read back from their TOML, and the remarks."""
+    """Return the converted settings, read back from their TOML, and the remarks."""
     for name, content in files.items():
         (folder / name).write_text(content)
     result = mosquitto.convert(text, folder)

@@ -1,4 +1,4 @@
-"""The lines below ``connection`` as an uplink."""
+"""Conversion of a mosquitto ``connection`` section to an uplink."""
 
 import socket
 

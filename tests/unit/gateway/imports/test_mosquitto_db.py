@@ -1,4 +1,4 @@
-"""mosquitto.db in each format, and damaged."""
+"""Parsing of mosquitto.db in each format, and of damaged files."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""An import of EMQX or TBMQ is never more open than the original."""
+"""An import from EMQX or TBMQ never grants more access than the original."""
 
 import pytest
 

@@ -16,7 +16,7 @@ from gateway.net.control_path import ShortPath
 
 @contextmanager
 def answering(path: Path, answer: bytes) -> Iterator[list[bytes]]:
-    """A broker that gives one answer to one request."""
+    """Run a fake broker that gives one response to one request."""
     asked: list[bytes] = []
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))

@@ -117,7 +117,7 @@ def test_server_side_decoder_takes_its_protocol_version_from_connect() -> None:
 
 
 def test_protocol_version_is_known_after_an_invalid_connect() -> None:
-    """Known as soon as the level was read, so that the refusal can be sent in it."""
+    """The version is known once the protocol level is read, so that the refusal can be sent in that version."""
     decoder = fed(frame(0x10, bytes.fromhex("0004 4d515454 05 01")))
     assert reason_of(decoder) == 0x81
     assert decoder.version == 5
@@ -128,14 +128,14 @@ def test_protocol_version_is_known_after_an_invalid_connect() -> None:
 
 @pytest.mark.parametrize("first", [0x00, 0x20, 0x30, 0x40, 0x82, 0xC0, 0xE0, 0xF0, 0x47])
 def test_first_packet_must_be_connect(first: int) -> None:
-    """Seen in the first byte: garbage is not waited for [MQTT-3.1.0-1]."""
+    """Detected in the first byte, without waiting for the rest of the packet [MQTT-3.1.0-1]."""
     assert reason_of(fed(bytes([first]))) == 0x82
     assert reason_of(fed(b"\x16")) == 0x81  # a TLS handshake
 
 
 @pytest.mark.parametrize("first", [0x10, 0x20, 0x90, 0xB0, 0xD0])
 def test_second_connect_and_server_only_packets_are_protocol_errors(first: int) -> None:
-    """A second CONNECT [MQTT-3.1.0-2] and what only servers send."""
+    """A client may not send a second CONNECT [MQTT-3.1.0-2] or a packet type that only servers send."""
     decoder = fed(CONNECT[5])
     decoder.next()
     decoder.feed(bytes([first]))
@@ -151,7 +151,7 @@ def test_a_client_may_not_send_subscription_identifiers() -> None:
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("packet_type", [0, *range(1, 3), *range(4, 16)])
 def test_wrong_reserved_flags_are_malformed(packet_type: int, version: int) -> None:
-    """Every flag but the one pattern is malformed, in the first byte [MQTT-2.1.3-1]."""
+    """Any flags other than the required pattern are malformed, detected in the first byte [MQTT-2.1.3-1]."""
     right = 2 if packet_type in (6, 8, 10) else 0
     for flags in range(16):
         decoder = fed(bytes([packet_type << 4 | flags]), version)
@@ -169,7 +169,7 @@ def test_remaining_length_of_five_bytes_is_malformed() -> None:
 
 
 def test_padded_remaining_length_is_malformed_only_in_mqtt_5() -> None:
-    """Against [MQTT-1.5.5-1] in 5.0; 3.1.1 does not forbid it."""
+    """Padding violates [MQTT-1.5.5-1] in 5.0; 3.1.1 does not forbid it."""
     body = wire_format.text("a") + b"x"
     padded = b"\x30" + bytes([len(body) | 0x80, 0x80, 0x00]) + body
     packet = one_publish(padded, 4)
@@ -248,7 +248,7 @@ def test_incomplete_packet_counts_as_buffered_bytes() -> None:
 
 
 def cpu_s(raw: bytes, chunk: int) -> float:
-    """The least of three: a busy machine makes it longer, never shorter."""
+    """Return the lowest CPU time of three runs, since a busy machine only makes a run longer."""
     found = []
     for _ in range(3):
         decoder, start = Decoder(0, 4), time.process_time()

@@ -19,7 +19,7 @@ from tests.support.process.waiting import until
 
 
 class Rig:
-    """Connections over socket pairs; ``verify`` is what the test says."""
+    """Connections over socket pairs, with a ``verify`` password check that the test controls."""
 
     def __init__(self) -> None:
         loop = asyncio.get_running_loop()
@@ -192,7 +192,7 @@ async def test_banned_client_is_refused_before_the_password_check(rig: Rig, vers
 
 
 async def test_clients_that_share_a_password_cost_few_hashes(rig: Rig) -> None:
-    """After a power cut they all come at once, before any of them is known."""
+    """After a power cut all clients connect at once, before any login is cached."""
     rig.admission.verify = rig.verify
     codes = await asyncio.gather(*(rig.connack(False, "ann", "secret") for _ in range(150)))
     assert codes == [0] * 150

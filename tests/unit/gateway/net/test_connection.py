@@ -27,7 +27,7 @@ PONG = b"\xd0\0"
 
 @final
 class Transport:
-    """The network, faked: takes all bytes at once, or holds them while ``stuck``."""
+    """A fake transport that accepts all bytes at once, or buffers them while ``stuck``."""
 
     def __init__(self) -> None:
         self.writes: list[bytes] = []
@@ -111,7 +111,7 @@ class Loop:
             self.turn.touch()
 
     def run(self) -> int:
-        """Run turns until nothing is left to do; the number of turns."""
+        """Run event-loop iterations until idle, and return their number."""
         turns = 0
         while self.soon:
             turns += 1

@@ -1,4 +1,4 @@
-"""The sockets of a broker as the settings ask for them, and certificate files that change."""
+"""Opening the configured listeners, and reloading changed certificate files."""
 
 import asyncio
 import io

@@ -60,7 +60,7 @@ class Rig:
         self.devices: list[Device] = []
 
     def after(self, now: int) -> None:
-        """A store that is done at once."""
+        """Simulate a store that commits immediately."""
         self.admission.run()
         batch = self.router.take_batch(now)
         if batch is not None:
@@ -68,7 +68,7 @@ class Rig:
             self.turn.touch()
 
     async def device(self, client_id: str = "press", will: mqtt.Will | None = WILL) -> Device:
-        """A connection with its CONNECT sent."""
+        """Open a connection and send its CONNECT."""
         ours, theirs = socket.socketpair()
         theirs.setblocking(False)
         connection = Connection(self.turn, "peer", True)
@@ -110,7 +110,7 @@ class Asker:
         return events
 
     async def until(self, kind: str) -> list[dict[str, Any]]:
-        """Events up to the first of this kind."""
+        """Return the events up to the first of this kind."""
         found: list[dict[str, Any]] = []
         async with asyncio.timeout(60):
             while not any(event["kind"] == kind for event in found):

@@ -63,7 +63,7 @@ def test_encrypted_key_is_refused_without_a_password_prompt(tmp_path: Path) -> N
 
 
 def handshake(server: ssl.SSLContext, client: ssl.SSLContext) -> ssl.SSLObject:
-    """Both sides in memory; the server's, when it is done. Raises ssl.SSLError."""
+    """Run a TLS handshake in memory and return the server side. Raises ssl.SSLError."""
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
     here = server.wrap_bio(up, down, server_side=True)
     there = client.wrap_bio(down, up, server_hostname="localhost")

@@ -1,4 +1,4 @@
-"""Certificate files as plants have them: each form is served with an ordered chain, or its error names the fix."""
+"""Certificate file formats found in plants: each is served with an ordered chain, or its error names the fix."""
 
 import ssl
 import subprocess

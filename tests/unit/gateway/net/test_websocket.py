@@ -15,7 +15,7 @@ WAIT_S = 60
 
 
 def frame(opcode: int, payload: bytes, fin: bool = True, masked: bool = True) -> bytes:
-    """One frame of a client (RFC 6455, 5.2); up to 65,535 bytes."""
+    """Build one client frame (RFC 6455, 5.2) of up to 65,535 bytes."""
     size = len(payload)
     head = bytes([opcode | (0x80 if fin else 0)])
     mask_bit = 0x80 if masked else 0
@@ -56,7 +56,10 @@ class Side(asyncio.Protocol):
 
 
 class Listening:
-    """A listening ServerWebSocket; ``sides`` are those that were connected, ``refused`` why others were not."""
+    """A listening ServerWebSocket.
+
+    ``sides`` has one protocol per connection; ``refused`` has the reasons for refusals.
+    """
 
     def __init__(self, origins: tuple[str, ...] = ()) -> None:
         self.origins = origins
@@ -96,7 +99,7 @@ def request(protocol: str = "mqtt", *lines: str, method: str = "GET", version: s
 
 
 class Raw:
-    """A client made of bytes; all of them are closed at the end of a test."""
+    """A raw-byte WebSocket client. All instances are closed at the end of a test."""
 
     all: ClassVar[list["Raw"]] = []
 
@@ -189,7 +192,7 @@ async def test_frames_may_be_fragmented_anywhere_and_interleaved_with_pings(list
 
 
 async def test_long_frame_is_forwarded_before_its_end(listening: Listening) -> None:
-    """What waits here is bounded by one read, however long a frame says that it is."""
+    """Buffered data is bounded by one read, whatever length a frame declares."""
     raw = await Raw.open(listening.port)
     raw.send(b"\x82\xff" + struct.pack("!Q", 1 << 40) + bytes(4) + b"first bytes")
     await listening.sides[0].until(lambda side: side.data == b"first bytes")
@@ -292,7 +295,7 @@ async def test_a_silent_client_times_out(listening: Listening) -> None:
 
 
 async def answering(answer: bytes) -> tuple[asyncio.Server, int]:
-    """A server that gives this answer to everything."""
+    """Start a server that sends this response to every request."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")

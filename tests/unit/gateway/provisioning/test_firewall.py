@@ -31,7 +31,7 @@ def run(space: Namespace, line: str, stdin: str = "") -> None:
 
 @pytest.fixture
 def plant() -> Iterator[dict[str, Namespace]]:
-    """A gateway at .1 on each side, and a host at .2 that uses it as its router."""
+    """Build networks with the gateway at .1 on each, and a host at .2 that uses it as its router."""
     if not NFT or not possible():
         pytest.skip("needs root, network namespaces and nft")
     with ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""No card, first admin or listener leaves management closed to the admin, or open to others."""
+"""Cards, first admins and listeners can neither lock the admin out of management nor open it to others."""
 
 import contextlib
 import tomllib

@@ -1,4 +1,4 @@
-"""A backup turns a fresh unit into the old one; a bad one changes nothing."""
+"""Restoring a backup turns a fresh unit into a copy of the old one; an invalid backup changes nothing."""
 
 import contextlib
 import io

@@ -1,4 +1,4 @@
-"""The protocol, access control, and the verbs for power, time and logs."""
+"""The root service's protocol, access control, and commands for power, time and logs."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Text settings with a rule of their own."""
+"""Text settings that have their own validation rule."""
 
 import pytest
 

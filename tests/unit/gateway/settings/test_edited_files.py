@@ -1,4 +1,4 @@
-"""Files that people edit are read, and can still be changed by commands, however an editor saved them."""
+"""Manually edited files can be read, and changed by commands, whatever encoding or format the editor used."""
 
 from pathlib import Path
 

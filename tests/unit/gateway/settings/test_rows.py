@@ -1,4 +1,4 @@
-"""Rows put in and taken out; comments and order stay."""
+"""Adding and removing rows in a settings file preserves comments and order."""
 
 import tomllib
 from pathlib import Path

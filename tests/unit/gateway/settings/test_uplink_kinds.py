@@ -1,4 +1,4 @@
-"""Addresses, versions, rules: what is allowed, and how it is written back."""
+"""Parsing and formatting of uplink addresses, MQTT versions and rules."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What mypy cannot check of the status records: the broker's real JSON, and keys that are given as data."""
+"""Check the status records where mypy cannot: the broker's real JSON, and keys that are given as data."""
 
 import dataclasses
 import json

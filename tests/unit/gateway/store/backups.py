@@ -24,7 +24,7 @@ def with_meta(database: Path, key: str, value: object) -> None:
 
 
 def with_manifest(target: Path, edit: Callable[[str], str]) -> None:
-    """Change the text of its manifest."""
+    """Change the text of a backup's manifest."""
     with tarfile.open(target) as tar:
         entries = [(entry, found.read()) for entry in tar if (found := tar.extractfile(entry)) is not None]
     with tarfile.open(target, "w") as tar:

@@ -11,7 +11,7 @@ WAIT_S = 60.0
 
 
 class Opened:
-    """A Store with its answers in queues."""
+    """A Store whose callback results are collected in queues."""
 
     def __init__(self, path: Path, **options: Any) -> None:
         self.done: queue.Queue[tuple[int, str | None]] = queue.Queue()

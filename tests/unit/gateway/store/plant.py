@@ -46,7 +46,7 @@ def crashed(path: Path, name: str = "crashed") -> Path:
 
 
 def on_disk(data_dir: Path) -> Snapshot:
-    """Return what a start would find, also while a broker runs there."""
+    """Return the data that startup would load, even while a broker is using the store."""
     with closing(ReadOnlyStore(data_dir / DATABASE, "test", print, print)) as store:
         return store.open()
 
@@ -91,7 +91,7 @@ def query(path: Path, sql: str, *values: object) -> list[Any]:
 
 
 def downgrade(path: Path, schema: int) -> None:
-    """Undo the migrations of a store that has kept the oldest format, and give it the format of that schema."""
+    """Revert a store that still uses the oldest format to the given schema, and set that schema's format."""
     undo = [f"DROP TABLE {table}" for table in ("large", "meta_copy", "dictionary_copy")]
     undo.append("ALTER TABLE segment DROP padding")
     if schema < COMPRESSED:

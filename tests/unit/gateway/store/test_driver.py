@@ -162,7 +162,7 @@ async def test_store_error_is_logged_once_and_retried(tmp_path: Path) -> None:
 
 
 async def test_damaged_database_stops_the_broker(tmp_path: Path) -> None:
-    """Trying again is in vain; the next start salvages."""
+    """Retrying cannot help; the next start salvages the database."""
     rig = Rig(tmp_path)
     await rig.until(lambda: rig.store.stats().commits > 0 and rig.pump.idle)
     rig.pump.on_done(STAMP_ALONE, Failure("disk full: database or disk is full"))

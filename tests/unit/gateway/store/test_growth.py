@@ -1,4 +1,4 @@
-"""The store's files stay bounded: beside long readers, under steady commits, and in the quarantine."""
+"""The store's files stay bounded with long-running readers, under steady commits, and in the quarantine folder."""
 
 import sqlite3
 from contextlib import closing

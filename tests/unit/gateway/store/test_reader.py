@@ -1,4 +1,4 @@
-"""Segments come back in the order asked for, and a damaged one costs no other."""
+"""Segments are returned in the requested order, and a damaged segment does not affect the others."""
 
 import os
 import sqlite3

@@ -1,4 +1,4 @@
-"""Gateway time across restarts is exact within a boot, and ignores an unsynchronised wall clock."""
+"""The gateway's monotonic time is exact across restarts within a boot, and ignores an unsynchronised wall clock."""
 
 import ctypes
 import errno

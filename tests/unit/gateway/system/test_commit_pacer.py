@@ -1,4 +1,4 @@
-"""The wear allowance, and the interval between commits that follows from it."""
+"""The flash write allowance, and the commit interval derived from it."""
 
 from pathlib import Path
 
@@ -13,7 +13,7 @@ PI = board("pi-4")
 
 
 class Gateway:
-    """One run of a broker on a card; ``meta`` is what the store has."""
+    """One run of a broker on an SD card; ``meta`` holds the persisted metadata."""
 
     def __init__(self, card: Card, meta: dict[str, int | str], boot: str = "boot", now: int = 1000) -> None:
         self.card, self.meta, self.now = card, meta, now

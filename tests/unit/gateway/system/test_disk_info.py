@@ -77,7 +77,7 @@ def test_low_spare_blocks_are_detected_from_pre_eol_info(tmp_path: Path, text: s
 
 
 def linked(root: Path, number: int) -> Path:
-    """Where sysfs has the device of this number."""
+    """Return the sysfs path of the device with this number."""
     link = root / f"sys/dev/block/{os.major(number)}:{os.minor(number)}"
     link.parent.mkdir(parents=True, exist_ok=True)
     return link

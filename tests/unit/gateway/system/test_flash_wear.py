@@ -13,7 +13,7 @@ GB = 10**9
 
 
 class Card:
-    """A disk in a folder that the test writes to."""
+    """A fake disk in a folder, to which the test can simulate writes."""
 
     def __init__(self, folder: Path, name: str = "mmcblk0", kind: str = "SD") -> None:
         self.folder = folder / name

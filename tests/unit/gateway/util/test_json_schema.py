@@ -1,4 +1,4 @@
-"""The schema checker: each keyword, what is said of a fault, and agreement with the jsonschema library."""
+"""The schema checker: each keyword, its error messages, and agreement with the jsonschema library."""
 
 import json
 import subprocess

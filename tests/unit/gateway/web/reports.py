@@ -88,7 +88,7 @@ def report(**more: Any) -> dict[str, Any]:
 
 
 async def part(control: Control, server: ControlServer | None = None) -> None:
-    """Both sides close, and see each other's end."""
+    """Close the client and the server, and let each see the other close."""
     control.close()
     if server is not None:
         server.close()

@@ -25,7 +25,9 @@ FAR = {"client": "10.0.0.5", "server": "10.0.0.1"}
 
 @final
 class Rig:
-    """Use it as an async context. ``answers`` are the broker's, by command; an exception there is a refusal."""
+    """The web application with a scripted broker, as an async context manager. ``answers`` maps commands to the
+    broker's responses; an exception there is a refusal.
+    """
 
     def __init__(self, folder: Path, *sets: str, config: str | None = None, broker: bool = True) -> None:
         self.config = folder / "forebay.toml"
@@ -79,7 +81,7 @@ class Rig:
         )
 
     async def token(self, **more: Any) -> str:
-        """From the login page, which all may see."""
+        """Get the CSRF token from the login page, which needs no authentication."""
         text = (await self.get("/login", **more)).text
         return text.partition('name="token" value="')[2].partition('"')[0]
 

@@ -47,13 +47,13 @@ class Rig:
         self.access = Access(self.passwords, self.roles, KEY, always, self.clock)
 
     def give(self, role: str) -> None:
-        """Another role for ann."""
+        """Change the role of the user ann."""
         fresh = self.folder / "fresh"
         fresh.write_text(f'[roles]\nann = "{role}"\n')
         fresh.rename(self.folder / "access")
 
     def cookie(self, visitor: Visitor) -> dict[str, str]:
-        """The header with which a browser comes back."""
+        """Return the cookie header that a returning browser sends."""
         response = Response()
         self.access.remember(response, visitor, False)
         return {"cookie": response.headers["set-cookie"].partition(";")[0]}

@@ -81,7 +81,7 @@ async def test_control_api_is_refused_without_tls(tmp_path: Path) -> None:
 
 
 async def test_invalid_token_reveals_nothing_and_leads_to_a_lockout(tmp_path: Path) -> None:
-    """Neither a cookie nor a password of the page is a token."""
+    """A web UI cookie or password is not accepted as a token."""
     async with Rig(tmp_path) as rig:
         rig.answers["status"] = 1
         good = token(tmp_path, OPERATOR)

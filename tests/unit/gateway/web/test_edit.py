@@ -1,4 +1,4 @@
-"""Settings on a page."""
+"""Viewing and editing settings in the web interface."""
 
 import html
 import json

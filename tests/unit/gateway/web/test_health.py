@@ -1,4 +1,4 @@
-"""Metrics and health, asked as a program would ask."""
+"""The metrics, health and readiness endpoints, requested as a monitoring tool would."""
 
 from pathlib import Path
 from typing import Any

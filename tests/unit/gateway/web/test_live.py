@@ -1,4 +1,4 @@
-"""Events of an open page."""
+"""Server-sent events that update an open page."""
 
 import asyncio
 from pathlib import Path

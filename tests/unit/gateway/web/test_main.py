@@ -1,4 +1,4 @@
-"""The process of the page, beside a broker."""
+"""The web interface's process, running beside a broker."""
 
 import json
 import os

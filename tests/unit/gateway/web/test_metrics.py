@@ -1,4 +1,4 @@
-"""The metrics of one report."""
+"""Prometheus metrics built from one broker status report."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Templates."""
+"""Rendering of the HTML templates."""
 
 import re
 from pathlib import Path

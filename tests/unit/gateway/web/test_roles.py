@@ -1,4 +1,4 @@
-"""Roles of users, as far as the page asks for them."""
+"""User roles, as the web interface checks them."""
 
 from pathlib import Path
 

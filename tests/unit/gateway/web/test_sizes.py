@@ -25,17 +25,17 @@ MANY: Final = 1200
 
 
 def name(number: int) -> str:
-    """60 characters, some of them larger on a page than they are."""
+    """Return a name of 60 characters, some of which take more bytes on a page."""
     return f"Presse {number:04} & Söhne <Halle 3>".ljust(60, "x")
 
 
 def topic(number: int) -> str:
-    """200 characters."""
+    """Return a topic of 200 characters."""
     return f"Werk/Halle 3 & 4/{number:04}/".ljust(200, "t")
 
 
 def doctor() -> dict[str, Any]:
-    """As many publishers as collectors; each collector loses what comes while it is away."""
+    """Return a doctor response with as many publishers as collectors; each collector loses messages while offline."""
     collectors = [name(number) for number in range(MANY)]
     publishers = [name(MANY + number) for number in range(MANY)]
     clients = [Client(client_id=one, peer="10.0.0.7:5123", clean=True) for one in collectors + publishers]
@@ -59,7 +59,7 @@ def doctor() -> dict[str, Any]:
 
 
 def values() -> dict[str, Any]:
-    """The birth of a node with long names and long texts."""
+    """Return the birth of a node with long names and long string values."""
     texts = [
         spb.chunk(1, name(number).encode()) + spb.number(4, 12) + spb.chunk(15, b'"' * 500) for number in range(MANY)
     ]
@@ -68,7 +68,7 @@ def values() -> dict[str, Any]:
 
 
 async def fill(rig: Rig) -> None:
-    """Answers as long as the broker's may be, and an hour of history."""
+    """Load the rig with the largest responses the broker may send and an hour of history."""
     given = report(
         sessions=[session(name(number), queue_messages=123_456_789) for number in range(100)],
         log=[[number, 1_700_000_000_000, "warning", '"' * 1000] for number in range(1, 501)],

@@ -16,7 +16,7 @@ from tests.unit.sparkplug.vectors import EVERY
 
 
 def decoded(**fields: Any) -> Any:
-    """The one metric of a payload."""
+    """Decode a payload with a single metric and return that metric."""
     return decode(Pb(metrics=[Pb.Metric(name="m", **fields)]).SerializeToString()).metrics[0]
 
 
@@ -187,7 +187,7 @@ def test_nulls_in_data_sets_templates_and_properties_are_decoded() -> None:
 
 
 def lengthed(number: int, raw: bytes) -> bytes:
-    """A field with a length."""
+    """Encode a length-delimited protobuf field."""
     return _varint(number << 3 | 2) + _varint(len(raw)) + raw
 
 
@@ -237,7 +237,7 @@ for line in sys.stdin:
 
 
 def test_pure_python_protobuf_decodes_identically() -> None:
-    """Where there is no wheel for the machine, as on 32 bit ARM."""
+    """The pure Python protobuf is used on platforms without a wheel, such as 32-bit ARM."""
     inputs = [*EVERY, *NO_TEXT.values(), bytes.fromhex("ff"), b"\x12\x02\x0a"]
     environment = {**os.environ, "PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": "python"}
     environment["PYTHONPATH"] = os.pathsep.join(sys.path)

@@ -1,4 +1,4 @@
-"""Plain data for JSON: nothing is rounded, what is absent is left out. The vectors show the usual forms."""
+"""Conversion to JSON data: nothing is rounded and absent fields are omitted. The test vectors cover the usual forms."""
 
 import json
 import math

@@ -46,7 +46,7 @@ class Seen:
 
 
 def alive() -> Seen:
-    """A node with a device, both born."""
+    """Return the view of a node and one device after their births."""
     return Seen(nbirth(), dbirth(T0 + 1, 1, metrics=[metric("temp", 2, 20), metric("flow", 3, 30)]))
 
 

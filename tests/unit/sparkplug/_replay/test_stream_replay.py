@@ -37,7 +37,7 @@ class Rig:
         self.replay.head = len(self.log)
 
     def sent(self) -> list[str]:
-        """Return the types of the new output, in lower case if its values are historical."""
+        """Return the types of the newly sent messages, in lower case for those with historical values."""
         kinds = []
         for topic, payload in self.node.drain():
             self.host.take(topic, payload)

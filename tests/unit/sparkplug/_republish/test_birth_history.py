@@ -3,7 +3,9 @@ from tests.support.sparkplug.messages import metric
 
 
 def epochs(*births: tuple[int, str, bool]) -> BirthHistory:
-    """Births of the node: time, the only metric (alias 1), in force or not."""
+    """Build a node's birth history. Each birth gives its time, its only metric (alias 1) and whether it becomes
+    current.
+    """
     found = BirthHistory()
     for at, name, current in births:
         found.add(None, at, "t", f"{at}{name}".encode(), [metric(name, 1)], current=current)

@@ -13,7 +13,7 @@ from tests.support.sparkplug.messages import T0, metric
 
 
 class Rig:
-    """Two devices, ``a`` and ``b``, whose births wait."""
+    """A destination with two devices, ``a`` and ``b``, whose births are not yet published."""
 
     def __init__(self, rate: float = 0) -> None:
         self.node = EdgeNode(NodeId("G", "E"))

@@ -69,7 +69,7 @@ class Plant:
         self.net.run(200)
 
     def disorder(self) -> None:
-        """A message that comes too late, one that comes in time."""
+        """Drop one message so that its gap times out, then reorder messages within the timeout."""
         self.net.run(10_000)
         self.net.loss = 1.0
         self.n2.do(self.node2.write(None, {"speed": 50}, self.net.now))
@@ -106,7 +106,7 @@ class Plant:
         self.net.run(100)
 
     def host_leaves(self) -> None:
-        """The node goes with its host, from one server to the other and back."""
+        """Make the node follow its primary host from one server to the other and back."""
         self.ha.do(self.host.leave(self.net.now))
         self.net.run(100)
         self.n1.connect()

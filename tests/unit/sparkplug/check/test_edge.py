@@ -193,7 +193,7 @@ def test_intentional_edge_node_disconnect_is_checked(version: int) -> None:
 
 
 def waiting(*more: Observation, filters: tuple[tuple[str, int], ...] = ((STATE, 1),)) -> list[Observation]:
-    """A node with a primary host, and what it reads before its births."""
+    """Return the events of a node with a primary host, with the messages it receives before its births."""
     return [
         connected(),
         Subscribed("n", T0, (NCMD, DCMD, *filters)),
@@ -256,7 +256,7 @@ def test_connecting_to_two_servers_at_once_fails() -> None:
 
 
 def test_late_observer_judges_only_what_it_saw() -> None:
-    """What a subscriber sees: no CONNECT, and perhaps no birth."""
+    """A subscriber sees no CONNECT and may miss the birth."""
     assert failed([published(data(T0, 77, 5)), published(data(T0, 78, 6))]) == set()
     found = judged([published(nbirth(T0)), published(dbirth(T0, 1)), published(data(T0, 2, 5))])
     assert found[Outcome.FAIL] == set()

@@ -11,7 +11,7 @@ MEMBERS = 'metrics { name: "x" datatype: 3 int_value: 1 } metrics { name: "y" da
 
 
 def born(text: str) -> set[str]:
-    """What fails in an NBIRTH with that metric beside a template's definition."""
+    """Return the requirements that fail for an NBIRTH with the given metric and a template definition."""
     seen = session()
     seen[2] = published(changed(nbirth(), f"{DEFINITION} metrics {{ {HEAD} {text} }}"))
     return failed(seen)

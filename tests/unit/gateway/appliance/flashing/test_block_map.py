@@ -30,7 +30,7 @@ def foreign(text: str = FOREIGN) -> str:
 
 
 def image(path: Path, blocks: str, tail: bytes = b"") -> Path:
-    """One letter a block: x has data, 0 is zeros."""
+    """Write an image from a pattern with one letter per block: x is data, 0 is zeros."""
     path.write_bytes(
         b"".join(bytes(BLOCK_BYTES) if one == "0" else one.encode() * BLOCK_BYTES for one in blocks) + tail
     )

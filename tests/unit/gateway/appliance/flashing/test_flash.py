@@ -26,7 +26,7 @@ def quiet(phase: str, done: int, total: int) -> None:
 
 @pytest.fixture
 def image(tmp_path: Path) -> Path:
-    """10 MiB and a bit, with 4 MiB of zeros in the middle."""
+    """Create an image of just over 10 MiB, with 4 MiB of zeros in the middle."""
     file = tmp_path / "image"
     file.write_bytes(os.urandom(3 * MIB) + bytes(4 * MIB) + os.urandom(3 * MIB) + b"end")
     return file
@@ -103,7 +103,7 @@ def test_busy_disk_is_refused(image: Path, tmp_path: Path) -> None:
 
 
 def test_disk_found_too_small_during_flashing_is_left_unbootable(image: Path, tmp_path: Path) -> None:
-    """A packed image says how large it is at its end only."""
+    """The size of a compressed image is known only at its end."""
     packed = tmp_path / "image.gz"
     packed.write_bytes(gzip.compress(image.read_bytes()))
     (tmp_path / "disk").write_bytes(os.urandom(8 * MIB))

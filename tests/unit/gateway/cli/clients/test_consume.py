@@ -100,7 +100,7 @@ def test_runs_until_signalled(broker: Broker, tmp_path: Path) -> None:
 
 
 def wait_for_reader(broker: Broker, name: str) -> None:
-    """Until the broker says that somebody subscribes; PUBACK 0x10 says that nobody does."""
+    """Wait until the topic has a subscriber; PUBACK 0x10 means that it has none."""
     deadline = time.monotonic() + 30
     with Wire.connect(broker.port, "probe", version=5) as probe:
         while probe.publish_done(name, b"", 1)["code"] == 0x10:

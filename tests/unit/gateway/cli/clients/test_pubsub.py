@@ -106,7 +106,7 @@ def test_bad_usage_gives_one_line_and_exit_code_2(forebay: Forebay, arguments: t
 
 
 def test_message_that_could_not_be_printed_stays_queued(forebay: Forebay, broker: Broker) -> None:
-    """The output is a pipe whose reader has gone: nothing is acknowledged, the next one gets it."""
+    """The output is a closed pipe, so the message is not acknowledged and the next run receives it."""
     forebay(*collector(broker, 0))
     forebay("pub", "t", "x", "-p", str(broker.port))
     root = Path(str(gateway.__file__)).parent.parent

@@ -64,7 +64,7 @@ def far(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Far]:
 
 
 def test_remote_commands_work_as_separate_processes(far: Far) -> None:
-    """Nothing of the token stands in the list of processes, since it is read from a file."""
+    """The token does not appear in the process list, since it is read from a file."""
 
     def forebay(*words: str) -> Result:
         line = [sys.executable, "-m", "gateway", *words]

@@ -1,4 +1,4 @@
-"""``--watch`` in a real process, ended by Ctrl-C, beside a gateway that serves."""
+"""``--watch`` in a real process, ended by Ctrl-C, against a running gateway."""
 
 import json
 import signal
@@ -13,7 +13,7 @@ from tests.support.process.harness import Broker
 
 
 def watched(broker: Broker, *words: str) -> tuple[list[str], int]:
-    """The first three lines of a command, and how it ends."""
+    """Return the first three output lines of a command, and its exit code."""
     command = [sys.executable, "-m", "gateway", *words, "--data-dir", str(broker.data_dir)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=broker.environment()) as process:
         assert process.stdout is not None

@@ -1,4 +1,4 @@
-"""``forebay queue``, beside a gateway that serves."""
+"""``forebay queue``, against a running gateway."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,6 @@
-"""``forebay image flash --card`` and the check that it shares with ``config check``."""
+"""``forebay image flash --card``, and the check of the card file (settings on the SD card) that it shares with ``config
+check``.
+"""
 
 import shutil
 import subprocess

@@ -1,4 +1,4 @@
-"""``forebay image flash``, the real command against files, loop devices and what lsblk would say of other disks."""
+"""``forebay image flash``, run against files, loop devices and simulated lsblk output for other disks."""
 
 import gzip
 import json
@@ -40,7 +40,7 @@ def lsblk_says(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *rows: dict[str,
 
 
 def node(tmp_path: Path) -> Path:
-    """A block device that nobody can open, since no driver has it."""
+    """Create a block device node that cannot be opened, because it has no driver."""
     path = tmp_path / "sdq"
     try:
         os.mknod(path, stat.S_IFBLK | 0o600, os.makedev(240, 7))

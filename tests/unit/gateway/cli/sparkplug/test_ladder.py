@@ -40,7 +40,7 @@ def data_dir(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def edge(data_dir: Path) -> Iterator[Wire]:
-    """A node that has published its birth and one message at QoS 0."""
+    """Connect a node that has published its birth and one message at QoS 0."""
     with Broker(data_dir) as broker:
         will = Will(TOPIC.format("NDEATH"), ndeath(0), 1, False)
         with Wire.connect(broker.port, "edge", 4, will=will) as wire:
@@ -74,7 +74,7 @@ def test_live_node_is_matched_to_a_device_profile(forebay: Forebay, edge: Wire, 
 
 
 class Obedient(threading.Thread):
-    """Publishes at the QoS that is written to it, or goes on as before."""
+    """A device that either publishes at the QoS set by a command, or ignores the command."""
 
     def __init__(self, edge: Wire, obeys: bool) -> None:
         super().__init__(daemon=True)

@@ -60,7 +60,7 @@ def test_exits_after_its_time_limit(forebay: Forebay, tmp_path: Path) -> None:
 
 
 def uplink(tmp_path: Path, address: str, extra: str = "") -> list[str]:
-    """Options that lead to an uplink with this address."""
+    """Return command options that configure an uplink with this address."""
     (tmp_path / "f.toml").write_text(
         f"""
         [[uplink]]

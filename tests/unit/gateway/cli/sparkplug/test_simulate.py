@@ -27,7 +27,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 class Watcher:
-    """Everything under spBv1.0, in order."""
+    """Records all messages under spBv1.0, in order."""
 
     def __init__(self, port: int) -> None:
         self.seen: list[tuple[str, Payload]] = []
@@ -51,7 +51,7 @@ class Watcher:
 
 
 class Simulation:
-    """The command as a process."""
+    """The simulate command, running as a process."""
 
     def __init__(self, port: int, *arguments: str) -> None:
         line = [sys.executable, "-m", "gateway", "sparkplug", "simulate", "--port", str(port), "--json", *arguments]

@@ -1,4 +1,4 @@
-"""``forebay sparkplug watch``: live values under the names of births that came before it."""
+"""``forebay sparkplug watch``: live values, named by births published before the command started."""
 
 import json
 import threading

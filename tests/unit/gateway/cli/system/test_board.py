@@ -55,6 +55,6 @@ def test_boards_are_listed_and_an_unknown_name_is_refused(forebay: Forebay) -> N
 
 
 def test_wear_is_queried_only_for_ssds(forebay: Forebay) -> None:
-    """/proc is on no disk at all."""
+    """The test uses /proc, which is not on any disk."""
     code, out, err = forebay("board", "--smart", "--data-dir", "/proc/nowhere")
     assert (code, out, err) == (0, "the data directory is not on an SSD: SMART check skipped\n", "")

@@ -1,4 +1,4 @@
-"""``forebay service`` as it is called."""
+"""The ``forebay service`` command."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""``forebay update`` in the root of an appliance that is a folder, with real bundles and a real broker."""
+"""``forebay update`` on a folder that stands in for an appliance's root, with real bundles and a real broker."""
 
 import json
 import os
@@ -176,7 +176,7 @@ def test_update_is_installed_from_a_web_server(forebay: Forebay, root: Path, tmp
 
 
 def test_rauc_backend_command_reads_and_sets_the_slot_state(root: Path) -> None:
-    """As RAUC calls it, each in a process of its own."""
+    """Each call runs in a separate process, as it does under RAUC."""
 
     def backend(*words: str) -> tuple[int, str]:
         line = [sys.executable, "-m", "gateway", "update", "backend", *words, "--root", str(root)]

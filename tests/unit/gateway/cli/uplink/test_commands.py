@@ -1,4 +1,6 @@
-"""``forebay uplink list``, ``pause``, ``resume`` and ``drain``: a running gateway with another at the far end."""
+"""``forebay uplink list``, ``pause``, ``resume`` and ``drain``, against a gateway whose remote broker is a second
+gateway.
+"""
 
 import json
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""The queue against a deque."""
+"""The ``Fifo`` queue, compared with a deque."""
 
 import weakref
 from collections import deque

@@ -47,7 +47,7 @@ def test_looping_rules_are_named() -> None:
 
 
 def test_topic_that_equals_a_prefix_without_its_slash_does_not_match() -> None:
-    """a/# matches a."""
+    """The filter a/# also matches the topic a, which does not start with the prefix a/."""
     rule = Rule(BOTH, "#", "a/", "b/")
     assert rule_for([rule], "a", True) is None
     assert rule_for([rule], "b", False) is None

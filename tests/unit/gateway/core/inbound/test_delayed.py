@@ -1,4 +1,4 @@
-"""Delayed messages: on disk before they are acknowledged, published once at their time, also over a crash."""
+"""Delayed messages are stored before they are acknowledged, and published once when due, even after a crash."""
 
 from typing import Any
 
@@ -483,7 +483,7 @@ def test_connack_announces_delayed_publish() -> None:
 
 
 def test_announcement_is_omitted_for_a_small_packet_limit() -> None:
-    """[MQTT-3.2.2-20]"""
+    """The CONNACK must respect the client's Maximum Packet Size [MQTT-3.2.2-20]."""
     b = broker()
     size = len(connect(b, "whole").connack.raw)
     assert "user_property" in connect(b, "fits", maximum_packet_size=size).connack.props

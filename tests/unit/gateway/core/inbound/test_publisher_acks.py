@@ -1,4 +1,4 @@
-"""Acknowledgements are sent in order, per queue. A PINGRESP confirms QoS 0 messages."""
+"""Acknowledgements are sent in order, per queue. A PINGRESP confirms that earlier QoS 0 messages are stored."""
 
 from typing import Any
 

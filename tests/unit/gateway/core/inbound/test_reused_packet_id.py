@@ -1,4 +1,4 @@
-"""A QoS 2 packet id that is used again before its PUBREL: new content is delivered, or the doubt is counted."""
+"""A QoS 2 packet id that is reused before its PUBREL: new content is delivered, and ambiguous cases are counted."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def test_unreleased_packet_id_reused_without_dup_delivers_only_new_content(crash
 
 @pytest.mark.parametrize("dup", [False, True])
 def test_a_discarded_message_that_may_be_new_is_counted(dup: bool) -> None:
-    """With DUP, the checksum differs. Without, it is beyond those that are stored."""
+    """With DUP, the checksum differs. Without DUP, the packet id is beyond those whose checksums are stored."""
     b = gateway(UP)
     device = None
     for packet_id in range(1, len(awaiting_content.NAMES) + 2):

@@ -34,7 +34,7 @@ def acknowledged(sender: TimedClient) -> list[int]:
 
 
 def batches(broker: MemoryBroker) -> int:
-    """How many commits the store has been given."""
+    """Return the number of commits submitted to the store."""
     return len(broker.store.numbers) + (broker.submitted is not None)
 
 
@@ -48,7 +48,7 @@ def make_slow(broker: MemoryBroker, sender: TimedClient, station: TimedClient) -
 
 
 def waits(broker: MemoryBroker) -> bool:
-    """The store gets nothing before the window is over."""
+    """Return whether the store gets no commit until the deferral window ends."""
     before = batches(broker)
     broker.advance(WINDOW_MS - 1)
     return batches(broker) == before
@@ -66,7 +66,7 @@ def receivers(broker: MemoryBroker, segment: int) -> set[str]:
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("qos", [1, 2])
 def test_messages_acknowledged_promptly_are_never_written_to_disk(broker: MemoryBroker, version: int, qos: int) -> None:
-    """No commit is made however long it runs. A QoS 2 subscription receives QoS 1 messages at QoS 1."""
+    """No commit is made, however long the traffic lasts. A QoS 2 subscription receives QoS 1 messages at QoS 1."""
     stations = [receiver(broker, f"r{number}", version, qos) for number in range(3)]
     sender = publisher(broker, version)
     before = batches(broker)
@@ -326,7 +326,7 @@ def test_message_for_a_shared_subscription_is_not_deferred(broker: MemoryBroker)
 
 @pytest.mark.parametrize("broker", [{"mqtt.upgrade_qos": True, "store.qos0_delay_ms": 0}], indirect=True)
 def test_upgraded_qos_is_not_deferred(broker: MemoryBroker) -> None:
-    """QoS 0 raised to 1 has a publisher that cannot send again; QoS 1 raised to 2 needs its id on disk."""
+    """A publisher cannot retransmit QoS 0 upgraded to 1, and QoS 1 upgraded to 2 needs its packet id on disk."""
     receiver(broker)
     assert straight_to_the_commit(broker, publisher(broker), qos=0)
 
@@ -391,7 +391,9 @@ def test_writes_are_deferred_for_a_full_inflight_window_only_if_it_drains_fast(b
 
 
 def test_acknowledgement_after_the_commit_began_is_stored_by_a_later_commit(broker: MemoryBroker) -> None:
-    """Too late to be left out: the row is written, removed by a later commit, and not delivered again after a crash."""
+    """The write can no longer be skipped: the row is written, removed by a later commit, and not redelivered after a
+    crash.
+    """
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
     broker.hold()
@@ -446,7 +448,9 @@ def test_receiver_acknowledges_a_deferred_message_while_the_store_fails(broker: 
 
 
 def test_non_persistent_traffic_continues_while_the_store_fails(broker: MemoryBroker) -> None:
-    """Prompt receivers replace the failed disk. Without them, reading from the publisher pauses."""
+    """Messages that receivers acknowledge promptly need no disk. Without such receivers, reading from the publisher
+    pauses.
+    """
     station, sender, other = receiver(broker), publisher(broker), TimedClient(broker, "q", persistent=False)
     broker.hold()
     TimedClient(broker, "third")

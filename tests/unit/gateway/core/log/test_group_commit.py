@@ -117,7 +117,7 @@ def test_many_consecutive_subscribers_pack_almost_as_small_as_one() -> None:
 
 
 def test_drops_of_non_persistent_sessions_are_not_stored_per_session() -> None:
-    """Their sids are reused after a crash."""
+    """Their internal session ids (sids) are reused after a crash."""
     b = broker(max_mqueue_len=1, counter_commit_ms=0)
     client = connect(b, "m", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("t", qos=1)

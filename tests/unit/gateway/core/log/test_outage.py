@@ -1,4 +1,4 @@
-"""Which commits the wear reserve pays for."""
+"""Which commits count as outage writes and may use the flash wear reserve."""
 
 import pytest
 

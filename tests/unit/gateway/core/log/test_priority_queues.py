@@ -15,7 +15,7 @@ def payloads(client: Client) -> list[bytes]:
 
 
 def away(b: MemoryBroker, *filled: tuple[str, int], qos: int = 1) -> None:
-    """Queue this many numbered messages per topic for an offline durable session."""
+    """Queue the given number of numbered messages per topic for an offline persistent session."""
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("#", qos=qos)
     client.drop()

@@ -1,4 +1,4 @@
-"""What is stored outside the log has a share of the quota, and is refused beyond it."""
+"""Data stored outside the log has a share of the disk quota, and is refused beyond that share."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A new APPLICATION that begins with the earliest message which the log still has for it."""
+"""A new APPLICATION session that starts at the earliest matching message still in the log."""
 
 import pytest
 

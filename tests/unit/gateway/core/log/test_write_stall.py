@@ -1,4 +1,6 @@
-"""While the disk rejects only messages, they wait, other changes are committed, and nothing is stored early."""
+"""While the disk rejects only message writes, messages wait, other changes are committed, and no state is stored before
+its message.
+"""
 
 import pytest
 

@@ -80,7 +80,7 @@ def test_will_row_is_deleted_only_if_a_will_was_stored() -> None:
 
 
 def test_reading_pauses_with_too_many_pending_acknowledgements() -> None:
-    """A flood of PUBRELs of unknown ids while a commit is under way; afterwards it goes on, and all are answered."""
+    """A client floods PUBRELs with unknown ids during a commit. Reading resumes afterwards, and all are answered."""
     b = broker()
     client = connect(b, "s")
     publisher = connect(b, "p", clean=True, expiry=0)

@@ -1,4 +1,4 @@
-"""The core's state of an engine."""
+"""The state that the broker core keeps for an external log engine."""
 
 from gateway.core.model.engine_state import CLOSED, FILTERS, EngineState
 

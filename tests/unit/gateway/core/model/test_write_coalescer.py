@@ -1,4 +1,4 @@
-"""The flush-state cache by itself, and beside a naive model that remembers every message."""
+"""The flush-state cache, tested alone and against a naive model that remembers every message."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,4 +1,4 @@
-"""A persistent session gets the births that define its data on each connection."""
+"""On each connection, a persistent session gets the Sparkplug births that define its data."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Credit for a drain rate."""
+"""The token bucket that limits a backlog's drain rate."""
 
 from gateway.core.base.limits import Limits
 from gateway.core.base.token_bucket import BURST_MS, DrainLimit

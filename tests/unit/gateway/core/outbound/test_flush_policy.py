@@ -110,7 +110,7 @@ def test_retained_messages_after_a_subscribe_are_sent_immediately(path: Path) ->
 
 
 def test_retained_message_is_sent_immediately_after_its_commit() -> None:
-    """QoS 2: behind the SUBACK, when message and packet id are stored."""
+    """At QoS 2 it follows the SUBACK, once the message and packet id are stored."""
     b = broker(DEVICE)
     c, giver = taker(b, "c", 2), TimedClient(b, "p", persistent=False)
     giver.publish("kept", b"7", 2, retain=True)
@@ -306,7 +306,9 @@ def test_only_packets_within_a_batch_count_towards_its_size() -> None:
 
 
 def writes(b: MemoryBroker, name: str) -> list[list[int]]:
-    """The numbers in each write to this client, turn by turn; the first is that of its CONNACK."""
+    """Return the message numbers in each write to this client, per event-loop iteration. The first write has its
+    CONNACK.
+    """
     batch, b.submitted = b.submitted, None
     assert batch is not None
     b.store.apply(batch)

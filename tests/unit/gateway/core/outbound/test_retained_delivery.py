@@ -1,4 +1,6 @@
-"""Retained messages wait for room where a new subscription finds more of them than a queue or a connection takes."""
+"""Retained delivery pauses when a new subscription matches more retained messages than its queue or connection can
+take.
+"""
 
 import pytest
 

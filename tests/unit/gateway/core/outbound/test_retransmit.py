@@ -34,7 +34,7 @@ def test_mqtt_311_client_gets_retransmissions(clean: bool) -> None:
 
 @pytest.mark.parametrize(("version", "interval"), [(5, 5000), (4, 0)])
 def test_no_retransmission_for_mqtt_5_or_by_default(version: int, interval: int) -> None:
-    """[MQTT-4.4.0-1]"""
+    """MQTT 5.0 allows resending only on reconnect [MQTT-4.4.0-1]."""
     b = broker(retry_ms=interval)
     client = connect(b, "s", version)
     client.subscribe("t", qos=2)

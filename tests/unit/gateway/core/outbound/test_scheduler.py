@@ -22,7 +22,7 @@ def test_qos_1_does_not_overtake_an_uncommitted_qos_2_message() -> None:
 
 
 def test_delivery_awaiting_its_commit_is_sent_once_across_a_reconnect() -> None:
-    """Its commit ends while the CONNACK is outstanding."""
+    """The delivery's commit completes while the CONNACK is outstanding."""
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=2)

@@ -16,7 +16,7 @@ def test_inflight_window_is_the_minimum_of_broker_and_client_limits() -> None:
 
 
 def aliased(client: Client, count: int) -> list[str]:
-    """The topics that the aliases stand for."""
+    """Return the topics that the aliases stand for."""
     known: dict[int, str] = {}
     found = []
     for _ in range(count):

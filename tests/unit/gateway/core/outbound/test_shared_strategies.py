@@ -116,7 +116,7 @@ def test_sticky_waits_for_its_member_if_the_window_is_full() -> None:
 @pytest.mark.parametrize("strategy", [HASH_TOPIC, STICKY])
 @pytest.mark.parametrize("way", ["drop", "end", "unsubscribe", "reload"])
 def test_departing_members_messages_go_to_another_at_once(strategy: int, way: str) -> None:
-    """Without an acknowledgement or a message that comes."""
+    """No acknowledgement or new message is needed to trigger the reassignment."""
     b, (one, two) = rig(strategy, 2, receive_maximum=2)
     publish(b, [f"t/{number % 8}" for number in range(40)])
     early = numbers(two)

@@ -7,7 +7,7 @@ SHARE = "$share/g/t"
 
 
 def books(b: MemoryBroker) -> None:
-    """matched = acknowledged + in flight + queued + dropped, for each member."""
+    """Check that matched = acknowledged + in flight + queued + dropped, for each member."""
     for row in b.router.sessions(b.now):
         if row["kind"] == "session":
             drops = row["drops"]
@@ -57,7 +57,7 @@ def test_requeued_message_acknowledged_out_of_order_is_not_repeated() -> None:
 
 
 def test_sent_qos_2_message_is_not_reassigned_and_is_counted_as_dropped() -> None:
-    """[MQTT-4.8.2-5]"""
+    """A QoS 2 message in delivery must not go to another member [MQTT-4.8.2-5]."""
     b = broker()
     one = connect(b, "one")
     one.subscribe(SHARE, qos=2)

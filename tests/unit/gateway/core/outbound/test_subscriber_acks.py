@@ -25,7 +25,7 @@ def test_pubrel_is_sent_after_the_pubrec_is_committed() -> None:
 
 
 def test_non_persistent_member_of_a_durable_group_also_waits_for_the_commit() -> None:
-    """Else its message would go to another member after a crash."""
+    """Otherwise its message would go to another member after a crash."""
     b = broker()
     connect(b, "durable").subscribe("$share/g/t", qos=2)
     connect(b, "durable").drop()

@@ -226,7 +226,7 @@ def test_isolated_large_message_may_take_longer_than_the_keep_alive() -> None:
 
 
 def test_a_close_that_follows_a_refusal_does_not_block_the_last_message() -> None:
-    """mosquitto refuses an oversized message, and closes the connection while the next one is on its way."""
+    """mosquitto refuses an oversized message, and closes the connection while the next one is in flight."""
     refused_on = set()
 
     def judge(p: Publish) -> Verdict:
@@ -248,7 +248,9 @@ def test_a_close_that_follows_a_refusal_does_not_block_the_last_message() -> Non
 @pytest.mark.parametrize("closes_late", [False, True])
 @pytest.mark.parametrize("qos", [1, 2])
 def test_link_cut_during_poison_message_isolation_keeps_the_order(how: Verdict, closes_late: bool, qos: int) -> None:
-    """``closes_late``: as mosquitto, the remote closes after a refusal, and the first two are lost with the link."""
+    """With ``closes_late``, the remote closes after a refusal as mosquitto does, and the first two are lost with the
+    link.
+    """
 
     def run(cut_at: int) -> list[int]:
         refused_on = set()

@@ -1,4 +1,4 @@
-"""Reason codes of failure from the remote broker. Poison messages are in test_uplink_isolation.py."""
+"""Failure reason codes from the remote broker. Poison messages are in test_uplink_isolation.py."""
 
 from itertools import pairwise
 
@@ -85,7 +85,7 @@ def test_remote_disconnect_for_an_unrelated_reason_drops_no_message() -> None:
 
 
 def test_refused_message_with_a_deferred_write_is_stored_and_retried() -> None:
-    """Its publisher is answered when the disk has it, and it is sent again."""
+    """Its publisher is acknowledged after the commit, and the message is retransmitted."""
     b = gateway(uplink(Rule(OUT, "t")), commit_window_ms=20)
     peer = dial(b)
     peer.accept()

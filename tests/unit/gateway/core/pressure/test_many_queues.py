@@ -1,4 +1,4 @@
-"""Eviction among more queues than it takes samples of."""
+"""Eviction when there are more queues than its sample size."""
 
 from gateway.core.pressure.eviction import SAMPLED_MAX, victims
 from tests.support.core.core_rig import broker, core_of

@@ -1,4 +1,4 @@
-"""The current ACL on wills and delayed messages, session owners, and what is stored about them."""
+"""ACL checks of wills and delayed messages, session ownership, and the identity data stored for them."""
 
 import pytest
 

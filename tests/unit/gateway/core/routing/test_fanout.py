@@ -17,7 +17,7 @@ TOPIC = "plant/line"
 
 
 def crowd() -> tuple[MemoryBroker, dict[str, Client], Route]:
-    """A persistent and a memory session, and a shared group of each kind."""
+    """Create a persistent and a non-persistent session, and a shared group of each kind."""
     b = broker()
     clients = {}
     for name, filter, kept in (

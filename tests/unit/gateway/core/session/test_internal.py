@@ -1,4 +1,4 @@
-"""Sessions that the broker makes itself."""
+"""Internal sessions, which the broker creates itself."""
 
 from gateway.core.base.limits import NEVER
 from gateway.core.base.uplink_config import Uplink

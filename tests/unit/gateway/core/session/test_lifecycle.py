@@ -119,7 +119,7 @@ def test_duplicate_client_id_alarm_names_both_addresses() -> None:
 
 
 def test_earlier_connect_does_not_take_over_a_later_one() -> None:
-    """Passwords are checked side by side, and one that was hashed before is answered sooner."""
+    """Passwords are checked concurrently, and a cached one is answered sooner."""
     b = broker()
     b.doubting = True
     links = [Client(b.open(), 5) for _ in range(3)]

@@ -1,4 +1,4 @@
-"""SUBSCRIBE and UNSUBSCRIBE on the way to the disk, and retained messages after them."""
+"""SUBSCRIBE and UNSUBSCRIBE while their commit is pending, and the retained messages that follow."""
 
 import pytest
 
@@ -69,7 +69,7 @@ def test_invalid_filters_are_refused_individually(version: int, filter: str, rea
 
 
 def test_no_local_on_a_shared_subscription_is_a_protocol_error() -> None:
-    """[MQTT-3.8.3-4]"""
+    """Required by [MQTT-3.8.3-4]."""
     client = connect(broker(), "s")
     client.send(wire_format.subscribe([("$share/g/t", 1 | 4)], 1, 5))
     client.expect_closed(0x82)
@@ -105,7 +105,7 @@ def test_queued_messages_are_delivered_after_unsubscribe() -> None:
 
 
 def test_repeated_subscribes_before_the_suback_send_retained_messages_once() -> None:
-    """A thousand SUBSCRIBEs in one read must not copy all of them a thousand times."""
+    """A thousand SUBSCRIBEs in one read must not copy all retained messages a thousand times."""
     b = broker()
     publisher = connect(b, "p", clean=True, expiry=0)
     for n in range(10):

@@ -1,4 +1,4 @@
-"""Wills: kept from CONNECT on, published once, dropped once; also over a crash."""
+"""Wills are stored at CONNECT and published or discarded exactly once, even across a crash."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Births: certificates, and on disk for as long as a queue has something that refers to them."""
+"""Sparkplug births are published as certificates, and stored as long as a queued message refers to them."""
 
 import pytest
 

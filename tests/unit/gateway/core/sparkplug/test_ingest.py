@@ -89,7 +89,7 @@ def test_crash_before_the_commit_exposes_no_ingest_id() -> None:
 
 
 def test_writes_are_skipped_only_with_reserved_ids() -> None:
-    """Delivered before it is on disk: then a crash must not give its id to another message."""
+    """If a message is delivered before it is on disk, a crash must not give its id to another message."""
     plant = Plant(commit_window_ms=20, bridge_elide=True)
     plant.born()
     plant.broker.hold()
@@ -145,7 +145,7 @@ def test_gap_is_detected_across_the_seq_wraparound() -> None:
 
 
 def test_old_seq_after_a_new_birth_is_late_and_not_a_gap() -> None:
-    """What was in flight comes again after the birth, as paho sends it."""
+    """paho retransmits its inflight messages after the birth."""
     plant = Plant()
     plant.born(0, T)
     plant.say("NDATA", data(1, time=T + 1))
@@ -203,7 +203,7 @@ def test_same_seq_with_a_different_payload_is_not_a_duplicate() -> None:
 
 
 def test_same_bytes_in_order_are_not_a_duplicate() -> None:
-    """A device whose clock stands still says the same after 256 messages."""
+    """A device whose clock has stopped sends identical bytes after 256 messages."""
     plant = Plant()
     plant.born()
     for number in range(1, 520):
@@ -368,7 +368,7 @@ def test_old_device_birth_is_late_and_defines_no_aliases() -> None:
 
 
 def test_birth_on_a_new_connection_is_accepted_regardless_of_timestamp() -> None:
-    """A device without a clock of its own starts in the past."""
+    """A device without a real-time clock starts with a time in the past."""
     plant = Plant()
     plant.born(1, T + 100)
     plant.come(2, name="again")

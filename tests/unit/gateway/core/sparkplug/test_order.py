@@ -1,4 +1,6 @@
-"""Single cases of telling live data from a backlog. tests/property/sparkplug/test_sparkplug_model.py combines them."""
+"""Individual cases of distinguishing live data from a backlog. tests/property/sparkplug/test_sparkplug_model.py
+combines them.
+"""
 
 import pytest
 

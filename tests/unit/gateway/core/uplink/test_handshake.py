@@ -312,7 +312,7 @@ def test_inflight_messages_are_resent_with_their_ids() -> None:
 
 
 def test_inbound_message_without_subscribers_is_acknowledged_with_success() -> None:
-    """Nobody subscribes: a client has no reason code for that."""
+    """The uplink acts as a client, which has no reason code for "no matching subscribers"."""
     b = gateway(uplink(Rule(IN, "#", "l/")))
     peer = dial(b)
     peer.accept()

@@ -53,7 +53,7 @@ def test_inflight_messages_are_resent_as_new(qos: int, elsewhere: bool, crash: b
 
 
 def test_qos_2_deliveries_are_resent_as_new_in_every_handshake_state() -> None:
-    """Without a PUBCOMP, each is sent again in its place."""
+    """Each delivery without a PUBCOMP is resent in its original order."""
     b = gateway(uplink(Rule(OUT, "t", qos=2)))
     peer = dial(b)
     peer.accept()

@@ -25,7 +25,7 @@ def released(b=None):
 
 
 def finish(b, peer):
-    """Answer everything; return the PUBRELs' ids and the payloads."""
+    """Acknowledge every packet; return the PUBRELs' packet ids and the payloads."""
     ids, payloads = [], []
     while packets := peer.packets():
         for p in packets:
@@ -121,7 +121,7 @@ def test_remote_is_trusted_again_once_other_sessions_must_have_expired(version: 
 
 
 def probed(b, version: int):
-    """Connect until the probe has arrived; return the peer and the heartbeat."""
+    """Connect and wait for the heartbeat that probes the session; return the peer and the heartbeat."""
     peer = reconnect(b, version=version, heartbeat="beat")
     peer.accept(True)
     beat = peer.expect(Publish)

@@ -1,4 +1,4 @@
-"""From stored Sparkplug messages to decoded topics and JSON."""
+"""Conversion of stored Sparkplug messages to decoded topics and JSON."""
 
 import gzip
 import json

@@ -1,4 +1,4 @@
-"""A broker with a driver and an engine in memory; connections are those of the core, without sockets."""
+"""A broker with an engine driver and an in-memory engine. Clients connect directly to the core, without sockets."""
 
 import asyncio
 import io

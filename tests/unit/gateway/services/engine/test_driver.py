@@ -126,7 +126,7 @@ async def test_unappended_messages_stay_local_at_shutdown(gateway: EngineGateway
 async def test_append_waits_until_the_consumers_of_all_subscribers_are_open(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A client subscribes and gets a message while the engine is still busy with another."""
+    """A client subscribes and gets a message while the engine is still opening another client's consumer."""
     await gateway.until(lambda: gateway.state == "up")
     engine, asked, go = gateway.engine, asyncio.Event(), asyncio.Event()
     open_, append = engine.open, engine.append
@@ -155,7 +155,7 @@ async def test_append_waits_until_the_consumers_of_all_subscribers_are_open(
 
 
 async def test_message_with_a_reused_packet_id_is_appended_as_a_new_record(gateway: EngineGateway) -> None:
-    """An engine that deduplicates by number must not take it for a stored record."""
+    """An engine that deduplicates by record number must not mistake the new message for a stored record."""
     await gateway.until(lambda: gateway.state == "up")
     p = publisher(gateway)
     gateway.engine.go.clear()

@@ -1,4 +1,4 @@
-"""Messages queue locally while the engine is held or cannot be created."""
+"""Messages queue locally while the engine is suspended or cannot be created."""
 
 import asyncio
 import io
@@ -25,7 +25,7 @@ def start(turn, log, held):
 
 
 async def test_suspended_engine_does_not_connect_and_messages_queue_locally(monkeypatch: pytest.MonkeyPatch) -> None:
-    """In safe mode, or on a disk that cannot be written."""
+    """The engine is suspended in safe mode, or when the disk cannot be written."""
     engine = MemoryEngine()
     monkeypatch.setattr(driver, "make", lambda settings, lost: engine)
     broker = MemoryBroker({"client_type": "app-*=application"})

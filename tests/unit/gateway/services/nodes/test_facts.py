@@ -1,4 +1,4 @@
-"""A node's facts: counting, limits and the JSON round trip."""
+"""The statistics recorded for a Sparkplug node: counting, limits and the JSON round trip."""
 
 import json
 

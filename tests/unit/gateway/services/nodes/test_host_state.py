@@ -82,7 +82,7 @@ def test_state_is_offline_while_the_disk_fails_so_that_devices_buffer_data() -> 
 
 
 def test_stale_state_from_before_a_crash_is_replaced() -> None:
-    """Devices compare timestamps: the fresh one must not be older than what they may have seen."""
+    """Devices compare timestamps, so the new STATE must not be older than any STATE they may have seen."""
     station = Station()
     station.tick()
     before = station.broker.now + UTC_OFFSET_MS
@@ -93,7 +93,7 @@ def test_stale_state_from_before_a_crash_is_replaced() -> None:
 
 
 def test_legacy_state_goes_offline_at_shutdown() -> None:
-    """It goes offline before the connections close, so that no stale online STATE stays retained."""
+    """The STATE goes offline before the connections close, so that no stale online STATE stays retained."""
     station = Station()
     station.tick()
     device = station.device()

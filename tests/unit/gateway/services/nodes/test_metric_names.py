@@ -1,4 +1,4 @@
-"""Resolving aliases by births."""
+"""Resolving Sparkplug metric aliases from birth messages."""
 
 import pytest
 

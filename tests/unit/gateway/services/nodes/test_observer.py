@@ -1,4 +1,4 @@
-"""Node facts derived from traffic, across disconnects and gateway restarts."""
+"""Sparkplug node statistics derived from traffic, across disconnects and gateway restarts."""
 
 import json
 from typing import Any
@@ -30,7 +30,7 @@ class Watched(Plant):
         return self.broker.now + UTC_OFFSET_MS
 
     def restart(self) -> None:
-        """The gateway is killed; the observer goes on from the rows."""
+        """Kill the gateway and restore the observer from the stored rows."""
         self.tell()
         port = self.broker.router.bridge
         for key in self.observer.changed:
@@ -146,7 +146,7 @@ def test_loss_window_spans_from_the_last_message_to_the_new_birth() -> None:
 
 
 def test_birth_qos_is_used_as_the_data_qos_until_data_is_counted() -> None:
-    """Counters are stored from time to time, births at once."""
+    """Counters are stored periodically, but births are stored at once."""
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.restart()
@@ -179,7 +179,7 @@ def test_clean_disconnect_has_no_loss_window() -> None:
 
 
 def test_replacing_a_half_open_connection_records_a_loss_window() -> None:
-    """Another client id, so the old connection still stands when the new birth comes."""
+    """The client id differs, so the old connection is still open when the new birth arrives."""
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     last = plant.utc

@@ -21,7 +21,7 @@ def nbirth(bd_seq: int, seq: int = 0, time: int = T) -> bytes:
 
 
 class Asked(Plant):
-    """The node listens to its commands."""
+    """A test setup whose node subscribes to its NCMD topic."""
 
     def __init__(self, per_minute: int = 60, **limits: Any) -> None:
         super().__init__(**limits)
@@ -31,7 +31,7 @@ class Asked(Plant):
         self.edge.subscribe(TOPIC.format("NCMD"), qos=0)
 
     def pass_on(self, seconds: float = 0) -> None:
-        """Time passes, with a tick each half second."""
+        """Advance time, with a tick every half second."""
         left = round(seconds * 1000)
         while True:
             for event in self.broker.router.bridge.take_events():
@@ -151,7 +151,7 @@ def test_data_without_a_birth_triggers_rebirth_requests_with_backoff() -> None:
 
 
 def test_ambiguous_birth_triggers_a_rebirth_request() -> None:
-    """NBIRTH after NDEATH with the same bdSeq."""
+    """The birth is ambiguous because an NBIRTH follows an NDEATH with the same bdSeq."""
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDEATH", ndeath(0), 1)

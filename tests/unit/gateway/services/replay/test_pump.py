@@ -1,4 +1,4 @@
-"""A replay's pump on a broker in memory, when the selection of nodes changes."""
+"""The Sparkplug replay's forwarding loop on an in-memory broker, when the selection of nodes changes."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable

@@ -1,4 +1,4 @@
-"""A certificate authority, and servers on loopback that speak as much as a test needs."""
+"""Fixtures: a certificate authority and minimal loopback servers."""
 
 import asyncio
 import ssl
@@ -15,7 +15,7 @@ Start = Callable[..., Awaitable[int]]
 
 @pytest.fixture
 def ca(tmp_path: Path) -> trustme.CA:
-    """Its certificate is the file ``ca.pem``."""
+    """Create a certificate authority and write its certificate to ``ca.pem``."""
     made = trustme.CA()
     made.cert_pem.write_to_path(str(tmp_path / "ca.pem"))
     return made

@@ -1,4 +1,4 @@
-"""When the time without progress runs, stands still and starts again."""
+"""When an uplink's stall timer runs, pauses and resets."""
 
 import pytest
 

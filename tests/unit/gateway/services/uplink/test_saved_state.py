@@ -1,4 +1,4 @@
-"""The gateway's id and the paused uplinks over a restart."""
+"""Persistence of the gateway's id and the paused uplinks across a restart."""
 
 from pathlib import Path
 

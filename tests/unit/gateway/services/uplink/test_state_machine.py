@@ -40,7 +40,7 @@ def down(made: UplinkStateMachine, now: int, refused: bool = False) -> int:
 
 
 def attempts(made: UplinkStateMachine, seconds: int, **state: int) -> list[tuple[int, int]]:
-    """Return the second and address of each attempt that a connected uplink makes in vain."""
+    """Return the time in seconds and the address of each failed connection attempt of a connected uplink."""
     found = [(second, made.tick(1000 * second, **state)) for second in range(seconds)]
     return [(second, address) for second, address in found if address is not None]
 

@@ -1,4 +1,6 @@
-"""Settings by board: found or set, below the file, the environment and the command line."""
+"""Per-board defaults. The board is detected or configured; the file, environment and command line override its
+defaults.
+"""
 
 from pathlib import Path
 

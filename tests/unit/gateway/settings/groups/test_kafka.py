@@ -1,4 +1,4 @@
-"""The settings of Kafka, from a file and as TBMQ calls them in the environment."""
+"""The Kafka settings, from a file and from TBMQ's environment variables."""
 
 from pathlib import Path
 

@@ -230,7 +230,7 @@ def test_file_backed_up_under_two_paths_is_restored_to_both(data: Path, tmp_path
 
 
 def test_restore_preserves_symbolic_links(data: Path, tmp_path: Path) -> None:
-    """certbot uses such links, and renews the files behind them."""
+    """certbot uses symbolic links and renews the files that they point to."""
     (data / "passwd").rename(tmp_path / "behind")
     (data / "passwd").symlink_to(tmp_path / "behind")
     taken(data, tmp_path / "backup")

@@ -1,4 +1,4 @@
-"""The format with a journal, on real files."""
+"""The store format that uses a journal, tested on real files."""
 
 import os
 import random

@@ -1,4 +1,4 @@
-"""One broker per data directory, whatever became of the last one."""
+"""The lock allows one broker per data directory, however the previous broker ended."""
 
 import os
 import subprocess

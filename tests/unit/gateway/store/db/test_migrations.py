@@ -1,4 +1,4 @@
-"""Which databases open, and what the first migration makes."""
+"""Schema compatibility checks, and the tables that the first migration creates."""
 
 import sqlite3
 from collections.abc import Callable

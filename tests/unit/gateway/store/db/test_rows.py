@@ -1,4 +1,4 @@
-"""Packed rows behave as a sequence, and large ones are reread on demand."""
+"""Serialized rows behave as a sequence, and large ones are reread on demand."""
 
 import sqlite3
 

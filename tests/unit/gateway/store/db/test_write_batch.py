@@ -1,4 +1,4 @@
-"""A commit is one statement, whatever it carries."""
+"""A commit is one SQL statement, regardless of its contents."""
 
 import sqlite3
 import tracemalloc

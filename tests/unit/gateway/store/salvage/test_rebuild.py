@@ -23,7 +23,7 @@ SEGMENTS = 200
 
 
 def filled(opened: Open) -> Snapshot:
-    """A database with enough rows that every table has several pages; what it holds."""
+    """Fill a database until every table has several pages, and return its contents."""
     one = opened(durability="os")
     for number in range(1, SEGMENTS + 1):
         batch = Batch(number)
@@ -52,7 +52,7 @@ def asides(path: Path) -> list[str]:
 
 
 def intact_sessions(snapshot: Snapshot) -> set[SessionRow]:
-    """Leave out those that were recovered from the index."""
+    """Return the sessions, except those recovered from the index."""
     marked = {sid for sid, name, _ in snapshot.counters if name == DAMAGE_COUNTER}
     return {row for row in snapshot.sessions if row[0] not in marked or row[3] == 60}
 

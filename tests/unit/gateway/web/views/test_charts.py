@@ -1,4 +1,4 @@
-"""Charts as points."""
+"""Conversion of series to chart points."""
 
 from gateway.web.views.charts import EMPTY, HEIGHT, WIDTH, chart, peaks
 from gateway.web.views.history import Series

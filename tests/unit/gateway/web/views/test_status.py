@@ -1,4 +1,4 @@
-"""What the pages show of a report."""
+"""How the pages present the broker's status report."""
 
 from typing import Any
 

@@ -32,7 +32,7 @@ async def put(engine: NatsEngine, first: int, count: int, topic: str = "plant/a"
 
 
 async def got(cursor: Cursor, count: int) -> list[tuple[int, int]]:
-    """Positions and the numbers that are payloads."""
+    """Read entries and return each one's log offset and numeric payload."""
     found: list[tuple[int, int]] = []
     async with asyncio.timeout(WAIT_S):
         while len(found) < count:

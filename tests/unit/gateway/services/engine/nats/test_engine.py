@@ -1,4 +1,4 @@
-"""The NATS engine against a real server: storage, order and named refusals."""
+"""The NATS engine against a real server: storage, order, and error messages for refusals."""
 
 import asyncio
 import secrets

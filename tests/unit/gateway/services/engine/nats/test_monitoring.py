@@ -1,4 +1,4 @@
-"""What the monitoring addresses of servers say about syncing."""
+"""Reading the disk sync setting from the monitoring endpoints of NATS servers."""
 
 import asyncio
 import json

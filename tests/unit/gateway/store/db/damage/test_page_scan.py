@@ -13,7 +13,7 @@ ROWS = 2_000_000 // 400  # more pages than one page of the pointer map describes
 
 @pytest.fixture
 def database(tmp_path: Path) -> tuple[Path, int]:
-    """A table of many leaves and the page of its root."""
+    """Create a table with many leaf pages; return the database path and the table's root page."""
     path = tmp_path / "a.db"
     connection = sqlite3.connect(path)
     connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
