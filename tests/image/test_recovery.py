@@ -109,7 +109,7 @@ def test_unsetting_the_key_starts_the_broker(gateway: Machine, laptop: Laptop) -
 def test_an_mqtt_listener_cannot_take_the_management_port(gateway: Machine, laptop: Laptop) -> None:
     refused = laptop.attempt("--gateway line config set listeners.ws=0.0.0.0:8443")
     assert refused.returncode and "also used by http.listen_tls" in refused.stderr, refused
-    ssh(gateway, f"""sed -i '1i listeners.ws = ["0.0.0.0:8443"]' {SETTINGS}""")
+    ssh(gateway, rf"""sed -i '/^\[listeners\]/a ws = ["0.0.0.0:8443"]' {SETTINGS}""")
     restarted = laptop.attempt("--gateway line restart")
     assert restarted.returncode == 1 and "management uses that port" in restarted.stderr, restarted
     publish(gateway)
