@@ -278,7 +278,8 @@ class Republisher:
             sequence, late = sequences.live, False
             sequence.proven |= topic.type not in BIRTHS
         else:
-            return sequences.late(scan.seq, scan.timestamp, qos > 0 and not scan.historical, node.alive), False
+            queued, birth = qos > 0 and not scan.historical, node.epochs.current(None)
+            return sequences.late(scan.seq, scan.timestamp, queued, node.alive, birth.at if birth else 0), False
         sequence.advance(scan.seq, scan.timestamp)
         return sequence, not late
 

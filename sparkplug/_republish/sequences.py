@@ -78,10 +78,11 @@ class Sequences:
         running = self._running
         return 0 <= seq == self.live.next and (running is None or running is self.live or running.next != seq)
 
-    def late(self, seq: int, at: int, queued: bool, alive: bool) -> Sequence:
+    def late(self, seq: int, at: int, queued: bool, alive: bool, born_at: int) -> Sequence:
         """Return the sequence of a late message. It is a new one, without births, unless exactly one fits.
 
         ``queued``: it comes from a queue that loses only what the node publishes at QoS 0, such as its births.
+        ``born_at``: the timestamp of the current NBIRTH.
         """
         running = self._running
         if running is not None and running.is_continued(seq, at) and at >= running.at:
@@ -91,8 +92,13 @@ class Sequences:
         if len(found) == 1 and (found[0].proven or found[0] is running):
             sequence = self._running = found[0]
         else:
-            unborn = self.live.next >= 0 and (not alive or at > self.live.at)
-            broken = queued and unborn and seq >= 0 and not found
+            # after a restart the live sequence is unknown, and a backlog from after the NBIRTH stands in for it
+            last = running if self.live.next < 0 and running is not None and running.at >= born_at else self.live
+            unborn = last.next >= 0 and (not alive or at > last.at)
+            # a sequence no longer fits once another message of the backlog has continued it with this seq
+            taken_at = running.times[seq] if running is not None and 0 <= seq < SEQ_COUNT else 0
+            fits = any(taken_at == at or not 0 < one.at <= taken_at for one in found)
+            broken = queued and unborn and seq >= 0 and not fits
             sequence = self._begin(broken or any(one.unseen for one in found))
         if sequence.next in (seq, -1):
             sequence.advance(seq, at)

@@ -55,3 +55,10 @@ def test_retransmission_survives_a_restart_alias_change_and_clock_steps():
 
 def test_a_loss_window_lasts_through_a_second_restart():
     World(1995).run()
+
+
+@pytest.mark.parametrize("seed", [551, 1097])
+def test_restarted_republish_refuses_a_backlog_whose_birth_never_arrived(seed):
+    world = World(seed)
+    world.run()
+    assert world.refused["republish"]
