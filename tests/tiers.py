@@ -21,7 +21,7 @@ SLOW: Final = (
 )
 # Exceptions to SLOW: they keep real sockets, crashes, clients and a browser in the fast tier.
 SMOKE: Final = (
-    "browser/test_page.py::test_numbers_update_live",
+    "browser/test_page.py::test_status_page_numbers_update_live",
     "conformance/test_delivery.py*",
     "conformance/test_parsing.py*",
     "crash/test_power.py::test_acknowledged_messages_survive_power_cuts",

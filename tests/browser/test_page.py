@@ -50,7 +50,7 @@ def test_wrong_password_is_refused(stranger: Any, stand: Stand) -> None:
     assert stranger.title().startswith("Log in")
 
 
-def test_login_returns_to_the_requested_page_and_logout_ends_it(stranger: Any, stand: Stand) -> None:
+def test_login_returns_to_the_requested_page_and_logout_ends_the_session(stranger: Any, stand: Stand) -> None:
     stranger.goto(f"{stand.address}/sessions")
     stranger.get_by_label("User").fill(USER)
     stranger.get_by_label("Password").fill(PASSWORD)
@@ -63,7 +63,7 @@ def test_login_returns_to_the_requested_page_and_logout_ends_it(stranger: Any, s
 # What it shows
 
 
-def test_numbers_update_live(visitor: Any, stand: Stand) -> None:
+def test_status_page_numbers_update_live(visitor: Any, stand: Stand) -> None:
     visitor.goto(stand.address)
     visitor.wait_for_function("() => Number(document.querySelector('.in .big b').textContent) > 1")
     held = number(visitor, ".held b")
@@ -73,7 +73,7 @@ def test_numbers_update_live(visitor: Any, stand: Stand) -> None:
     assert visitor.locator(".hero svg.spark").count() == 2
 
 
-def test_queue_length_updates_live_and_keeps_the_focus(visitor: Any, stand: Stand) -> None:
+def test_queue_length_updates_live_without_losing_the_keyboard_focus(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/sessions")
     link = visitor.get_by_role("link", name="historian-away")
     link.evaluate("link => link.closest('tr').parentNode.append(link.closest('tr'))")  # the next update moves it back
@@ -125,7 +125,7 @@ def test_setting_is_saved_after_reviewing_the_diff(visitor: Any, stand: Stand, w
     assert stand.config.read_text().startswith("# The gateway of hall 3.")
 
 
-def test_log_page_shows_changes_made_in_the_ui(visitor: Any, stand: Stand) -> None:
+def test_log_page_shows_the_broker_log(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/log")
     see(visitor, "listening on")
 
@@ -206,7 +206,9 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
 
 
 @pytest.mark.parametrize(("width", "scheme"), [(360, "dark"), (1280, "light")])
-def test_axe_finds_no_serious_violation(browser: Any, stand: Stand, login: Any, width: int, scheme: str) -> None:
+def test_axe_finds_no_serious_accessibility_violation(
+    browser: Any, stand: Stand, login: Any, width: int, scheme: str
+) -> None:
     script = chromium.axe()
     if isinstance(script, str):
         pytest.skip(script)
@@ -247,7 +249,7 @@ def serious(page: Any, script: Path, path: str) -> None:
     assert bad == [], f"{path}: {json.dumps(bad, indent=1)}"
 
 
-def test_pages_are_small(browser: Any, stand: Stand, login: Any) -> None:
+def test_each_page_with_its_resources_stays_below_the_size_limit(browser: Any, stand: Stand, login: Any) -> None:
     for path in PAGES:
         sizes = weighed(browser, login, stand.address + path)
         assert len(sizes) >= 3

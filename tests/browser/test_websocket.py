@@ -66,7 +66,9 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_page_publishes_and_subscribes(browser: Any, stand: Stand, site: int, version: int) -> None:
+def test_browser_page_publishes_and_subscribes_over_websocket(
+    browser: Any, stand: Stand, site: int, version: int
+) -> None:
     context = browser.new_context()
     page = context.new_page()
     page.goto(f"http://127.0.0.1:{site}/page.html")

@@ -47,7 +47,7 @@ def test_rollback_and_second_upgrade_lose_no_data(released: Path, tmp_path: Path
 
 
 @pytest.mark.slow
-def test_the_release_refuses_the_newest_format_and_its_backup(released: Path, tmp_path: Path) -> None:
+def test_released_version_refuses_the_newest_store_format_and_its_backup(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     with Gateway(released, folder) as old:
         tokens = {"old": fill(old, "old", first=True)}
@@ -105,7 +105,7 @@ def test_rollback_works_after_eviction_and_compaction(released: Path, tmp_path: 
 
 
 @pytest.mark.parametrize("version", ["0.1.0"])
-def test_release_refuses_imported_rules_that_it_cannot_enforce(released: Path, tmp_path: Path) -> None:
+def test_released_version_refuses_imported_acl_rules_that_it_cannot_enforce(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     (folder / "acl").write_text("topic deny secret\npattern read #\n")  # it has no role for anonymous clients
     imported = mosquitto.convert("acl_file acl\n", folder)
@@ -152,7 +152,7 @@ def test_compression_dictionaries_and_log_survive_update_and_rollback(released: 
 
 
 @pytest.mark.parametrize("version", ["0.2.0"])  # 0.1.0 cannot be told to update
-def test_the_updater_of_the_release_accepts_a_bundle_of_this_version(released: Path, tmp_path: Path) -> None:
+def test_updater_of_the_released_version_accepts_a_bundle_of_this_version(released: Path, tmp_path: Path) -> None:
     check = f"""
 from pathlib import Path
 from gateway.appliance.bundle import Bundle, require_fit

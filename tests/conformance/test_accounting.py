@@ -79,7 +79,9 @@ CASES = [
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 3, "sys_interval": "200ms"})
 @pytest.mark.parametrize(("happen", "reason", "lasting"), CASES, ids=[reason for _, reason, _ in CASES])
-def test_a_drop_is_counted(peer: Peer, happen: Callable[[Peer], None], reason: str, lasting: bool) -> None:
+def test_drops_are_counted_in_the_status_sys_topics_and_session(
+    peer: Peer, happen: Callable[[Peer], None], reason: str, lasting: bool
+) -> None:
     """Three drops of each kind appear in the status, in $SYS and in the session, also after a crash."""
     before = peer.status()["drops"].get(reason, 0)
     happen(peer)
@@ -121,7 +123,7 @@ def test_normal_deliveries_count_no_drops(peer: Peer) -> None:
     assert peer.status()["drops"] == before
 
 
-def test_status_shows_a_queue(peer: Peer) -> None:
+def test_status_shows_depth_size_and_age_of_an_offline_queue(peer: Peer) -> None:
     """An offline session reports its depth, bytes and oldest age, also after a crash."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(peer.topic, qos=1)

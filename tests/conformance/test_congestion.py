@@ -66,7 +66,7 @@ def test_qos_1_and_2_wait_at_a_full_window_until_a_slot_is_free(peer: Peer, pers
 
 @pytest.mark.settings({"mqtt.max_inflight": 1})
 @pytest.mark.parametrize("persistent", [False, True], ids=["memory", "persistent"])
-def test_qos_0_flows_past_a_full_window(peer: Peer, persistent: bool) -> None:
+def test_qos_0_is_delivered_while_the_inflight_window_is_full(peer: Peer, persistent: bool) -> None:
     """QoS 0 needs no inflight slot, so it overtakes messages that wait for one."""
     client = peer.connect("s", expiry=100 if persistent else None)
     client.subscribe(peer.topic, qos=1)
@@ -136,7 +136,7 @@ def test_persistent_session_stores_qos_0_if_configured(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.mqueue_store_qos0_persistent": True})
 @pytest.mark.parametrize("old", [False, True])
-def test_stored_qos_0_keeps_its_order_over_a_restart(peer: Peer, old: bool) -> None:
+def test_stored_qos_0_messages_keep_their_order_across_a_restart(peer: Peer, old: bool) -> None:
     version = 4 if old else 5
     client = peer.connect("s", version=version, clean=False, expiry=100)
     client.subscribe(peer.topic, qos=1)

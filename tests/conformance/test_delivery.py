@@ -14,7 +14,7 @@ def subscriber(peer: Peer, *, qos: int = 1, version: int = 5, receive_maximum: i
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_a_reconnect_resends_at_once_with_the_same_id(peer: Peer, version: int) -> None:
+def test_reconnect_resends_inflight_messages_at_once_with_the_same_packet_id(peer: Peer, version: int) -> None:
     """The resend is immediate, with DUP 1 and the original packet id [MQTT-4.4.0-1], [MQTT-3.3.1-1]."""
     client = subscriber(peer, qos=2, version=version)
     publisher = peer.connect("p")
@@ -28,7 +28,7 @@ def test_a_reconnect_resends_at_once_with_the_same_id(peer: Peer, version: int) 
     back.expect_nothing()
 
 
-def test_a_resend_keeps_the_order_before_newer_messages(peer: Peer) -> None:
+def test_resent_messages_keep_their_order_and_precede_newer_messages(peer: Peer) -> None:
     """Messages queued while the client was offline follow the resent ones, in order [MQTT-4.6.0-1]."""
     client = subscriber(peer)
     publisher = peer.connect("p")
@@ -53,7 +53,7 @@ def test_a_resend_keeps_the_order_before_newer_messages(peer: Peer) -> None:
     assert len({p.pid for p in again}) == 5
 
 
-def test_the_order_survives_a_crash(peer: Peer) -> None:
+def test_message_order_survives_a_crash(peer: Peer) -> None:
     """There is one queue for all topics and QoS levels, and inflight messages come first [MQTT-4.6.0-5]."""
     client = subscriber(peer, qos=2, receive_maximum=3)
     publisher = peer.connect("p")
@@ -88,7 +88,7 @@ def test_after_pubrec_the_pubrel_is_resent_never_the_publish(peer: Peer, crash: 
     subscriber(peer, qos=2).expect_nothing()
 
 
-def test_qos_2_in_flight_keeps_its_id_over_a_crash(peer: Peer) -> None:
+def test_inflight_qos_2_message_keeps_its_packet_id_across_a_crash(peer: Peer) -> None:
     """The PUBLISH that was not yet received is resent with its id [MQTT-4.4.0-1]."""
     client = subscriber(peer, qos=2)
     publisher = peer.connect("p")
@@ -128,7 +128,7 @@ def test_a_duplicate_qos_2_publish_is_delivered_once(peer: Peer) -> None:
     client.take(payload=b"new", qos=2)
 
 
-def test_the_incoming_qos_2_id_is_durable(peer: Peer) -> None:
+def test_packet_id_of_an_incoming_qos_2_message_survives_a_crash(peer: Peer) -> None:
     """A duplicate after kill -9 is still a duplicate, and its PUBREL is still known [MQTT-4.3.3-10]."""
     client = subscriber(peer, qos=2)
     publisher = peer.connect("p", expiry=1000)
@@ -167,7 +167,7 @@ def test_pubrel_for_an_unknown_id_is_answered(peer: Peer, version: int) -> None:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_acknowledgements_of_unknown_ids_do_no_harm(peer: Peer, version: int) -> None:
+def test_acknowledgements_of_unknown_packet_ids_keep_the_connection_open(peer: Peer, version: int) -> None:
     """PUBACK and PUBCOMP are ignored; PUBREC is answered (5.0: PUBREL 0x92) so that the client can finish
     [MQTT-4.3.3-4].
     """
@@ -181,7 +181,7 @@ def test_acknowledgements_of_unknown_ids_do_no_harm(peer: Peer, version: int) ->
 
 
 @pytest.mark.parametrize(("qos", "wrong"), [(2, "PUBACK"), (1, "PUBREC")])
-def test_the_wrong_acknowledgement_is_a_protocol_error(peer: Peer, qos: int, wrong: str) -> None:
+def test_acknowledgement_of_the_wrong_type_is_a_protocol_error(peer: Peer, qos: int, wrong: str) -> None:
     """Covers a PUBACK for a QoS 2 message and a PUBREC for a QoS 1 message [MQTT-3.3.4-1], section 4.13."""
     client = subscriber(peer, qos=2)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=qos)
@@ -257,7 +257,7 @@ def test_inflight_packet_ids_are_skipped_after_wraparound(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize(("publish", "subscribe"), [(1, 0), (2, 0), (2, 1), (0, 2), (1, 2)])
-def test_the_lower_qos_is_delivered(peer: Peer, publish: int, subscribe: int) -> None:
+def test_delivery_uses_the_lower_of_the_published_and_the_granted_qos(peer: Peer, publish: int, subscribe: int) -> None:
     """The delivery QoS is the minimum of the published and the granted QoS [MQTT-3.8.4-8]."""
     client = peer.connect("s")
     assert client.subscribe(peer.topic, qos=subscribe) == [subscribe]
@@ -302,7 +302,7 @@ def test_acknowledged_message_survives_a_crash(peer: Peer) -> None:
     reader.take(payload=b"retained", retain=True)
 
 
-def test_a_subscription_is_kept_once_it_was_acknowledged(peer: Peer) -> None:
+def test_acknowledged_subscribe_and_unsubscribe_survive_a_crash(peer: Peer) -> None:
     """A persistent session's subscriptions are durable once SUBACK or UNSUBACK is sent [MQTT-3.8.4-1],
     [MQTT-3.10.4-4].
     """

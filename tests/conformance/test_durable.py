@@ -34,7 +34,7 @@ def subscriber(peer: Peer, qos: int = 2, **options: int) -> Client:
 
 @pytest.mark.parametrize(("qos", "answer"), [(1, "PUBACK"), (2, "PUBREC")])
 @pytest.mark.parametrize("online", [False, True])
-def test_the_publisher_waits_for_the_commit(
+def test_acknowledgement_to_the_publisher_waits_for_the_commit(
     peer: Peer, broker: MemoryBroker, qos: int, answer: str, online: bool
 ) -> None:
     """PUBACK and PUBREC wait for the commit if a persistent session must get the message [MQTT-4.3.2-4],
@@ -70,7 +70,7 @@ def test_uncommitted_message_is_lost_in_a_crash(peer: Peer, broker: MemoryBroker
 
 
 @pytest.mark.parametrize("qos", [1, 2])
-def test_a_retained_message_is_durable_though_nobody_subscribes(peer: Peer, broker: MemoryBroker, qos: int) -> None:
+def test_retained_message_is_durable_even_without_subscribers(peer: Peer, broker: MemoryBroker, qos: int) -> None:
     """A retained message, or its removal by an empty payload, is durable once acknowledged [MQTT-3.3.1-5]."""
     publisher = peer.connect("p")
     for payload in (b"kept", b""):
@@ -107,7 +107,7 @@ def test_incoming_qos_2_id_is_durable_before_pubrec_without_subscribers(peer: Pe
     publisher.expect("PUBCOMP", pid=7, reason=0)
 
 
-def test_a_repeated_publish_waits_for_the_same_commit(peer: Peer, broker: MemoryBroker) -> None:
+def test_pubrec_for_a_duplicate_publish_waits_for_the_original_commit(peer: Peer, broker: MemoryBroker) -> None:
     """PUBREC to a duplicate must not overtake the commit of the first."""
     subscriber(peer).drop()
     publisher = peer.connect("p", expiry=1000)
@@ -120,7 +120,7 @@ def test_a_repeated_publish_waits_for_the_same_commit(peer: Peer, broker: Memory
     publisher.expect("PUBREC", pid=7)
 
 
-def test_pubcomp_waits_for_the_removal_of_the_id(peer: Peer, broker: MemoryBroker) -> None:
+def test_pubcomp_waits_until_the_packet_id_removal_is_committed(peer: Peer, broker: MemoryBroker) -> None:
     """After PUBCOMP the packet id stays free, even after a crash [MQTT-4.3.3-12]."""
     publisher = peer.connect("p", expiry=1000)
     publisher.publish(peer.topic, b"x", qos=2, pid=7)
@@ -183,7 +183,7 @@ def test_connack_waits_for_a_new_persistent_session(peer: Peer, broker: MemoryBr
     assert peer.connect("s", clean=False, expiry=1000).connack.session_present
 
 
-def test_connack_of_a_clean_start_waits_until_the_old_session_is_gone(peer: Peer, broker: MemoryBroker) -> None:
+def test_connack_of_a_clean_start_waits_until_the_old_session_is_deleted(peer: Peer, broker: MemoryBroker) -> None:
     """After Session Present 0, a crash does not bring the old session back [MQTT-3.1.2-4]."""
     subscriber(peer).drop()
     broker.hold()
@@ -325,7 +325,7 @@ def test_packet_ids_are_not_used_before_their_reservation_is_committed(peer: Pee
 
 
 @pytest.mark.settings({"mqtt.receive_maximum": 3})
-def test_reading_from_a_311_client_pauses_while_its_window_is_full(peer: Peer, broker: MemoryBroker) -> None:
+def test_reads_from_an_mqtt_311_client_pause_at_the_receive_maximum(peer: Peer, broker: MemoryBroker) -> None:
     """Reading pauses at the receive maximum and resumes after the commit."""
     subscriber(peer).drop()
     publisher = peer.connect("p", version=4)
@@ -405,7 +405,9 @@ def test_message_is_stored_only_for_subscribers_that_have_not_acknowledged(peer:
     peer.connect("slow", clean=False, expiry=1000).take(payload=b"x")
 
 
-def test_ending_the_last_subscriber_session_drops_and_acknowledges(peer: Peer, broker: MemoryBroker) -> None:
+def test_ending_the_last_subscriber_session_drops_the_message_and_sends_puback(
+    peer: Peer, broker: MemoryBroker
+) -> None:
     """When a session ends, the publisher is acknowledged and the drop is counted."""
     client = subscriber(peer, qos=1)
     publisher = peer.connect("p")

@@ -47,7 +47,7 @@ def test_resent_messages_count_against_the_receive_maximum(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.max_inflight": 3})
 @pytest.mark.parametrize("version", [4, 5])
-def test_max_inflight_bounds_every_client(peer: Peer, version: int) -> None:
+def test_max_inflight_setting_limits_every_client(peer: Peer, version: int) -> None:
     """3.1.1 has no Receive Maximum, and a 5.0 client may offer more than the broker wants to use."""
     client = peer.connect("s", version=version, receive_maximum=100)
     client.subscribe(peer.topic, qos=1)
@@ -61,7 +61,7 @@ def test_max_inflight_bounds_every_client(peer: Peer, version: int) -> None:
     client.expect_nothing()
 
 
-def test_acknowledgements_out_of_order_open_the_window(peer: Peer) -> None:
+def test_out_of_order_acknowledgements_free_inflight_slots(peer: Peer) -> None:
     """Each PUBACK frees its own inflight slot, in any order [MQTT-4.9.0-2]."""
     client = peer.connect("s", receive_maximum=3)
     client.subscribe(peer.topic, qos=1)
@@ -76,7 +76,7 @@ def test_acknowledgements_out_of_order_open_the_window(peer: Peer) -> None:
     client.expect_nothing()
 
 
-def test_other_packets_flow_at_a_full_window(peer: Peer) -> None:
+def test_other_packets_are_sent_while_the_inflight_window_is_full(peer: Peer) -> None:
     """QoS 0, SUBACK, PINGRESP are not held up [MQTT-3.3.4-10], [MQTT-4.9.0-3]."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(f"{peer.topic}/#", qos=1)
@@ -134,7 +134,7 @@ def test_a_client_over_the_receive_maximum_is_disconnected(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.receive_maximum": 3})
 @pytest.mark.parametrize("qos", [1, 2])
-def test_a_311_client_over_the_receive_maximum_is_only_paused(peer: Peer, qos: int) -> None:
+def test_mqtt_311_client_over_the_receive_maximum_is_paused_not_disconnected(peer: Peer, qos: int) -> None:
     """An MQTT 3.1.1 client cannot know the limit. All its messages are acknowledged in order, without a deadlock."""
     watcher = peer.connect("w")
     watcher.subscribe(peer.topic, qos=2)
@@ -151,7 +151,7 @@ def test_a_311_client_over_the_receive_maximum_is_only_paused(peer: Peer, qos: i
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_a_message_too_large_for_one_client_is_dropped_for_it_alone(peer: Peer, qos: int) -> None:
+def test_oversized_message_is_dropped_only_for_the_client_with_the_size_limit(peer: Peer, qos: int) -> None:
     """The message is treated as sent, and the queue continues [MQTT-3.1.2-24], [MQTT-3.1.2-25]."""
     small = peer.connect("small", maximum_packet_size=200, receive_maximum=1)
     large = peer.connect("large")
@@ -219,7 +219,7 @@ def test_oversized_connect_is_refused_without_waiting_for_its_body(peer: Peer) -
 
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 3})
-def test_a_full_queue_drops_the_oldest(peer: Peer) -> None:
+def test_full_queue_drops_the_oldest_message(peer: Peer) -> None:
     """This is the default policy of a non-persistent session; the newest three messages remain."""
     client = peer.connect("s", receive_maximum=1)
     client.subscribe(peer.topic, qos=1)
@@ -281,7 +281,7 @@ def publish_numbers(peer: Peer, count: int) -> None:
             publisher.recv_many("PUBACK", 100)
 
 
-def test_a_persistent_session_has_no_count_limit(peer: Peer) -> None:
+def test_persistent_session_has_no_limit_on_the_number_of_queued_messages(peer: Peer) -> None:
     """The queue is on disk: 1,500 messages wait in order while the client is offline."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(peer.topic, qos=1)

@@ -72,7 +72,7 @@ def test_topic_aliases_end_with_the_connection(peer: Peer) -> None:
     back.expect_closed(0x82)
 
 
-def test_the_broker_assigns_aliases_when_the_client_offers_them(peer: Peer) -> None:
+def test_broker_assigns_topic_aliases_if_the_client_accepts_them(peer: Peer) -> None:
     """An alias is sent with its topic first, then replaces it; it never exceeds the client's maximum
     [MQTT-3.1.2-26].
     """
@@ -93,7 +93,7 @@ def test_the_broker_assigns_aliases_when_the_client_offers_them(peer: Peer) -> N
     assert short >= 4
 
 
-def test_no_alias_is_sent_to_a_client_that_offers_none(peer: Peer) -> None:
+def test_no_topic_alias_is_sent_to_a_client_that_accepts_none(peer: Peer) -> None:
     """The CONNECT's Topic Alias Maximum is absent or 0 [MQTT-3.1.2-27]."""
     for maximum in (None, 0):
         client = peer.connect(f"s{maximum}", topic_alias_maximum=maximum)
@@ -152,7 +152,7 @@ def test_properties_are_passed_on_unaltered(peer: Peer, way: str) -> None:
     client.take(payload=b"\xff\x00", qos=2, props=FORWARDED)
 
 
-def test_properties_do_not_reach_a_311_client(peer: Peer) -> None:
+def test_properties_are_not_sent_to_an_mqtt_311_client(peer: Peer) -> None:
     """A 3.1.1 client's own messages reach a 5.0 client without properties."""
     old, new = peer.connect("old", version=4), peer.connect("new")
     for client in (old, new):

@@ -170,7 +170,7 @@ def test_qos_2_of_all_priorities_is_delivered_once_after_a_restart(peer: Peer) -
 
 
 @pytest.mark.settings(TABLE)
-def test_qos_0_flows_past_a_full_window(peer: Peer) -> None:
+def test_qos_0_is_delivered_while_the_inflight_window_is_full(peer: Peer) -> None:
     client, _ = blocked(peer, False)
     fill(peer, "high", 2)
     publisher = peer.connect("p0")

@@ -8,7 +8,7 @@ YEAR = 365 * 86_400
 
 
 @pytest.mark.parametrize("version", [3, 4, 5])
-def test_a_second_connect_takes_over(peer: Peer, version: int) -> None:
+def test_second_connection_with_the_same_client_id_takes_over_the_session(peer: Peer, version: int) -> None:
     """The old connection is closed, with a DISCONNECT 0x8E for 5.0 [MQTT-3.1.4-3]."""
     old = peer.connect("same", version=version)
     new = peer.connect("same", version=version)
@@ -71,7 +71,7 @@ def test_session_present_is_set_only_if_a_session_exists(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize("expiry", [None, 0])
-def test_a_session_without_expiry_ends_at_the_close(peer: Peer, expiry: int | None) -> None:
+def test_session_without_expiry_ends_when_the_connection_closes(peer: Peer, expiry: int | None) -> None:
     """The Session Expiry Interval is absent or 0 [MQTT-3.1.2.11.2]."""
     client = peer.connect("s", clean=False, expiry=expiry)
     client.subscribe(peer.topic, qos=1)
@@ -80,7 +80,7 @@ def test_a_session_without_expiry_ends_at_the_close(peer: Peer, expiry: int | No
     assert not peer.connect("s", clean=False, expiry=expiry).connack.session_present
 
 
-def test_a_311_clean_session_ends_at_the_close(peer: Peer) -> None:
+def test_mqtt_311_clean_session_ends_when_the_connection_closes(peer: Peer) -> None:
     """Clean Session 1 discards the session and 0 keeps it: [MQTT-3.1.2-6] of 3.1.1."""
     for clean, present in ((True, False), (False, True)):
         name = f"s{clean}"
@@ -144,7 +144,7 @@ def test_session_expiry_keeps_counting_across_a_restart(peer: Peer) -> None:
     assert peer.connect("long", clean=False).connack.session_present
 
 
-def test_a_session_that_was_connected_at_the_crash_expires_after_it(peer: Peer) -> None:
+def test_expiry_of_a_connected_session_starts_at_a_broker_crash(peer: Peer) -> None:
     """A crash counts as closing the connection, so the expiry interval starts then [MQTT-4.1.0-2]."""
     peer.connect("short", expiry=1)
     peer.connect("long", expiry=100)
@@ -179,7 +179,7 @@ def test_session_is_resumed_with_another_protocol_version(peer: Peer, before: in
     second.take(topic=f"{peer.topic}/b", payload=b"live")
 
 
-def test_a_clean_session_between_two_persistent_ones_leaves_nothing(peer: Peer) -> None:
+def test_clean_session_between_two_persistent_ones_discards_all_session_state(peer: Peer) -> None:
     """No queued or inflight messages remain, and packet ids start at 1 again [MQTT-3.1.2-4]."""
     publisher = peer.connect("p")
     first = peer.connect("s", expiry=1000, receive_maximum=2)
@@ -291,7 +291,7 @@ def test_mqtt_31_connack_has_no_session_present_flag(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.session_expiry_interval": 1})
-def test_311_sessions_expire_by_the_setting(peer: Peer) -> None:
+def test_mqtt_311_sessions_expire_after_the_configured_interval(peer: Peer) -> None:
     """MQTT 3.1.1 has no session expiry, so the broker's setting ends abandoned sessions."""
     client = peer.connect("s", version=4, clean=False)
     client.subscribe(peer.topic, qos=1)
@@ -308,7 +308,7 @@ def test_capped_session_expiry_is_announced_in_connack(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"min_session_expiry": "*-collector-?=600"})
-def test_min_session_expiry_gives_a_collector_a_session(peer: Peer) -> None:
+def test_min_session_expiry_overrides_a_shorter_expiry_of_a_collector(peer: Peer) -> None:
     """The override applies to resuming clients, is announced in CONNACK, and outlasts a DISCONNECT with expiry 0."""
     got = peer.connect("collector-1", clean=False, expiry=None)
     assert got.connack.props["session_expiry_interval"] == 600
@@ -337,7 +337,7 @@ def test_min_session_expiry_does_not_affect_other_clients(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.session_expiry_interval": 1, "min_session_expiry": "*-collector-?=600"})
-def test_min_session_expiry_holds_for_311(peer: Peer) -> None:
+def test_min_session_expiry_applies_to_mqtt_311_clients(peer: Peer) -> None:
     """A 3.1.1 collector outlives the general expiry of 3.1.1 sessions."""
     client = peer.connect("collector-1", version=4, clean=False)
     client.subscribe(peer.topic, qos=1)

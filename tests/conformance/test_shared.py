@@ -101,7 +101,7 @@ def test_disconnect_keeps_an_inflight_message_with_its_member(peer: Peer) -> Non
     back.expect("PUBLISH", payload=b"x", pid=pid, dup=True)
 
 
-def test_a_takeover_keeps_the_delivery_with_its_member(peer: Peer) -> None:
+def test_inflight_message_stays_with_its_group_member_after_a_takeover(peer: Peer) -> None:
     """The session continues on the new connection."""
     first = member(peer, "a")
     peer.connect("p").put(peer.topic, b"x")
@@ -139,7 +139,7 @@ def test_inflight_qos_2_of_an_ended_session_is_not_redelivered(peer: Peer) -> No
 
 
 @pytest.mark.parametrize(("qos", "answer"), [(1, "PUBACK"), (2, "PUBREC")])
-def test_a_refused_message_is_discarded(peer: Peer, qos: int, answer: str) -> None:
+def test_message_rejected_by_a_group_member_is_discarded(peer: Peer, qos: int, answer: str) -> None:
     """After a reason code of 0x80 or more, the message is not sent to any member again [MQTT-4.8.2-6]."""
     first = member(peer, "a", qos=qos)
     peer.connect("p").put(peer.topic, b"x", qos=qos)

@@ -139,7 +139,7 @@ def test_ndeath_timestamp_can_be_set_to_its_publish_time(peer: Peer) -> None:
     assert got.payload.startswith(b"\x08" + varint(received))
 
 
-def test_the_latest_births_are_retained_as_certificates(peer: Peer) -> None:
+def test_latest_births_are_retained_on_the_sparkplug_certificates_topics(peer: Peer) -> None:
     edge = node(peer)
     edge.put(topic(peer, "NBIRTH"), nbirth(0, 0, T + 5), 1)
     edge.put(topic(peer, "DBIRTH", "d"), payload(metric("x", 1), time=T + 6, seq=1), 1)

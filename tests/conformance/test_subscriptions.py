@@ -114,7 +114,7 @@ def test_subscription_identifiers_survive_queueing_and_a_restart(peer: Peer) -> 
     assert back.take(payload=b"after").props["subscription_identifier"] == [7]
 
 
-def test_retained_messages_carry_the_identifier(peer: Peer) -> None:
+def test_retained_messages_carry_the_subscription_identifier(peer: Peer) -> None:
     """A retained message carries the identifier of the subscription that requested it [MQTT-3.3.4-3]."""
     peer.connect("p").put(peer.topic, b"kept", retain=True)
     client = peer.connect("s")
@@ -399,7 +399,7 @@ def test_message_expiry_of_zero_is_never_queued(peer: Peer) -> None:
 
 
 @pytest.mark.settings({"mqtt.message_expiry_interval": 1})
-def test_messages_without_expiry_get_the_default(peer: Peer) -> None:
+def test_messages_without_expiry_get_the_default_expiry_interval(peer: Peer) -> None:
     """mqtt.message_expiry_interval applies unless the message has its own expiry."""
     client = peer.connect("s", expiry=100)
     client.subscribe(peer.topic, qos=1)

@@ -127,7 +127,9 @@ def test_wall_clock_jump_at_run_time_does_not_affect_expiry(peer: Peer, machine:
 @pytest.mark.parametrize("jump", [0, *JUMPS])
 @pytest.mark.parametrize("away", [50, 95, 101, 500])
 @pytest.mark.parametrize("synced", [False, True])
-def test_within_a_boot_expiry_is_exact(peer: Peer, machine: Machine, jump: int, away: int, synced: bool) -> None:
+def test_expiry_counts_the_exact_downtime_if_there_was_no_reboot(
+    peer: Peer, machine: Machine, jump: int, away: int, synced: bool
+) -> None:
     """Within one boot the exact downtime counts, whatever the wall clock says."""
     queue(peer, machine, 100)
     machine.synced = synced
@@ -148,7 +150,7 @@ def test_expiry_time_accumulates_over_many_restarts(peer: Peer, machine: Machine
 
 
 @pytest.mark.parametrize("away", [100, 3500, 3700, 20 * 86_400])
-def test_downtime_counts_with_synchronised_clocks(peer: Peer, machine: Machine, away: int) -> None:
+def test_downtime_counts_toward_expiry_if_the_clock_is_synchronised(peer: Peer, machine: Machine, away: int) -> None:
     queue(peer, machine, 3600)
     machine.restart(away * SECOND, machine=True)
     machine.pass_time(500)
@@ -178,7 +180,7 @@ def test_downtime_is_not_counted_if_the_clock_went_back(peer: Peer, machine: Mac
     check(peer, 3000)
 
 
-def test_power_cut_loses_only_the_time_since_the_last_saved_timestamp(peer: Peer, machine: Machine) -> None:
+def test_after_a_power_cut_expiry_resumes_from_the_last_saved_timestamp(peer: Peer, machine: Machine) -> None:
     queue(peer, machine, 3600)
     machine.synced = False
     machine.pass_time(1000 * SECOND)

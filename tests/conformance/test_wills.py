@@ -40,7 +40,7 @@ def test_a_normal_disconnect_drops_the_will(peer: Peer, version: int) -> None:
 
 
 @pytest.mark.parametrize("reason", [0x04, 0x80, 0x81, 0x93])
-def test_a_disconnect_with_another_reason_sends_the_will(peer: Peer, reason: int) -> None:
+def test_disconnect_with_a_nonzero_reason_code_sends_the_will(peer: Peer, reason: int) -> None:
     """Reason 0x04 requests the will, and only 0x00 discards it [MQTT-3.14.4-3], [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     mortal(peer).disconnect(reason)
@@ -56,7 +56,7 @@ def test_a_protocol_error_sends_the_will(peer: Peer) -> None:
     watcher.take(payload=b"gone")
 
 
-def test_a_will_is_retained_and_expires_as_asked(peer: Peer) -> None:
+def test_will_honours_its_retain_flag_and_message_expiry(peer: Peer) -> None:
     """The will's retain flag applies [MQTT-3.1.2-15], [MQTT-3.1.2-16], and its properties are forwarded (section
     3.1.3.2).
     """
@@ -148,7 +148,7 @@ def test_a_clean_start_sends_a_delayed_will_at_once(peer: Peer, connected: bool)
     watcher.expect_nothing()
 
 
-def test_the_new_connection_has_its_own_will(peer: Peer) -> None:
+def test_new_connection_replaces_the_will_of_the_old_connection(peer: Peer) -> None:
     """The old connection's will is replaced, even if the new one has none [MQTT-3.1.2-10]."""
     watcher = watch(peer)
     mortal(peer, clean=False, expiry=100).disconnect()

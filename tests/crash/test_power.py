@@ -77,7 +77,7 @@ def test_acknowledged_messages_survive_power_cuts(shim: Path, tmp_path: Path) ->
             pytest.fail(f"seed {SEED}, cut {turn} ({mode}) behind record {upto} of {len(records)}: {error}")
 
 
-def test_a_power_cut_keeps_the_sparkplug_data_that_a_pingresp_has_confirmed(shim: Path, tmp_path: Path) -> None:
+def test_sparkplug_data_confirmed_by_a_pingresp_survives_a_power_cut(shim: Path, tmp_path: Path) -> None:
     """The collector is connected, so the writes are deferred; it acknowledges nothing."""
     log = tmp_path / "shim.log"
     env = shim_env(tmp_path / "data", log=log, sync_delay_ms=3)

@@ -133,7 +133,7 @@ def again(told: Observations) -> Observations:
         (lambda told: flagged(told, 0, 1, NBIRTH), "a rebirth"),
     ],
 )
-def test_each_fault_is_found(change: Callable[[Observations], Observations], line: str) -> None:
+def test_verdict_detects_each_injected_fault(change: Callable[[Observations], Observations], line: str) -> None:
     assert any(line in what for what in broken(change(told()))), broken(change(told()))
 
 

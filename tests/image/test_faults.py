@@ -127,13 +127,13 @@ def test_gateway_recovers_from_each_fault(box: Box) -> None:
     box.ok(FAULTS + "restart kill freeze full remount")
 
 
-def test_a_clock_that_falls_behind_the_build_is_advanced(box: Box, built: Built) -> None:
+def test_clock_earlier_than_the_image_build_time_is_advanced(box: Box, built: Built) -> None:
     """Simulates a driver that loads late and reads a hardware clock without a battery."""
     box.ok("date -s 2010-01-01; systemctl restart forebay-time.service")
     box.ok(f"until [ $(date +%s) -ge {built.manifest['epoch']} ]; do sleep 1; done", HELD_S)
 
 
-def test_a_time_server_that_has_lost_its_clock_is_not_trusted(box: Box, built: Built) -> None:
+def test_time_server_with_a_time_before_the_image_build_is_not_trusted(box: Box, built: Built) -> None:
     with time_server(built.manifest["epoch"] - TEN_YEARS_S):
         box.ok("until chronyc waitsync 1 1; do chronyc burst 4/4; sleep 10; done; sleep 12")
     assert int(box.ok("date +%s")) < built.manifest["epoch"]

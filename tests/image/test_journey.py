@@ -114,7 +114,7 @@ def collected(plant: Plant) -> list[str]:
     return [json.loads(line)["payload"] for line in lines if line.endswith("\n")]
 
 
-def test_five_commands_from_a_flashed_card_to_collected_data(plant: Plant, built: Built) -> None:
+def test_five_commands_set_up_a_flashed_gateway_and_collect_data(plant: Plant, built: Built) -> None:
     (plant.laptop.folder / "card.toml").write_text(f'[network]\naddress = "{GUEST}/24"\n')
     console = flash_and_log_in(plant, plant.first, built.image, "--card card.toml --hostname line-4", "line-4")
     assert fingerprint_on(console).encode() in plant.first.read("forebay-fingerprint.txt")
@@ -133,7 +133,7 @@ def test_five_commands_from_a_flashed_card_to_collected_data(plant: Plant, built
     assert collected(plant) == ["21.5"]
 
 
-def test_the_setup_code_is_used_up_and_ssh_is_off(plant: Plant) -> None:
+def test_setup_code_is_invalid_after_setup_and_ssh_is_off(plant: Plant) -> None:
     code = setup_code_on(plant.first.said())
     with Wire.connect(plant.first.ports[1883], "late", 5, username="setup", password=code, timeout=120, code=0x86):
         pass
@@ -185,7 +185,7 @@ def test_update_is_installed_and_confirmed(plant: Plant) -> None:
     plant.publish(20)
 
 
-def test_a_backup_turns_a_fresh_disk_into_the_old_gateway(plant: Plant, built: Built) -> None:
+def test_backup_restores_the_gateway_onto_a_freshly_flashed_disk(plant: Plant, built: Built) -> None:
     plant.cli("backup line-4.backup")
     plant.first.kill()
     flash_and_log_in(plant, plant.spare, built.image, "", "spare")

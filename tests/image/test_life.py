@@ -70,7 +70,7 @@ def test_image_size_is_within_the_limit(built: Built) -> None:
     assert max(built.image.stat().st_size, built.image.with_suffix(".xz").stat().st_size) <= 250_000_000
 
 
-def test_first_boot_applies_the_card(gateway: Machine) -> None:
+def test_first_boot_applies_the_settings_on_the_card(gateway: Machine) -> None:
     allow_ssh(gateway)
     gateway.write("forebay.toml", f"{CARD}# an earlier version\n".encode() * 20)
     gateway.write("forebay.toml", CARD.encode())
@@ -106,7 +106,7 @@ def test_card_passwords_are_wiped_and_errors_reported(gateway: Machine) -> None:
         assert left_at == -1
 
 
-def test_ssh_is_on_with_a_key_on_the_card(gateway: Machine) -> None:
+def test_ssh_is_enabled_if_the_card_has_a_public_key(gateway: Machine) -> None:
     assert ssh(gateway, "hostname") == "line-4\n"
 
 
@@ -182,7 +182,7 @@ def test_factory_reset_erases_data_and_reapplies_the_card(gateway: Machine) -> N
     shut_down(gateway, since)
 
 
-def test_gateway_starts_without_storing_if_the_data_partition_is_lost(gateway: Machine) -> None:
+def test_gateway_starts_without_persistence_if_the_data_partition_is_lost(gateway: Machine) -> None:
     """The inode table is overwritten, so nothing mounts and the temporary data is gone after the next boot."""
     offset = gateway.offset("data")
     with open(gateway.disk, "r+b") as disk:

@@ -105,7 +105,7 @@ def test_initrd_has_all_drivers_for_the_disk(pi: Pi, model: Model, devices: dict
 
 
 @pytest.mark.parametrize("model", [model for model in MODELS if model.chip != "bcm2837"], ids=lambda m: str(m.tree))
-def test_root_has_the_network_and_power_button_drivers(pi: Pi, model: Model) -> None:
+def test_root_file_system_has_the_network_and_power_button_drivers(pi: Pi, model: Model) -> None:
     tree = device_tree.read((pi.boot / "a" / model.tree).read_bytes())
     used = [node for node in tree.all() if set(LATER) & set(node.compatible) and node.is_used]
     assert any(node.name.startswith("ethernet") for node in used)
@@ -124,7 +124,7 @@ def require_drivers(pi: Pi, tree: device_tree.Node, used: list[device_tree.Node]
 
 
 @pytest.mark.skipif(IMAGE != "rpi5", reason="only the Pi 5 has this overlay")
-def test_the_overlay_turns_the_c0_tree_into_the_kernels_d0_tree(pi: Pi, tmp_path: Path) -> None:
+def test_overlay_converts_the_bcm2712_c0_device_tree_to_the_d0_revision(pi: Pi, tmp_path: Path) -> None:
     slot, merged = pi.boot / "a", tmp_path / "merged.dtb"
     command = ["fdtoverlay", "-i", slot / "bcm2712-rpi-5-b.dtb", "-o", merged, slot / "overlays/bcm2712d0.dtbo"]
     subprocess.run(command, check=True)

@@ -150,7 +150,7 @@ def test_each_network_reaches_only_its_allowed_services(plant: Plant) -> None:
     assert [port for port in (22, 1883, 8443, 8883) if not is_refused(plant.gateway.ports[port])] == [22, 8443]
 
 
-def test_the_vlan_is_tagged(plant: Plant) -> None:
+def test_gateway_answers_only_on_its_configured_vlan_tag(plant: Plant) -> None:
     assert [vlan for vlan in (0, 20, 21) if plant.resolve(vlan)] == [20]
 
 
@@ -165,7 +165,7 @@ def test_clock_starts_at_the_build_time_and_ntp_is_served_once_it_is_set(plant: 
     assert "set by hand" in plant.cli("time show")
 
 
-def test_the_firewall_follows_the_listeners(plant: Plant) -> None:
+def test_firewall_rules_are_updated_when_a_listener_changes(plant: Plant) -> None:
     plant.cli("config set listen=0.0.0.0:1884")
     eventually(lambda: "dport 1884 accept" in ssh(plant.gateway, "nft list ruleset"))
     plant.publish(1883)
@@ -200,7 +200,7 @@ def test_the_power_button_shuts_down_cleanly(plant: Plant) -> None:
     assert "Power down" in said and "Failed" not in said, said
 
 
-def test_a_bad_card_changes_nothing_and_the_clock_does_not_go_back(plant: Plant) -> None:
+def test_invalid_card_file_changes_nothing_and_the_clock_does_not_go_back(plant: Plant) -> None:
     card = plant.gateway.read("forebay.toml")
     plant.gateway.write("forebay.toml", card.replace(b"198.51.100.5/24", b"192.0.2.6/24"))
     boot(plant.gateway)

@@ -69,7 +69,7 @@ def publish(gateway: Machine) -> None:
         wire.publish_done("line/1", b"1", qos=1)
 
 
-def test_the_root_is_on_the_scsi_controller(gateway: Machine, laptop: Laptop) -> None:
+def test_root_file_system_is_mounted_from_the_scsi_disk(gateway: Machine, laptop: Laptop) -> None:
     assert ssh(gateway, "findmnt -no SOURCE /data").startswith("/dev/sda")
     assert ssh(gateway, "cat /sys/block/sda/device/../../scsi_host/*/proc_name") == "vmw_pvscsi\n"
 
@@ -80,14 +80,14 @@ def test_dhcp_uses_the_mac_address_and_both_search_domains(gateway: Machine, lap
     assert "CLIENTID=01525400123456" in ssh(gateway, "cat /run/systemd/netif/leases/*")
 
 
-def test_the_cards_admin_logs_in_with_mosquittos_password_file(gateway: Machine, laptop: Laptop) -> None:
+def test_admin_from_the_card_can_log_in_with_a_mosquitto_password_file(gateway: Machine, laptop: Laptop) -> None:
     laptop.until(
         f"login 127.0.0.1:{gateway.ports[8443]} --name line --fingerprint {fingerprint_on(gateway.said())} "
         "--user admin --password-file pw"
     )
 
 
-def test_the_cause_is_named_while_the_broker_cannot_start(gateway: Machine, laptop: Laptop) -> None:
+def test_status_reports_the_cause_while_the_broker_cannot_start(gateway: Machine, laptop: Laptop) -> None:
     def is_named() -> bool:  # a retry may interrupt management
         status = laptop.attempt("--gateway line status")
         assert status.returncode == 3, status
@@ -99,7 +99,7 @@ def test_the_cause_is_named_while_the_broker_cannot_start(gateway: Machine, lapt
     wait_until(lambda: TOO_LARGE in ssh(gateway, "forebay service status && echo 'exit code 0'; [ $? = 3 ]"))
 
 
-def test_unsetting_the_key_starts_the_broker(gateway: Machine, laptop: Laptop) -> None:
+def test_broker_starts_once_the_failing_import_setting_is_unset(gateway: Machine, laptop: Laptop) -> None:
     laptop.until("--gateway line config unset import.mosquitto_db")
     assert faults(laptop) == ""
     publish(gateway)

@@ -86,7 +86,7 @@ def survives(data: bytes, parse: Callable[[bytes], object]) -> None:
 
 
 @pytest.mark.parametrize("version", [3, 4, 5, 6])
-def test_a_database_that_parses_can_be_copied(version: int) -> None:
+def test_a_mosquitto_database_that_parses_can_also_be_imported(version: int) -> None:
     settings = Settings()
 
     def load(data: bytes) -> None:

@@ -59,7 +59,7 @@ def run(seed: int, kind: str) -> Walk:
 
 @pytest.mark.timeout(60 + 30 * WALKS)
 @pytest.mark.parametrize("kind", list(KINDS))
-def test_nothing_acknowledged_is_lost(kind: str) -> None:
+def test_no_acknowledged_message_is_lost(kind: str) -> None:
     for seed in range(SEEDS * WALKS):
         run(seed, kind)
 

@@ -63,7 +63,7 @@ def test_retained_messages_wait_for_room_under_the_memory_limit():
     assert numbers(client) == list(range(20))
 
 
-def test_a_qos_2_id_is_released_when_its_record_is_corrupt_at_the_start():
+def test_qos_2_packet_id_is_released_if_its_record_is_corrupt_at_startup():
     b = broker()
     connect(b, "collector").subscribe("t", qos=2)
     connect(b, "p").put("t", b"0", 2)
@@ -128,7 +128,7 @@ def with_readable_gap():
     return b
 
 
-def test_a_recovered_range_is_not_queued_again_after_a_restart():
+def test_messages_recovered_from_a_log_gap_are_not_requeued_after_a_restart():
     b = with_readable_gap()
     b.advance(1000)
     b.crash()
@@ -136,7 +136,7 @@ def test_a_recovered_range_is_not_queued_again_after_a_restart():
     assert collect(b, "collector") == [0]
 
 
-def test_a_full_store_takes_no_recovered_copies_for_an_offline_session():
+def test_full_store_postpones_log_gap_recovery_for_an_offline_session():
     b = with_readable_gap()
     pretend_usage(b, b.limits.store_bytes_max)
     b.hold()

@@ -34,7 +34,7 @@ def naive_levels(wanted: list[str], levels: list[str]) -> bool:
 
 
 @given(filters(), TOPIC)
-def test_matches_agrees_with_the_specification(filter: str, topic: str) -> None:
+def test_topic_matching_agrees_with_the_specification(filter: str, topic: str) -> None:
     assert check_filter(filter, 0)
     assert matches(filter, topic) == naive(filter, topic)
 
@@ -70,7 +70,7 @@ def test_trie_finds_what_the_naive_matcher_finds(changes: list[tuple[bool, str, 
 
 
 @given(st.text(st.sampled_from("a/+#$\0"), max_size=8))
-def test_check_filter_agrees_with_the_specification(text: str) -> None:
+def test_filter_validation_agrees_with_the_specification(text: str) -> None:
     levels = text.split("/")
     good = (
         text != ""
@@ -83,7 +83,7 @@ def test_check_filter_agrees_with_the_specification(text: str) -> None:
 
 
 @given(st.text(st.sampled_from("ag+#$"), min_size=1, max_size=4), filters())
-def test_shared_filter_round_trip(group: str, filter: str) -> None:
+def test_shared_filter_splits_back_into_its_group_and_filter(group: str, filter: str) -> None:
     try:
         assert split_share(f"$share/{group}/{filter}") == (group, filter)
         assert "+" not in group

@@ -52,7 +52,9 @@ async def replace_address(folder: Path, topology: str, version: str, how: str) -
 @pytest.mark.parametrize("how", ["unreachable", "rule change", "restart"])
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
 @pytest.mark.parametrize("topology", ["two brokers", "two routes"])
-def test_a_removed_address_is_unsubscribed(tmp_path: Path, topology: str, version: str, how: str) -> None:
+def test_uplink_unsubscribes_at_an_address_removed_from_its_settings(
+    tmp_path: Path, topology: str, version: str, how: str
+) -> None:
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(replace_address(tmp_path, topology, version, how))
 
@@ -102,6 +104,6 @@ async def change_client_id(folder: Path, version: str, how: str) -> None:
     "how", ["connected", "offline", "offline, new password", "stopped", "stopped, new password", "stopped, shared"]
 )
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
-def test_a_former_client_id_is_unsubscribed(tmp_path: Path, version: str, how: str) -> None:
+def test_uplink_unsubscribes_the_session_of_its_previous_client_id(tmp_path: Path, version: str, how: str) -> None:
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(change_client_id(tmp_path, version, how))

@@ -38,13 +38,13 @@ def test_links_and_anchors_exist(page: Path) -> None:
 
 
 @each_page
-def test_named_paths_exist(page: Path) -> None:
+def test_paths_mentioned_in_the_docs_exist(page: Path) -> None:
     paths = re.findall(rf"(?<![\w/$.-])(?:docs|tests|{'|'.join(FOLDERS)})/[\w/.-]*", page.read_text())
     paths += [name.replace(".", "/") + ".py" for name in re.findall(r"-m (tests\.[\w.]+)", page.read_text())]
     assert [path for path in paths if not (REPO / path.rstrip(".")).exists()] == []
 
 
-def test_named_commands_and_options_exist() -> None:
+def test_commands_and_options_mentioned_in_the_docs_exist() -> None:
     root = get_command(app)
     for page in PAGES:
         for line in re.findall(r"(?m)(?:^ *|`)forebay ([a-z][^`\n]*)", page.read_text()):
@@ -61,7 +61,7 @@ def test_the_index_links_every_page() -> None:
     assert set(DOCS.rglob("*.md")) - {target for target, _ in links(index)} == {index}
 
 
-def test_pages_named_in_the_product_exist() -> None:
+def test_doc_pages_mentioned_in_the_product_code_exist() -> None:
     for folder in FOLDERS:
         for path in (REPO / folder).rglob("*"):
             if path.suffix in {".py", ".toml", ".html", ".txt", ".service", ".timer"} and path.is_file():

@@ -22,7 +22,7 @@ def imported(node: ast.AST, modules: dict[str, Path], with_types: bool) -> Itera
             yield from imported(child, modules, with_types)
 
 
-def test_no_run_time_import_cycle() -> None:
+def test_gateway_modules_have_no_run_time_import_cycle() -> None:
     modules = {
         ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
         for path in ROOT.glob("gateway/**/*.py")

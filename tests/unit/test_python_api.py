@@ -6,7 +6,7 @@ import re
 from tests.support.process.harness import REPO
 
 
-def test_the_page_lists_exactly_the_declared_names() -> None:
+def test_python_api_page_lists_exactly_the_exported_names() -> None:
     page = (REPO / "docs/reference/python-api.md").read_text()
     documented: dict[str, set[str]] = {}
     for module, names in re.findall(r"(?m)^\| `(\w+\.[\w.]+)` \|(.*?)\|", page):

@@ -14,16 +14,16 @@ HOST, STATE, BUDGET = (f"unit/sparkplug/test_{name}.py" for name in ("host", "st
 
 RULES: dict[str, list[tuple[str, str]]] = {
     "data before the birth waits for it, in its own session": [
-        (INGEST, "old_seq_sent_before_the_birth_as_by_mqtt_js_is_late"),
+        (INGEST, "old_seq_that_mqtt_js_resends_before_the_birth_is_marked_late"),
         (REBIRTHS, "no_rebirth_is_requested_if_the_birth_follows_the_data_shortly"),
         (REBIRTHS, "data_without_a_birth_triggers_rebirth_requests_with_backoff"),
         (SYSTEM, "alias_only_data_is_resolved_to_names_after_a_kill"),
-        (VIEW, "data_before_the_birth_waits_for_it"),
-        (VIEW, "data_of_the_last_session_that_comes_before_the_new_birth_is_history"),
+        (VIEW, "data_that_arrives_before_its_birth_is_buffered_until_the_birth"),
+        (VIEW, "data_of_the_previous_session_before_the_new_birth_counts_as_history"),
     ],
     "an old seq after NBIRTH is no gap but late": [
         (INGEST, "old_seq_after_a_new_birth_is_late_and_not_a_gap"),
-        (VIEW, "data_from_before_the_birth_is_history_with_its_old_names"),
+        (VIEW, "data_older_than_the_birth_is_history_and_uses_the_previous_names"),
         (SEQUENCE, "messages_from_before_the_birth_are_late_and_open_no_gap"),
     ],
     "the same seq and bytes at QoS 1 is dropped": [
@@ -35,7 +35,7 @@ RULES: dict[str, list[tuple[str, str]]] = {
     ],
     "the same seq with other bytes is a message of its own": [
         (INGEST, "same_seq_with_a_different_payload_is_not_a_duplicate"),
-        (INGEST, "same_bytes_in_order_are_not_a_duplicate"),
+        (INGEST, "identical_payload_with_the_expected_seq_is_not_a_duplicate"),
         (SEQUENCE, "same_seq_with_other_bytes_is_not_a_duplicate"),
     ],
     "a gap of more than 256 is told by time": [
@@ -44,7 +44,7 @@ RULES: dict[str, list[tuple[str, str]]] = {
         (SEQUENCE, "replay_from_256_messages_ago_is_detected_by_its_timestamp"),
     ],
     "an NDEATH of another bdSeq is ignored": [
-        (INGEST, "a_death_of_another_session_is_stale"),
+        (INGEST, "ndeath_from_an_earlier_session_is_reported_as_stale"),
         (REBIRTHS, "stale_death_triggers_no_rebirth_but_an_ambiguous_birth_does"),
         (VIEW, "ndeath_with_another_bdseq_is_ignored_if_data_follows"),
     ],
@@ -52,21 +52,21 @@ RULES: dict[str, list[tuple[str, str]]] = {
         (INGEST, "birth_with_the_bdseq_of_the_last_death_is_flagged_as_ambiguous"),
         (REBIRTHS, "ambiguous_birth_triggers_a_rebirth_request"),
         (VIEW, "birth_arriving_after_its_own_death_is_refused"),
-        (VIEW, "birth_with_a_dead_bdseq_is_accepted_after_a_rebirth_request"),
+        (VIEW, "birth_reusing_the_bdseq_of_an_ndeath_needs_a_rebirth_request_first"),
     ],
     "a replayed birth never takes the place of a newer one": [
-        (INGEST, "an_old_birth_never_takes_the_place_of_a_newer_one"),
+        (INGEST, "old_birth_never_replaces_a_newer_one"),
         (VIEW, "an_older_birth_never_replaces_a_newer_one"),
         (HOST, "retained_birth_is_refused"),
     ],
     "commands expire and are not replayed": [
         ("conformance/test_sparkplug.py", "expired_commands_are_not_delivered"),
-        (NODE, "retained_offline_and_misaddressed_commands_are_not_executed"),
+        (NODE, "command_is_refused_if_retained_misaddressed_or_received_offline"),
     ],
     "a stale STATE is told by its time, and contradicted by its host": [
         (HOST_STATE, "stale_state_from_before_a_crash_is_replaced"),
         (HOST_STATE, "clients_cannot_publish_the_state"),
-        (HOST, "false_offline_state_is_corrected"),
+        (HOST, "host_republishes_online_state_after_a_false_offline_state"),
         (STATE, "state_supersedes_a_previous_state_that_is_not_newer"),
         (NODE, "valid_offline_state_of_the_primary_host_ends_the_session"),
     ],
@@ -86,7 +86,7 @@ RULES: dict[str, list[tuple[str, str]]] = {
 
 
 @pytest.mark.parametrize("rule", RULES)
-def test_each_rule_has_its_tests(rule: str) -> None:
+def test_each_sparkplug_failure_case_maps_to_existing_tests(rule: str) -> None:
     for file, name in RULES[rule]:
         there = re.findall(r"^ *(?:async )?def (\w+)", (TESTS / file).read_text(), re.MULTILINE)
         assert f"test_{name}" in there, file

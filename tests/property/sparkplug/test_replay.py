@@ -214,7 +214,7 @@ class Walk:
 
 
 @pytest.mark.parametrize("live_first", [False, True])
-def test_every_value_arrives_and_the_host_ends_with_the_current_state(live_first: bool) -> None:
+def test_host_receives_every_value_and_ends_up_with_the_current_node_state(live_first: bool) -> None:
     for seed in range(WALKS):
         walk = Walk(seed, live_first)
         try:

@@ -30,7 +30,7 @@ def test_receivers_record_the_true_history(first):
 
 
 @pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS // 10, BATCH))
-def test_an_ordinary_plant_has_no_dead_letters(first):
+def test_plant_with_stable_aliases_and_clocks_has_no_dead_letters(first):
     for seed in range(first, min(first + BATCH, FIRST + SEEDS // 10)):
         try:
             World(seed, ordinary=True).run()
@@ -45,7 +45,7 @@ def test_retransmissions_from_before_a_restart_and_rebirth_resolve_aliases(seed)
 
 
 @pytest.mark.parametrize("seed", [147, 2744, 2902, 3918])
-def test_republish_does_not_trust_one_matching_seq(seed):
+def test_republisher_needs_more_than_one_matching_seq_to_trust_a_sequence(seed):
     World(seed).run()
 
 
@@ -53,7 +53,7 @@ def test_retransmission_survives_a_restart_alias_change_and_clock_steps():
     World(516).run()
 
 
-def test_a_loss_window_lasts_through_a_second_restart():
+def test_reported_loss_window_survives_a_second_restart():
     World(1995).run()
 
 

@@ -149,7 +149,7 @@ def test_every_datatype_is_generated() -> None:
 
 
 @given(PAYLOADS)
-def test_payload_round_trip(payload: Payload) -> None:
+def test_payload_is_unchanged_after_encoding_and_decoding(payload: Payload) -> None:
     raw = encode(payload)
     again = decode(raw)
     assert again == payload

@@ -142,7 +142,7 @@ def test_notice_is_sent_even_if_the_disk_with_the_webhook_files_has_failed(
     assert bool(notices[0]["login"]) == (failing != "url"), "a file that can be read counts as it is now"
 
 
-def test_delivery_resumes_after_an_exception(tmp_path: Path, forebay: Forebay) -> None:
+def test_alarm_delivery_resumes_after_an_exception(tmp_path: Path, forebay: Forebay) -> None:
     port, env = free_port(), DIRECT | running_first(tmp_path, FIRST_IMPORT_FAILS)
     settings = {"alarms.webhook": f"http://127.0.0.1:{port}/in"}
     with webhook(port) as notices, Broker(tmp_path / "data", settings, env=env) as broker:
@@ -151,7 +151,7 @@ def test_delivery_resumes_after_an_exception(tmp_path: Path, forebay: Forebay) -
     assert "Too many open files" in broker.log()
 
 
-def test_an_unusable_url_file_is_reported_before_a_notice_is_due(tmp_path: Path, forebay: Forebay) -> None:
+def test_unusable_webhook_url_file_is_reported_before_any_alarm_is_sent(tmp_path: Path, forebay: Forebay) -> None:
     port, file = free_port(), tmp_path / "url"
     with webhook(port) as notices, Broker(tmp_path / "data", {"alarms.webhook_file": file}, env=DIRECT) as broker:
         until(lambda: "the alarm webhook fails" in broker.log(), "no warning", PATIENCE_S)

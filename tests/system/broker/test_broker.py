@@ -78,7 +78,7 @@ def test_ready_line_names_listeners_and_build(broker: Broker) -> None:
     assert re.fullmatch(wanted, line)
 
 
-def test_every_listener_is_open_once_one_has_answered(tmp_path: Path) -> None:
+def test_all_listeners_are_open_once_the_first_one_responds(tmp_path: Path) -> None:
     """The harness relies on this. The delay stands for a process that is preempted between two listeners."""
     env, port = running_first(tmp_path, SLOW_LISTEN), free_port()
     with Broker(tmp_path / "data", env=env, arguments=["--listen", f"127.0.0.1:{port}"]):
@@ -248,7 +248,7 @@ def test_peer_that_stays_open_after_disconnect_is_closed(tmp_path: Path) -> None
             stays.expect(mqtt.DISCONNECT, code=0x8E)
 
 
-def test_a_peer_that_does_not_read_is_cut_off(tmp_path: Path) -> None:
+def test_peer_that_does_not_read_is_disconnected(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker, stuffed(broker):
         wait_until(lambda: sockets_of(broker) == 1, "others are still there")
         started = time.monotonic()
@@ -294,7 +294,7 @@ def test_sigterm_does_not_wait_forever_for_a_hanging_disk(tmp_path: Path) -> Non
         assert "the last commit not on disk" in broker.log()
 
 
-def test_a_second_signal_quits_at_once(tmp_path: Path) -> None:
+def test_a_second_signal_makes_the_broker_exit_at_once(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker, stuffed(broker):
         assert broker.process is not None
         broker.process.send_signal(signal.SIGINT)

@@ -96,7 +96,7 @@ def test_status_shows_delayed_messages(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not any(Path(path).exists() for path in FAKETIME_LIBRARIES), reason="libfaketime is not installed")
-def test_wall_clock_jump_does_not_move_due_times(tmp_path: Path) -> None:
+def test_wall_clock_jump_does_not_change_when_delayed_messages_are_due(tmp_path: Path) -> None:
     with Broker(tmp_path / "data", faketime="+0") as broker:
         with Wire.connect(broker.port, "s", 5) as client:
             client.subscribe("t", qos=1)

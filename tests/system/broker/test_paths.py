@@ -167,7 +167,7 @@ def test_flush_count_is_per_connection(broker: Broker, path: str, qos: int) -> N
 
 
 @pytest.mark.parametrize("count", [0, 1])
-def test_count_of_0_or_1_disables_buffering(tmp_path: Path, count: int) -> None:
+def test_message_count_of_0_or_1_disables_buffering(tmp_path: Path, count: int) -> None:
     counts = ("mqtt.buffered-msg-count", "mqtt.persistent-session.device.persisted-messages.buffered-msg-count")
     with Broker(tmp_path / "data", {**GATHER, **dict.fromkeys(counts, count)}) as started:
         giver = Giver(started)
@@ -178,7 +178,7 @@ def test_count_of_0_or_1_disables_buffering(tmp_path: Path, count: int) -> None:
 
 
 @pytest.mark.parametrize("flush", [True, False])
-def test_messages_of_one_iteration_share_a_write(tmp_path: Path, flush: bool) -> None:
+def test_messages_of_one_event_loop_iteration_share_a_socket_write(tmp_path: Path, flush: bool) -> None:
     """No message waits for a later iteration. ``flush`` disables batching on the third path."""
     settings = {
         "client_type": "app-*=application",
@@ -276,7 +276,7 @@ def test_full_inflight_window_flushes_the_buffer(tmp_path: Path, path: str) -> N
 
 @paths
 @levels
-def test_eviction_by_size_flushes_the_least_recent_and_logs_it(tmp_path: Path, path: str, qos: int) -> None:
+def test_full_session_cache_flushes_the_least_recent_session_and_logs_it(tmp_path: Path, path: str, qos: int) -> None:
     size = {"mqtt.buffered-delivery.session-cache-max-size": 2}
     with Broker(tmp_path / "data", {**GATHER, **size}) as started:
         giver = Giver(started)
@@ -350,7 +350,7 @@ def test_end_of_a_batch_flushes_regardless_of_the_message_count(broker: Broker) 
     assert numbers(came) == list(range(25))
 
 
-def test_backlog_beyond_one_batch_follows_at_once(tmp_path: Path) -> None:
+def test_backlog_larger_than_one_batch_is_sent_without_waiting(tmp_path: Path) -> None:
     """500 messages are sent in three batches, without waiting for acknowledgements or more traffic."""
     with Broker(tmp_path / "data", {"client_type": "app-*=application", "mqtt.max_inflight": 1000}) as started:
         taker, giver = Taker(started, APPLICATION, 1), Giver(started)

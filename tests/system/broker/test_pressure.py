@@ -17,7 +17,7 @@ def forebay(broker, *words):
     return subprocess.run(command, capture_output=True, text=True, env=broker.environment()).stdout
 
 
-def test_log_status_and_doctor_name_the_evicted_session_and_the_full_share(tmp_path):
+def test_log_status_and_doctor_report_eviction_and_a_full_retained_quota(tmp_path):
     with Broker(tmp_path / "data", {"store.max_bytes": "2MiB", "store.push_back_s": 0}) as broker:
         leave_behind(broker, name="laptop")
         with Wire.connect(broker.port, "plc", version=5) as plc:

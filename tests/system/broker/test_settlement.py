@@ -147,7 +147,7 @@ DIFFERENCES: Final = {
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 @pytest.mark.parametrize("outcome", [ack(), drop(), None], ids=["ack", "drop", "nothing"])
-async def test_ack_and_drop_both_acknowledge(
+async def test_ack_and_drop_outcomes_both_acknowledge_the_message(
     case: Case, qos: int, outcome: Outcome | None, caplog: pytest.LogCaptureFixture
 ) -> None:
     case.subscribe(qos=qos)
@@ -185,7 +185,7 @@ async def test_retry_without_a_retry_policy_is_redelivered_on_session_resume(
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_retry_with_max_attempts_publishes_a_copy_at_once(case: Case, qos: int) -> None:
+async def test_retry_with_max_attempts_republishes_the_message_at_once(case: Case, qos: int) -> None:
     case.subscribe(qos=qos, max_attempts=3)
     case.says = [retry()]
     async with case.running():
@@ -202,7 +202,7 @@ async def test_retry_with_max_attempts_publishes_a_copy_at_once(case: Case, qos:
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_retry_after_publishes_a_delayed_copy(case: Case, qos: int) -> None:
+async def test_retry_after_outcome_republishes_the_message_with_a_delay(case: Case, qos: int) -> None:
     """The copy is at the broker or in the journal before the original is acknowledged."""
     case.subscribe(qos=qos)
     case.says = [retry_after(1)]
@@ -223,7 +223,7 @@ async def test_retry_after_publishes_a_delayed_copy(case: Case, qos: int) -> Non
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-async def test_let_go_batch_is_not_acknowledged_and_is_redelivered_on_resume(
+async def test_batch_with_the_let_go_outcome_is_unacknowledged_and_redelivered(
     case: Case, qos: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     case.subscribe(qos=qos, batch=2)
@@ -241,7 +241,7 @@ async def test_let_go_batch_is_not_acknowledged_and_is_redelivered_on_resume(
         assert again == ([b"a", b"b"] if qos else [])
 
 
-async def test_each_message_of_a_batch_is_settled_by_its_own_outcome(case: Case) -> None:
+async def test_each_message_of_a_batch_is_handled_according_to_its_own_outcome(case: Case) -> None:
     case.subscribe(batch=4, max_attempts=2, dead_letter=f"{case.name}/dead")
     case.says = [ack(), drop(), let_go(), retry()]
     async with case.running():
@@ -258,7 +258,7 @@ async def test_each_message_of_a_batch_is_settled_by_its_own_outcome(case: Case)
 # The window
 
 
-async def test_unsettled_deliveries_fill_the_window_until_the_session_resumes(
+async def test_unacknowledged_deliveries_fill_the_window_until_the_session_resumes(
     case: Case, caplog: pytest.LogCaptureFixture
 ) -> None:
     case.consumer(receive_maximum=4)
@@ -308,7 +308,9 @@ async def test_acknowledgements_are_sent_in_the_order_of_receipt(case: Case) -> 
     ("said", "attempt"),
     [(None, 1), ("0", 1), ("1", 2), ("x", 1), ("-1", 1), ("", 1), ("18446744073709551616", 1)],
 )
-async def test_the_attempt_is_read_from_the_user_property(case: Case, said: str | None, attempt: int) -> None:
+async def test_attempt_number_is_read_from_the_retry_count_user_property(
+    case: Case, said: str | None, attempt: int
+) -> None:
     case.subscribe(max_attempts=3)
     case.says = [retry()]
     props = [] if said is None else [(mqtt.USER_PROPERTY, (RETRY_COUNT, said))]
@@ -354,7 +356,7 @@ async def test_retry_copy_goes_to_the_original_topic(case: Case) -> None:
         assert forwarded(case, "d3") == [*FULL, (mqtt.USER_PROPERTY, (RETRY_COUNT, "2"))]
 
 
-async def test_retry_copy_of_a_shared_topic_goes_to_the_original_topic(case: Case) -> None:
+async def test_retry_copy_from_a_shared_subscription_goes_to_the_original_topic(case: Case) -> None:
     case.subscribe(shared="workers", max_attempts=3)
     case.says = [retry()]
     async with case.running():
@@ -430,7 +432,7 @@ async def test_first_failure_is_dead_lettered_if_max_attempts_is_not_set(case: C
         assert [case.recorder.of(name)[0] for name in ("c1", "c2")] == [f"out PUBLISH {dead}"] * 2
 
 
-async def test_a_copy_reaches_every_subscription_whose_filter_matches(case: Case) -> None:
+async def test_retry_copy_reaches_every_subscription_whose_filter_matches(case: Case) -> None:
     case.subscribe(max_attempts=2)
     case.says = [retry()]
     with Wire.connect(case.broker.port, version=5) as reader:
@@ -461,7 +463,7 @@ async def started(case: Case, source: Source, declared: dict[str, Any]) -> None:
     await case.app.run()
 
 
-async def test_invalid_declarations_prevent_the_start(case: Case) -> None:
+async def test_invalid_handler_declarations_prevent_the_consumer_from_starting(case: Case) -> None:
     name = case.name
     wrong: list[tuple[dict[str, Any], Source, dict[str, Any], str]] = [
         ({}, MqttFilter(f"{name}/#"), {"max_attempts": 3}, "retries need a topic"),

@@ -28,7 +28,7 @@ def started(broker: Broker, path: Path) -> "subprocess.Popen[bytes]":
     return subprocess.Popen(line, cwd=path, env=broker.environment())
 
 
-async def test_the_first_example_archives_retries_and_dead_letters(tmp_path: Path) -> None:
+async def test_first_tutorial_example_handles_archiving_retries_and_dead_lettering(tmp_path: Path) -> None:
     code = EXAMPLES[0]
     assert len([line for line in code.splitlines() if line.strip()]) <= 15
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "pub", version=5) as wire:

@@ -153,7 +153,7 @@ async def undisturbed(broker: Server, path: Path, qos: int) -> int:
 
 
 @pytest.mark.parametrize("qos", [1, 2] if LONG else [1])
-async def test_nothing_is_lost_at_any_step(broker: Server, tmp_path: Path, qos: int) -> None:
+async def test_killing_the_consumer_at_any_step_loses_no_message(broker: Server, tmp_path: Path, qos: int) -> None:
     count = await undisturbed(broker, tmp_path, qos)
     kind = "forebay" if isinstance(broker, Broker) else "mosquitto"
     cases: list[tuple[int | str, bool, bool]] = [(step, True, False) for step in INSIDE[kind]]

@@ -145,7 +145,7 @@ def told(capsys: pytest.CaptureFixture[str], **figures: object) -> None:
 
 
 @pytest.mark.timeout(600 + 10 * SECONDS)
-def test_offline_collector_costs_at_most_four_times_the_payload(
+def test_writes_for_an_offline_collector_are_at_most_four_times_the_payload(
     disk: CountedDisk, broker: Broker, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before, commits = disk.written(), store(broker)["commits"]

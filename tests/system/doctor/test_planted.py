@@ -204,7 +204,7 @@ def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.name}-{case.code or 'right'}")
-def test_only_the_planted_misconfiguration_is_found(stage: Stage, case: Case) -> None:
+def test_doctor_finds_only_the_deliberate_misconfiguration(stage: Stage, case: Case) -> None:
     found = [finding for finding in findings(stage, case) if finding["severity"] != "note"]
     assert [finding["code"] for finding in found] == ([case.code] if case.code else [])
     if case.code:
@@ -213,7 +213,7 @@ def test_only_the_planted_misconfiguration_is_found(stage: Stage, case: Case) ->
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.name}-{case.code or 'right'}")
-def test_outage_losses_match_the_prediction(stage: Stage, case: Case) -> None:
+def test_outage_losses_match_the_prediction_of_doctor(stage: Stage, case: Case) -> None:
     assert case.name not in stage.faults, stage.faults[case.name]
     loses, got = losses(stage, case), stage.plants[case.name].collector.received
     away = set(range(AWAY.start, AWAY.start + case.count))
@@ -229,10 +229,10 @@ def test_outage_losses_match_the_prediction(stage: Stage, case: Case) -> None:
         assert set(DOWN) <= got.keys()
 
 
-def test_no_gateway_wide_finding_on_the_shared_gateway(stage: Stage) -> None:
+def test_doctor_has_no_gateway_wide_warning_or_error_on_the_shared_gateway(stage: Stage) -> None:
     general = [f for f in stage.reports["common"]["findings"] if not f["publisher"] and not f["collector"]]
     assert [f["code"] for f in general if f["severity"] != "note"] == []
 
 
-def test_message_loss_has_error_severity(stage: Stage) -> None:
+def test_doctor_reports_message_loss_with_error_severity(stage: Stage) -> None:
     assert stage.reports["common"]["counts"]["error"] > 10

@@ -175,7 +175,7 @@ class Nomad(threading.Thread):
 
 
 @pytest.mark.timeout(300 + 10 * MOVES)
-def test_application_resumes_after_changing_gateways(tmp_path: Path) -> None:
+def test_application_client_resumes_after_changing_gateways(tmp_path: Path) -> None:
     chance = random.Random(SEED)
     with cluster(tmp_path, 2) as site:
         with Nomad([gateway.port for gateway in site.gateways]) as nomad:

@@ -135,7 +135,7 @@ def test_only_unacknowledged_messages_are_redelivered(site: Site) -> None:
         assert numbers(wire.take(len(rest), WAIT_S)) == rest
 
 
-def test_unacknowledged_message_does_not_block_others(site: Site) -> None:
+def test_unacknowledged_message_does_not_block_other_clients(site: Site) -> None:
     with site.application("app-slow") as slow, site.application("app-1") as quick:
         site.publish(0, 50)
         first = slow.expect(mqtt.PUBLISH, WAIT_S)
@@ -191,7 +191,7 @@ def test_clean_start_discards_the_backlog(site: Site) -> None:
         assert numbers(wire.take(1, WAIT_S)) == [5]
 
 
-def test_messages_acknowledged_by_all_are_deleted(site: Site) -> None:
+def test_messages_acknowledged_by_all_clients_are_deleted(site: Site) -> None:
     if not site.rig.trims:
         pytest.skip(f"{site.kind} deletes by age and size alone")
     with site.application() as wire:

@@ -109,7 +109,7 @@ def denying(subject: str) -> str:
     return f"authorization {{ users: [{user}] }}\nno_auth_user: u"
 
 
-def test_nats_poison_of_each_kind_is_dead_lettered(server: NatsServer, tmp_path: Path) -> None:
+def test_each_kind_of_poison_message_on_nats_is_dead_lettered(server: NatsServer, tmp_path: Path) -> None:
     server.lines = "max_payload: 200000\n" + denying("FOREBAY.plant.secret")
     server.start()
     with gateway(tmp_path, nats_settings([server])) as site, site.application() as wire:
@@ -138,7 +138,7 @@ def test_nats_dead_letter_is_requeued_once_the_cause_is_gone(server: NatsServer,
         assert numbers(wire.take(2, WAIT_S)) == [1, 0]
 
 
-def test_nats_backlog_with_poison_survives_link_cuts(server: NatsServer, tmp_path: Path) -> None:
+def test_nats_backlog_with_poison_messages_survives_link_cuts(server: NatsServer, tmp_path: Path) -> None:
     chance = random.Random(3)
     poison = set(chance.sample(range(4999), 10))
     good = [n for n in range(5000) if n not in poison]
@@ -166,7 +166,7 @@ def test_nats_backlog_with_poison_survives_link_cuts(server: NatsServer, tmp_pat
             assert dead_topics(site, 10) == [f"plant/secret/{n}" for n in sorted(poison)]
 
 
-def test_nats_that_denies_everything_keeps_the_backlog(server: NatsServer, tmp_path: Path) -> None:
+def test_backlog_is_kept_while_nats_denies_every_publish(server: NatsServer, tmp_path: Path) -> None:
     server.lines = denying("FOREBAY.>")
     server.start()
     with gateway(tmp_path, nats_settings([server])) as site, site.application() as wire:
@@ -180,7 +180,9 @@ def test_nats_that_denies_everything_keeps_the_backlog(server: NatsServer, tmp_p
         assert site.engine()["dead_letters"] == 0
 
 
-def test_nats_limits_that_delete_are_removed_and_others_reported(server: NatsServer, tmp_path: Path) -> None:
+def test_nats_stream_limits_that_delete_data_are_removed_and_others_reported(
+    server: NatsServer, tmp_path: Path
+) -> None:
     server.start()
     limits = {"max_age": 10**9, "max_msgs_per_subject": 1, "consumer_limits": {"inactive_threshold": 10**9}}
     stream(server, max_msg_size=5000, deny_purge=True, **limits)
@@ -216,7 +218,9 @@ def test_nats_is_trimmed_while_an_application_is_offline_and_purges_are_counted(
             assert numbers(alarms.take(1, WAIT_S)) == [2]
 
 
-def test_nats_keeps_messages_for_an_application_whose_consumer_is_refused(server: NatsServer, tmp_path: Path) -> None:
+def test_messages_are_kept_for_a_client_whose_nats_consumer_cannot_be_created(
+    server: NatsServer, tmp_path: Path
+) -> None:
     server.start()
     stream(server, max_consumers=2)
     foreign = {"durable_name": "x", "filter_subject": "FOREBAY.x"}
@@ -289,7 +293,7 @@ def offsets(kafka: Kafka, topic: str) -> tuple[int, int]:
     return asyncio.run(run())
 
 
-def test_kafka_reads_each_codec_and_trims(kafka: Kafka, tmp_path: Path) -> None:
+def test_kafka_topics_with_each_compression_codec_are_read_and_trimmed(kafka: Kafka, tmp_path: Path) -> None:
     codecs = ("gzip", "snappy", "lz4", "zstd")
     for codec in codecs:
         create(kafka, f"codec.tbmq.msg.app.app{codec}", {"compression.type": codec})
@@ -306,7 +310,7 @@ def test_kafka_reads_each_codec_and_trims(kafka: Kafka, tmp_path: Path) -> None:
         assert site.engine()["log"]["fallen_off"] == 0
 
 
-def test_kafka_topic_limits_are_reported_and_poison_is_dead_lettered(kafka: Kafka, tmp_path: Path) -> None:
+def test_kafka_topic_limits_are_reported_and_poison_messages_dead_lettered(kafka: Kafka, tmp_path: Path) -> None:
     create(kafka, "limit.tbmq.msg.app.app1", {"max.message.bytes": "5000", "retention.ms": "3600000"})
     with gateway(tmp_path, kafka_settings(kafka, "limit.")) as site:
         with site.application("app1") as wire, site.application("app2") as other:
@@ -367,7 +371,7 @@ def test_kafka_retention_losses_are_counted_while_the_application_is_offline(kaf
         assert site.gateway.log().count("fell off") == 1
 
 
-def test_kafka_skips_the_backlog_of_an_ended_session_whose_topic_remains(kafka: Kafka, tmp_path: Path) -> None:
+def test_backlog_of_an_ended_session_is_skipped_if_its_kafka_topic_remains(kafka: Kafka, tmp_path: Path) -> None:
     with gateway(tmp_path, kafka_settings(kafka, "ended.")) as site:
         site.application("app1").close()
         site.publish(0, 10)

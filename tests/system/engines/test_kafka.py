@@ -80,7 +80,7 @@ async def test_appended_records_are_read_once_and_in_order(engine: KafkaEngine) 
     await cursor.close()
 
 
-async def test_record_round_trip(engine: KafkaEngine) -> None:
+async def test_record_is_read_back_unchanged(engine: KafkaEngine) -> None:
     sent = [
         Record("a/ä", b"", 0, True, b"\x26\0\x01k\0\x01v", 0),
         Record("a/b", bytes(range(256)), 1, False, b"", 1_800_000_000_123),
@@ -151,7 +151,7 @@ async def test_retried_record_is_stored_once(engine: KafkaEngine) -> None:
     await cursor.close()
 
 
-async def test_foreign_records_are_skipped(engine: KafkaEngine, kafka: Kafka) -> None:
+async def test_records_from_other_producers_are_skipped(engine: KafkaEngine, kafka: Kafka) -> None:
     cursor = await engine.open("app", ["#"], False, False)
     await append(engine, 1, records(0, 1))
     async with AIOKafkaProducer(bootstrap_servers=kafka.address) as other:

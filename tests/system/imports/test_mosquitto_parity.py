@@ -121,7 +121,7 @@ def test_imported_limits_match_mosquitto_with_the_suggested_settings(
 
 
 @pytest.mark.parametrize(("anonymous", "outcome"), [("", "identical"), (OPEN, "restored")])
-def test_imported_websocket_by_host_name_admits_no_more_than_mosquitto(
+def test_imported_websocket_bound_to_a_host_name_allows_no_more_than_mosquitto(
     tmp_path: Path, anonymous: str, outcome: str
 ) -> None:
     web = free_port()

@@ -96,7 +96,7 @@ def test_unchanged_clients_get_all_messages_after_the_migration(tmp_path: Path) 
             late.expect_nothing()
 
 
-def test_sessions_return_to_their_own_listeners(tmp_path: Path) -> None:
+def test_imported_sessions_resume_with_the_acl_of_their_own_listener(tmp_path: Path) -> None:
     local, plant, office = free_port(), free_port(), free_port()
     (tmp_path / "users").write_text(f"ann:{hashed('ann')}\n")
     conf = f"user root\nper_listener_settings true\npersistence true\npersistence_location {tmp_path}/\n"
@@ -131,7 +131,7 @@ def test_sessions_return_to_their_own_listeners(tmp_path: Path) -> None:
                 assert [packet["topic"] for packet in reader.take(2 * len(wanted))] == 2 * wanted
 
 
-def test_a_damaged_file_changes_nothing_and_a_bridge_keeps_its_queue(tmp_path: Path) -> None:
+def test_damaged_mosquitto_db_changes_nothing_and_a_bridge_keeps_its_queue(tmp_path: Path) -> None:
     port, path, past = free_port(), tmp_path / "mosquitto.db", 1_600_000_000
     path.write_bytes(sample())
     with Mosquitto(tmp_path / "remote") as remote, Wire.connect(remote.port, "cloud", timeout=60) as cloud:

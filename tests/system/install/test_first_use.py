@@ -10,7 +10,7 @@ from tests.support.process.cli_gateway import Installed
 from tests.support.process.harness import free_port
 
 
-def test_init_opens_the_network_to_its_user_only(tmp_path: Path) -> None:
+def test_init_opens_network_listeners_only_to_the_user_that_it_creates(tmp_path: Path) -> None:
     gateway = Installed(tmp_path / "gateway")
     ports = ("--port", str(gateway.port), "--tls-port", str(gateway.tls_port))
     told = json.loads(gateway.run("init", *ports, "--host", "gw.example", "--json"))
@@ -29,7 +29,7 @@ def test_init_opens_the_network_to_its_user_only(tmp_path: Path) -> None:
         assert "clients reject it at elsewhere.example" in other_name.stderr
 
 
-def test_a_failed_init_leaves_nothing(tmp_path: Path) -> None:
+def test_a_failed_init_leaves_no_files_behind(tmp_path: Path) -> None:
     gateway = Installed(tmp_path / "gateway")
     for wrong in (("--bind", "no such host!"), ("--user", "a:b"), ("--port", "8883")):
         assert gateway.call("init", *wrong).returncode == 2, wrong
@@ -68,7 +68,7 @@ def test_commands_find_the_running_gateway_from_any_folder(tmp_path: Path) -> No
     assert f"no settings file or running gateway was found: using {elsewhere}/var/passwd" in alone.stderr
 
 
-def test_a_second_broker_does_not_take_the_settings_of_the_first(tmp_path: Path) -> None:
+def test_a_second_broker_does_not_use_the_settings_of_the_first(tmp_path: Path) -> None:
     first, second = Installed(tmp_path / "first"), Installed(tmp_path / "second")
     first.init()
     second.port = free_port()

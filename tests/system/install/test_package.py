@@ -90,7 +90,7 @@ def machine(
         yield booted
 
 
-def test_package_installs_and_serves(machine: Machine, packages: tuple[Path, Path], port: int) -> None:
+def test_package_installs_and_its_service_runs(machine: Machine, packages: tuple[Path, Path], port: int) -> None:
     machine.run("dpkg", "-i", f"/root/{packages[0].name}", env=QUIET)
     assert machine.asks("systemctl", "is-active", "forebay.service") == "active"
     Wire.connect(port).close()

@@ -61,7 +61,7 @@ class Queue:
             assert [packet["payload"] for packet in wire.take(len(self._kept))] == self._kept
 
 
-def test_notifies_ready_and_stopping(tmp_path: Path, port: int) -> None:
+def test_broker_notifies_systemd_when_it_is_ready_and_when_it_stops(tmp_path: Path, port: int) -> None:
     with supervised(tmp_path, port) as unit:
         Wire.connect(port).close()
         assert unit.messages == ["READY=1", f"STATUS=listening on 127.0.0.1:{port}"]
@@ -70,7 +70,7 @@ def test_notifies_ready_and_stopping(tmp_path: Path, port: int) -> None:
         assert unit.endings == [0]
 
 
-def test_a_reload_is_announced_and_ends_with_ready(tmp_path: Path, port: int) -> None:
+def test_a_reload_is_reported_to_systemd_and_ends_with_ready(tmp_path: Path, port: int) -> None:
     config = tmp_path / "forebay.toml"
     config.write_text("")
     with supervised(tmp_path, port, "--config", str(config)) as unit:
@@ -100,7 +100,7 @@ def served(port: int) -> bool:
     return False
 
 
-def test_watchdog_kills_a_frozen_process_without_loss(tmp_path: Path, port: int, queue: Queue) -> None:
+def test_watchdog_kills_a_frozen_process_without_message_loss(tmp_path: Path, port: int, queue: Queue) -> None:
     with supervised(tmp_path, port, watchdog_s=WATCHDOG_S) as unit:
         queue.open()
         queue.publish(b"before")
@@ -217,7 +217,7 @@ def test_no_connection_is_refused_during_a_restart_or_crash(tmp_path: Path, port
         queue.check()
 
 
-def test_inherited_sockets_match_by_address_and_name(tmp_path: Path, port: int) -> None:
+def test_inherited_sockets_are_matched_to_listeners_by_address_and_name(tmp_path: Path, port: int) -> None:
     by_name, nobodys = free_port(), free_port()
     line = [sys.executable, "-m", "gateway", "run", "--listen", f"127.0.0.1:{port}", "--data-dir", str(tmp_path / "d")]
     handed = [(name, ("127.0.0.1", at)) for name, at in (("x", port), ("tcp", by_name), ("y", nobodys))]

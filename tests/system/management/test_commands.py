@@ -201,7 +201,7 @@ def test_the_support_bundle_and_the_audit_log_hold_no_secret(
         assert secret not in text
 
 
-def test_client_commands_work_without_linux(gateway: Managed, tmp_path: Path) -> None:
+def test_client_commands_work_without_linux_specific_features(gateway: Managed, tmp_path: Path) -> None:
     (tmp_path / "password").write_text(PASSWORD)
     (tmp_path / "card.toml").write_text('hostname = "line-4"\n')
     for line in (

@@ -11,7 +11,7 @@ SECRET = PASSWORD.encode()
 PUB = ("--gateway", "gw", "pub", "line/1", "21.5", "--user", "admin", "--password-file", "-")
 
 
-def test_port_comes_from_the_gateway_and_falls_back_to_the_saved_login(forebay: Forebay) -> None:
+def test_mqtt_port_is_fetched_from_the_gateway_or_else_from_the_saved_login(forebay: Forebay) -> None:
     with managed(with_root_service=False) as gateway:
         assert forebay(*gateway.login("gw", "--setup-code", gateway.code), stdin=SECRET).code == 0
         saved = logins.load("gw")

@@ -80,7 +80,7 @@ def is_complete(counts: list[int]) -> bool:
     return len(counts) > 25 and counts == list(range(counts[0], counts[-1] + 1))
 
 
-def test_a_paho_device_is_upgraded_and_then_survives_a_gateway_crash(
+def test_paho_device_gets_a_qos_upgrade_and_loses_no_data_in_a_gateway_crash(
     gateway: Managed, forebay: Forebay, port: int
 ) -> None:
     @contextlib.contextmanager
@@ -101,7 +101,7 @@ def test_a_paho_device_is_upgraded_and_then_survives_a_gateway_crash(
         assert is_complete(counts_around(port, crash()))
 
 
-def test_sparkplug_client_ignores_the_upgrade_and_falls_back_to_ingest(
+def test_sparkplug_client_ignores_a_qos_upgrade_and_the_gateway_stores_its_data(
     gateway: Managed, forebay: Forebay, port: int
 ) -> None:
     if why := peers.missing(peers.PEERS[3]):
@@ -119,7 +119,7 @@ def test_sparkplug_client_ignores_the_upgrade_and_falls_back_to_ingest(
         assert is_complete(counts_around(port, contextlib.nullcontext()))
 
 
-def test_the_profile_of_mqtt_spb_wrapper_predicts_its_probe_at_qos_1(
+def test_probe_of_mqtt_spb_wrapper_at_qos_1_matches_its_device_profile(
     gateway: Managed, forebay: Forebay, port: int
 ) -> None:
     if why := peers.missing(peers.PEERS[1]):

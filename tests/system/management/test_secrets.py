@@ -82,7 +82,7 @@ def bundle(unit: Supervised) -> dict[str, str]:
         return {name: archive.read(name).decode() for name in archive.namelist()}
 
 
-def test_no_secret_is_shown() -> None:
+def test_secrets_are_not_shown_in_responses_logs_or_support_bundles() -> None:
     with supervised() as unit:
         plant(unit)
         unit.restart()

@@ -47,7 +47,7 @@ def command(unit: Supervised, *words: str) -> subprocess.Popen[str]:
     )
 
 
-def test_an_admin_repairs_an_invalid_file_remotely(unit: Supervised) -> None:
+def test_an_admin_repairs_an_invalid_settings_file_remotely(unit: Supervised) -> None:
     by_hand(unit, {"alow_anonymous": False})
     unit.restart()
     assert "alow_anonymous = false: unknown key" in unit.status(503)
@@ -78,7 +78,7 @@ def test_broker_starts_once_the_startup_fault_is_gone(unit: Supervised) -> None:
     unit.status(200)
 
 
-def test_a_failed_change_is_undone_without_reopening_access(unit: Supervised) -> None:
+def test_undoing_a_failed_change_does_not_re_enable_anonymous_access(unit: Supervised) -> None:
     port = free_port()
     change = {"listen": [], "listeners.ws": [f"127.0.0.1:{port}"], "allow_anonymous": "false"}
     assert unit.call("POST", "/settings", {"set": change})[1]["later"] == ["listen", "listeners.ws"]
@@ -97,7 +97,7 @@ def test_a_failed_change_is_undone_without_reopening_access(unit: Supervised) ->
     assert unit.status(200)["settings_faults"] == []
 
 
-def test_management_keeps_its_port_and_its_certificate(unit: Supervised) -> None:
+def test_management_keeps_its_port_and_certificate_despite_bad_settings(unit: Supervised) -> None:
     by_hand(unit, {"listeners.ws": [f"0.0.0.0:{unit.https}"], "tls.cert": str(unit.config)})
     unit.restart()
     clash, certificate = (row["text"] for row in unit.status(200)["settings_faults"])
@@ -112,7 +112,7 @@ def fault_texts(unit: Supervised) -> str:
     return " ".join(row["text"] for row in unit.status(200)["settings_faults"])
 
 
-def test_management_stays_at_its_address_until_the_new_one_opens(unit: Supervised) -> None:
+def test_management_stays_at_its_old_address_until_the_new_address_opens(unit: Supervised) -> None:
     with socket.create_server(("127.0.0.1", 0)) as busy:
         port = busy.getsockname()[1]
         by_hand(unit, {"http.listen_tls": [f"127.0.0.1:{port}"]})
@@ -125,7 +125,7 @@ def test_management_stays_at_its_address_until_the_new_one_opens(unit: Supervise
     unit.service.wait_for(lambda: not served_https.fallback(settings), "an address that has worked would fall back")
 
 
-def test_closed_management_is_not_reopened_by_a_bad_address(tmp_path: Path) -> None:
+def test_disabled_management_listener_is_not_reopened_by_a_bad_address(tmp_path: Path) -> None:
     config, bad = tmp_path / "forebay.toml", Settings(http_listen_tls=[("192.0.2.1", 8443)])
     bad.sources = Sources(config)
     served_https.record(config, [("0.0.0.0", 8443), ("0.0.0.0", 1883)])
@@ -135,7 +135,7 @@ def test_closed_management_is_not_reopened_by_a_bad_address(tmp_path: Path) -> N
     assert served_https.fallback(bad) == []
 
 
-def test_management_keeps_its_admins_until_the_new_password_file_has_one(unit: Supervised) -> None:
+def test_old_admins_can_log_in_until_the_new_password_file_has_an_admin(unit: Supervised) -> None:
     other = Passwords(unit.data / "other")
     other.add("plc", b"secret")
     by_hand(unit, {"password_file": str(unit.data / "other")})
@@ -165,7 +165,7 @@ def test_local_command_reports_the_startup_fault_without_the_data_folder(unit: S
     unit.service.wait_for(is_named, "standby has no control socket")
 
 
-def test_a_restore_may_use_the_ports_that_the_gateway_still_holds(unit: Supervised) -> None:
+def test_a_restore_is_allowed_to_use_ports_that_the_running_gateway_holds(unit: Supervised) -> None:
     backup = unit.top / "backup"
     backups.create(load(Sources(unit.config), {}), backup, lambda done, total: None, pytest.fail)
     by_hand(unit, {"listen": [f"127.0.0.1:{free_port()}"], "http.listen_tls": [f"127.0.0.1:{free_port()}"]})
@@ -213,7 +213,7 @@ def test_twenty_concurrent_changes_are_saved_if_and_only_if_they_succeed(unit: S
     assert len(succeeded) == len(unit.call("GET", "/uplinks")[1]) == 17
 
 
-def test_settings_are_not_reverted_while_an_update_is_on_trial(tmp_path: Path) -> None:
+def test_settings_are_not_reverted_while_an_update_is_unconfirmed(tmp_path: Path) -> None:
     config, trial = tmp_path / "forebay.toml", tmp_path / TRIAL
     listen = f'listen = ["127.0.0.1:{free_port()}"]'
     config.write_text(f'{listen}\ndata_dir = "{tmp_path}/earlier"\n')
@@ -226,7 +226,7 @@ def test_settings_are_not_reverted_while_an_update_is_on_trial(tmp_path: Path) -
     assert "data_dir was undone" in last_good.fall_back(Sources(config), "a defect", [], tmp_path)
 
 
-async def test_the_retry_interval_starts_once_management_listens(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_standby_starts_its_retry_interval_once_management_is_listening(monkeypatch: pytest.MonkeyPatch) -> None:
     looks, port = [], free_port()
     monkeypatch.setattr(standby, "RETRY_S", 0.0)
     monkeypatch.setattr(standby, "LOOK_S", 0.0)

@@ -67,7 +67,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
         assert "Traceback" not in made.broker.log()
 
 
-def test_removed_user_is_disconnected_without_its_will(site: Site) -> None:
+def test_removed_user_is_disconnected_and_its_will_is_not_published(site: Site) -> None:
     site.start(plc="device", guest="none")
     reader = site.connect("reader")
     reader.subscribe("plant/#", qos=1)
@@ -79,7 +79,7 @@ def test_removed_user_is_disconnected_without_its_will(site: Site) -> None:
     assert site.received(reader) == []
 
 
-def test_removed_users_queue_waits_for_a_new_owner(site: Site) -> None:
+def test_queue_of_a_removed_user_is_kept_until_it_is_reassigned(site: Site) -> None:
     site.start(old="application", new="application")
     site.run("acl", "deny", "read", "plant/secret", "--role", "application")
     site.leave_session("historian", "old", "plant/#")
@@ -113,7 +113,7 @@ def test_only_the_owner_resumes_or_wipes_a_session(site: Site) -> None:
     site.connect("historian", clean=False, present=1)
 
 
-def test_device_reads_its_commands_and_gains_nothing_by_its_client_id(site: Site) -> None:
+def test_device_reads_its_commands_and_its_client_id_grants_no_permissions(site: Site) -> None:
     site.start(plc="device", historian="application")
     site.run("acl", "allow", "read", "command/serial-7/#", "--user", "plc")
     for client_id in ("serial-7", "other", "plant"):
@@ -174,7 +174,7 @@ def test_uplink_status_and_dead_letters_are_protected(site: Site) -> None:
     assert site.received(site.connect("$dead/up", "reader", clean=False), "dead/up/end") == ["dead/up/line/1"]
 
 
-def test_logins_are_logged_and_refusals_rate_limited(site: Site) -> None:
+def test_logins_are_logged_and_logging_of_refusals_is_rate_limited(site: Site) -> None:
     site.start("allow_anonymous = false", plc="device")
     site.connect("press", "plc", password="mistyped", code=4)
     for _ in range(100):

@@ -73,7 +73,7 @@ def test_each_realm_keeps_its_users_and_rules_across_a_restart(tmp_path: Path) -
                 assert dict(new.connack["props"])[mqtt.SERVER_KEEP_ALIVE] == 60
 
 
-def test_only_the_collector_can_claim_the_queue_of_its_client_id_pattern(tmp_path: Path) -> None:
+def test_only_the_collector_user_can_claim_the_queue_for_its_client_id_pattern(tmp_path: Path) -> None:
     plant, office, guests = free_port(), free_port(), free_port()
     (tmp_path / "plant").write_text(f"ann:{hashed('a')}\n")
     (tmp_path / "guests").write_text(f"ann:{hashed('g')}\n")
@@ -128,7 +128,7 @@ def test_realm_and_uplink_file_paths_are_relative_to_the_broker_folder(tmp_path:
         ('name = "a", listeners = ["127.0.0.1:1"] }, { name = "b", listeners = ["127.0.0.1:1"]', "in no other realm"),
     ],
 )
-def test_a_realm_that_would_not_apply_is_an_error(tmp_path: Path, realm: str, message: str) -> None:
+def test_realm_settings_that_would_have_no_effect_are_an_error(tmp_path: Path, realm: str, message: str) -> None:
     (tmp_path / "s.toml").write_text(f'listen = ["127.0.0.1:1"]\nrealm = [{{ {realm} }}]\n')
     with pytest.raises(SettingsError, match=message):
         load(Sources(tmp_path / "s.toml"), {})

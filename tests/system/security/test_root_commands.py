@@ -65,7 +65,9 @@ def test_root_commands_work_and_keep_file_owners_if_there_are_no_links(top: Path
         ("data/forebay.lock", "private/secret", "restore first --replace"),
     ],
 )
-def test_a_planted_link_is_not_followed(top: Path, link: str, target: str, line: str) -> None:
+def test_root_commands_do_not_follow_a_link_made_by_the_broker_account(
+    top: Path, link: str, target: str, line: str
+) -> None:
     if "restore" in line:
         assert run(top, "user add ann --generate").returncode == run(top, "backup first").returncode == 0
     before = private(top)

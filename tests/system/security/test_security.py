@@ -172,7 +172,7 @@ def test_each_role_has_the_expected_permissions_on_each_listener(
     wire.disconnect()
 
 
-def test_wrong_names_and_foreign_certificates_are_refused(plant: Plant, tmp_path: Path) -> None:
+def test_wrong_credentials_and_certificates_from_another_ca_are_refused(plant: Plant, tmp_path: Path) -> None:
     for listener in ("tcp", "tls", "ws", "wss", "unix"):
         wire = Wire(plant.socket(listener, ""), 5, WAIT_S)
         wire.send(mqtt.connect("stranger", 5, username="the-operator", password="wrong"))

@@ -106,7 +106,7 @@ def check(files: dict[str, Path]) -> str:
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("case", LOCKOUTS)
-def test_tls_lockout_appears_in_every_report(tmp_path: Path, case: str) -> None:
+def test_every_report_names_the_tls_file_that_locks_clients_out(tmp_path: Path, case: str) -> None:
     issuer, ca, crl, setting, words, reason = LOCKOUTS[case]
     files, port, client = trust_files(tmp_path, ca, crl), free_port(), Party("plc", issuer, ca=False)
     (tmp_path / "plc.pem").write_bytes(client.with_key())

@@ -90,7 +90,7 @@ def test_decoding_enabled_later_resolves_names_and_reports_undecodable_data(tmp_
             viewer.expect_nothing()
 
 
-def test_a_restored_backup_delivers_no_command(tmp_path: Path, forebay: Forebay) -> None:
+def test_sparkplug_commands_in_a_restored_backup_are_not_delivered(tmp_path: Path, forebay: Forebay) -> None:
     archive, at = tmp_path / "backup.tar", ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data", {"bridge.command_expiry": "1h"}) as broker:
         register(broker, "#")

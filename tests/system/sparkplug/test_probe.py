@@ -166,7 +166,9 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[dict[st
 
 @pytest.mark.timeout(200)
 @pytest.mark.parametrize("kind", VERDICTS)
-def test_each_kind_of_device_gets_its_verdict(results: dict[str, tuple[dict[str, Any], Profile]], kind: str) -> None:
+def test_probe_gives_the_expected_verdict_for_each_kind_of_device(
+    results: dict[str, tuple[dict[str, Any], Profile]], kind: str
+) -> None:
     if kind == "mqttjs" and missing("mqttjs"):
         pytest.skip(missing("mqttjs"))
     result, profile = results[kind]
@@ -179,7 +181,7 @@ def test_each_kind_of_device_gets_its_verdict(results: dict[str, tuple[dict[str,
 
 
 @pytest.mark.timeout(200)
-def test_probe_reports_each_devices_behaviour(results: dict[str, tuple[dict[str, Any], Profile]]) -> None:
+def test_probe_reports_the_behaviour_of_each_device(results: dict[str, tuple[dict[str, Any], Profile]]) -> None:
     findings = {kind: result["findings"] for kind, (result, _) in results.items()}
     paho = findings["paho1"]
     assert (paho["resent"], paho["resent_dup"], paho["replay_order"]) == (paho["unacked"], True, "after_birth")

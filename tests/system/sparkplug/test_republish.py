@@ -94,7 +94,9 @@ def drained(broker: Broker) -> bool:
 
 
 @pytest.mark.timeout(400)
-async def test_everything_arrives_once_the_destination_is_back(brokers: tuple[Broker, Broker], tmp_path: Path) -> None:
+async def test_all_values_arrive_once_the_destination_is_back_online(
+    brokers: tuple[Broker, Broker], tmp_path: Path
+) -> None:
     here, there = brokers
     checker = Checker(grace_ms=60_000)
     collector = Collector(there.port)

@@ -39,7 +39,7 @@ class Pysparkplug(Tahu):
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(("driver", "keys"), [(Tahu, {}), (Pysparkplug, {}), (Tahu, {"keep_timestamps": True})])
-async def test_a_host_gets_the_backlog_its_downtime_and_the_current_values(tmp_path, driver, keys):
+async def test_host_receives_the_backlog_the_offline_periods_and_the_current_values(tmp_path, driver, keys):
     why = tahu.missing() if driver is Tahu else peers.missing(peers.PEERS[0])
     if why or not shutil.which("mosquitto"):
         pytest.skip(why or "mosquitto is not installed")

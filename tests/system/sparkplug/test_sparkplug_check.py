@@ -174,7 +174,7 @@ class Plant:
 
 
 @pytest.mark.timeout(400)
-async def test_real_traffic_meets_the_requirements(tmp_path: Path) -> None:
+async def test_real_traffic_meets_the_sparkplug_requirements(tmp_path: Path) -> None:
     checker = Checker(servers=2)
     with Broker(tmp_path / "a") as broker_a, Broker(tmp_path / "b") as broker_b:
         async with Relay("a", broker_a.port, checker.see) as a, Relay("b", broker_b.port, checker.see) as b:

@@ -237,7 +237,7 @@ async def test_host_gets_all_values_after_restarting_during_a_wan_cut(tmp_path: 
 
 
 @MODES
-async def test_host_that_hangs_gets_the_replay_window_again(tmp_path: Path, history: str) -> None:
+async def test_replay_window_is_resent_to_a_host_that_hung_and_restarted(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history) as plant:
         sent = plant.replay()["sent_live"]
         plant.host.signal(signal.SIGSTOP)
@@ -293,7 +293,7 @@ async def test_directly_connected_host_gets_all_values_after_being_offline(tmp_p
         await until(lambda: [event for event in plant.edges.of("command") if event.value == 2])
 
 
-async def test_without_a_stand_in_host_a_node_awaiting_its_host_has_a_loss_window(tmp_path: Path) -> None:
+async def test_without_a_stand_in_host_a_host_outage_is_recorded_as_possible_loss(tmp_path: Path) -> None:
     async with direct(tmp_path, "live_first", stand_in=False) as plant:
         await plant.host.kill()
         async with asyncio.timeout(60):

@@ -55,7 +55,7 @@ async def check_renamed(site: Site, host: Host) -> None:
     assert sorted(set(bd_seqs)) == [0, 1]
 
 
-async def test_the_history_follows_a_rename_and_survives_a_kill(site: Site, uplink) -> None:
+async def test_uplink_history_survives_a_rename_and_a_kill(site: Site, uplink) -> None:
     host = await with_backlog(site)
     assert f"with {COUNT} queued" in uplink("rename", "wan", "sky")
     site.source.data(times=5)
@@ -65,7 +65,7 @@ async def test_the_history_follows_a_rename_and_survives_a_kill(site: Site, upli
     await check_renamed(site, host)
 
 
-async def test_history_without_a_replay_is_kept_until_its_uplink_is_restored(site: Site, uplink) -> None:
+async def test_history_of_a_deconfigured_uplink_is_kept_until_the_uplink_is_restored(site: Site, uplink) -> None:
     host = await with_backlog(site)
     original = site.file.read_text()
     reload(site, original.replace('"wan"', '"sky"'))

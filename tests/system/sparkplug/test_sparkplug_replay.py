@@ -163,7 +163,7 @@ async def test_replay_handles_new_births_and_a_node_death_during_a_gateway_resta
     assert sorted(set(bd_seqs)) == [0, 1]
 
 
-async def test_a_node_that_leaves_without_a_death_goes_offline(site: Site) -> None:
+async def test_node_that_disconnects_without_a_death_is_reported_offline(site: Site) -> None:
     site.configure()
     host = await site.live()
     site.wire.disconnect()
@@ -229,7 +229,7 @@ async def test_unforwardable_data_is_dead_lettered_and_reported(site: Site) -> N
     assert "3 dead letters queued again" in await site.forebay("uplink", "replay", "wan")
 
 
-async def test_uplink_rules_skip_node_and_state_topics_and_nodes_see_the_link_state(site: Site) -> None:
+async def test_uplink_rules_skip_sparkplug_topics_and_local_state_follows_the_link(site: Site) -> None:
     site.configure(uplink='rules = [{direction = "both", filter = "#"}]')
     host = await site.live()
     with Wire.connect(site.gateway.port) as local, Wire.connect(site.central.port) as remote:
@@ -322,7 +322,7 @@ async def test_collector_add_ignition_sets_up_a_direct_host(site: Site) -> None:
     assert control(site.gateway, "status")["replays"] == []
 
 
-async def test_the_next_address_is_used_over_tls_and_websocket(site: Site, tmp_path: Path) -> None:
+async def test_uplink_fails_over_to_the_next_address_over_tls_and_websocket(site: Site, tmp_path: Path) -> None:
     port, authority, pem = free_port(), trustme.CA(), tmp_path / "cert.pem"
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
@@ -384,7 +384,7 @@ async def test_uplink_obeys_next_server_and_switches_away_from_an_offline_host(s
         await until(lambda: host.got >= set(site.source.made), HOST_WAIT_MS / 1000 - 5)
 
 
-async def test_data_is_kept_while_an_ignored_state_makes_the_host_status_uncertain(site: Site) -> None:
+async def test_data_is_kept_while_an_ignored_state_message_leaves_the_host_in_doubt(site: Site) -> None:
     site.configure("replay_window = 0")
     host = await site.live()
     await host.client.send(STATE, b'{"online":false,"timestamp":5}', 1, True)
@@ -398,7 +398,7 @@ async def test_data_is_kept_while_an_ignored_state_makes_the_host_status_uncerta
     await until(lambda: later.got >= set(site.source.made[-20:]))
 
 
-async def test_a_host_that_misses_the_end_of_a_dead_nodes_backlog_gets_it_again(site: Site) -> None:
+async def test_end_of_a_dead_node_backlog_is_resent_to_a_host_that_missed_it(site: Site) -> None:
     site.configure()
     await site.start()
     site.node_connects()

@@ -22,7 +22,7 @@ def publish(wire: Wire, topic: str, payloads: list[bytes]) -> None:
             wire.expect(mqtt.PUBACK)
 
 
-def test_the_quota_and_fair_shares_count_stored_bytes(tmp_path: Path) -> None:
+def test_the_quota_and_fair_shares_count_compressed_bytes_on_disk(tmp_path: Path) -> None:
     """The collector has the most data, but the camera takes the most disk space."""
     sent = [b"%08d" % number + reading(number) for number in range(3000)]
     assert sum(map(len, sent)) > 1.4 * 2 * MIB
@@ -43,7 +43,7 @@ def test_the_quota_and_fair_shares_count_stored_bytes(tmp_path: Path) -> None:
             assert [one for one in drain(broker, wire) if one != sent[-1]] == sent[:-20]
 
 
-def test_a_long_span_is_delivered_in_order_around_a_destroyed_row(tmp_path: Path) -> None:
+def test_long_run_of_log_rows_is_delivered_in_order_around_a_destroyed_row(tmp_path: Path) -> None:
     path = tmp_path / "data/forebay.db"
     with closing(compressing(Opened(path, durability="os"))) as store:
         last = Batch(0)
@@ -59,7 +59,7 @@ def test_a_long_span_is_delivered_in_order_around_a_destroyed_row(tmp_path: Path
     assert not query(path, "SELECT 1 FROM span UNION SELECT 1 FROM segment")
 
 
-def test_the_broker_writes_spans_and_restarts_from_them(tmp_path: Path) -> None:
+def test_broker_stores_summaries_of_log_rows_and_restarts_from_them(tmp_path: Path) -> None:
     sent = [b"%08d" % number for number in range(3400)]
     with Broker(tmp_path / "data", {"durability": "os"}) as broker:
         leave_behind(broker)

@@ -158,7 +158,7 @@ def test_broker_runs_on_a_compatible_newer_schema(tmp_path: Path) -> None:
         assert [number_of(one) for one in drain(broker, wire)] == list(range(COUNT))
 
 
-def test_locked_data_directory_is_refused_and_its_owner_continues(tmp_path: Path) -> None:
+def test_second_broker_on_a_locked_data_directory_fails_and_the_first_runs_on(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as first:
         line = refused(Broker(tmp_path / "data"), tmp_path / "log")
         assert "in use by another broker" in line and str(first.pid) in line

@@ -109,7 +109,7 @@ def test_writes_to_a_forced_read_only_disk_are_not_acknowledged(disk: Path, tmp_
         assert "Traceback" not in broker.log()
 
 
-def test_after_the_error_hold_time_mqtt_5_is_refused_and_311_is_closed(disk: Path, tmp_path: Path) -> None:
+def test_lasting_disk_errors_refuse_mqtt_5_publishes_and_disconnect_mqtt_311(disk: Path, tmp_path: Path) -> None:
     with serving(disk, tmp_path / "log", store_error_hold_s="8s") as broker:
         leave_behind(broker)
         with (

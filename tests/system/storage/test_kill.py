@@ -123,7 +123,7 @@ def test_real_clients_lose_no_message_when_the_broker_is_killed(tmp_path: Path, 
 
 @pytest.mark.timeout(400 + 20 * ROUNDS)
 @pytest.mark.parametrize("strategy", ["round_robin", "hash_topic"])
-def test_a_shared_group_loses_nothing(tmp_path: Path, strategy: str) -> None:
+def test_a_shared_group_loses_no_message_when_the_broker_is_killed(tmp_path: Path, strategy: str) -> None:
     """Its members together get everything, QoS 2 exactly once; a member that comes later takes part."""
     kinds = KINDS[:2]
     print("seed", SEED)

@@ -64,7 +64,7 @@ def test_a_collector_that_drains_in_time_loses_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(240)
-def test_oldest_messages_are_dropped_and_counted_without_a_drain(tmp_path: Path) -> None:
+def test_oldest_messages_are_dropped_and_counted_if_the_queue_is_not_drained(tmp_path: Path) -> None:
     most = 0
     with small(tmp_path / "data", store_push_back_s="6s") as broker:
         leave_behind(broker)

@@ -70,7 +70,7 @@ def state_of(broker: Broker) -> str:
     return state
 
 
-def test_crashes_enter_safe_mode_and_a_command_leaves_it(tmp_path: Path) -> None:
+def test_repeated_crashes_trigger_safe_mode_and_a_command_ends_safe_mode(tmp_path: Path) -> None:
     with Broker(tmp_path / "remote") as remote:
         broker = uplinked(tmp_path, remote)
         crash(broker, 3)
@@ -97,7 +97,7 @@ def test_crashes_enter_safe_mode_and_a_command_leaves_it(tmp_path: Path) -> None
             assert safe(broker) is None, "what was before it is over"
 
 
-def test_stable_run_or_clean_stop_is_not_a_crash(tmp_path: Path) -> None:
+def test_clean_stop_does_not_count_as_a_crash_for_safe_mode(tmp_path: Path) -> None:
     broker = Broker(tmp_path / "data", {"safe_mode.crashes": 2, "safe_mode.within": "10m"})
     crash(broker, 1)
     broker.start()
@@ -119,7 +119,7 @@ def test_safe_mode_ends_by_itself(tmp_path: Path) -> None:
             until(lambda: state_of(broker) != "paused", "the uplink is dialled", LONG_S)
 
 
-def test_crashing_settings_fall_back_to_the_last_good_ones(tmp_path: Path) -> None:
+def test_last_good_settings_are_restored_if_new_ones_cause_crashes(tmp_path: Path) -> None:
     config = tmp_path / "forebay.toml"
     config.write_text("mqtt.max_inflight = 7\n")
     line = ["--config", str(config)]
@@ -179,7 +179,7 @@ def passes_qos0_and_keeps_nothing(broker: Broker) -> None:
         assert (answer["pid"], answer["code"]) == (pid, QUOTA_EXCEEDED)
 
 
-def test_starts_on_a_read_only_disk(disk: Path, tmp_path: Path) -> None:
+def test_broker_starts_on_a_read_only_disk(disk: Path, tmp_path: Path) -> None:
     broker = on(disk, tmp_path / "log")
     with broker.start():
         leave_behind(broker)
@@ -244,7 +244,7 @@ def test_lost_database_is_not_treated_as_empty(tmp_path: Path) -> None:
         passes_qos0_and_keeps_nothing(broker)
 
 
-def test_image_with_volatile_data_acknowledges_nothing(tmp_path: Path) -> None:
+def test_appliance_with_a_volatile_data_folder_acknowledges_no_message(tmp_path: Path) -> None:
     """The folder is writable but volatile, as the initrd reports in /run."""
     broker, found = on_an_image(tmp_path)
     found.write_text(FOUND % ("ok", ""))

@@ -126,7 +126,9 @@ def test_inbound_messages_are_forwarded(far: Server, near: Make, version: str) -
         assert users(got[2])["k"] == "v"
 
 
-def test_inbound_messages_wait_at_the_remote_during_an_outage(stack: ExitStack, tmp_path: Path, near: Make) -> None:
+def test_inbound_messages_wait_at_the_remote_broker_during_an_outage(
+    stack: ExitStack, tmp_path: Path, near: Make
+) -> None:
     far = stack.enter_context(Mosquitto(tmp_path / "far"))
     gateway = near(far, {"direction": "in", "filter": "cmd/#"})
     with Wire.connect(gateway.port, "reader", 4, clean=False) as reader:
@@ -141,7 +143,9 @@ def test_inbound_messages_wait_at_the_remote_during_an_outage(stack: ExitStack, 
         assert [packet["payload"] for packet in reader.take(5, PATIENCE_S)] == [b"%d" % number for number in range(5)]
 
 
-def test_qos_2_arrives_once_despite_kills(stack: ExitStack, tmp_path: Path, near: Make) -> None:
+def test_qos_2_message_arrives_exactly_once_although_processes_are_killed(
+    stack: ExitStack, tmp_path: Path, near: Make
+) -> None:
     far = stack.enter_context(Broker(tmp_path / "far"))
     with Wire.connect(far.port, "reader", 4, clean=False) as reader:
         reader.subscribe("line/#", qos=2)

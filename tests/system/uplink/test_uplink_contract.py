@@ -186,7 +186,7 @@ def check_contract(stack: ExitStack, tmp_path: Path, name: str, version: str, qo
     assert sorted((m.topic.decode(), m.payload) for m in dead) == sorted(messages[number] for number in bad)
 
 
-def test_a_preset_keeps_live_messages_below_the_rate_limit(stack: ExitStack, tmp_path: Path) -> None:
+def test_cloud_preset_keeps_live_messages_below_the_rate_limit_of_the_service(stack: ExitStack, tmp_path: Path) -> None:
     mock = stack.enter_context(CloudMock(SERVICES["aws-iot"], rate=100))
     gateway = paused_gateway(
         stack, tmp_path / "gateway", mock.port, {"direction": "out", "filter": "#"}, preset="aws-iot"

@@ -90,13 +90,13 @@ def test_two_way_uplink_does_not_loop(stack: ExitStack, tmp_path: Path) -> None:
     assert arrivals(made) == {"a": everything, "b": everything}
 
 
-def test_ring_of_three_does_not_loop(stack: ExitStack, tmp_path: Path) -> None:
+def test_ring_of_three_gateways_does_not_loop_messages(stack: ExitStack, tmp_path: Path) -> None:
     made = gateways(stack, tmp_path, {"a": "b", "b": "c", "c": "a"}, "out")
     everything = Counter(f"{name}{number}".encode() for name in "abc" for number in range(COUNT))
     assert arrivals(made) == {"a": everything, "b": everything, "c": everything}
 
 
-def test_two_way_ring_of_three_does_not_loop(stack: ExitStack, tmp_path: Path) -> None:
+def test_two_way_ring_of_three_gateways_does_not_loop_messages(stack: ExitStack, tmp_path: Path) -> None:
     """Each gateway has two routes, so a message arrives at least once and at most twice."""
     made = gateways(stack, tmp_path, {"a": "b", "b": "c", "c": "a"}, "both")
     everything = {f"{name}{number}".encode() for name in "abc" for number in range(COUNT)}

@@ -59,7 +59,7 @@ def test_dead_letters_are_listed_and_replayed(tmp_path: Path) -> None:
         assert forebay(near, "uplink", "dead-letters", "up") == []
 
 
-def test_rejected_status_topic_is_abandoned_and_reported_by_doctor(tmp_path: Path) -> None:
+def test_uplink_stops_sending_a_rejected_status_topic_and_doctor_reports_it(tmp_path: Path) -> None:
     service = SERVICES["hivemq"]._replace(prefix=b"line/")
     with CloudMock(service) as far:
         with with_uplink(tmp_path / "near", far.port, heartbeat=0, status_topic="state/gw") as near:
@@ -123,7 +123,7 @@ def test_mqtt_311_uplink_keeps_retained_messages_in_sync_with_mosquitto(tmp_path
         assert retained(far.port, "recipe/#") == []
 
 
-def test_a_remote_without_try_private_gets_an_ordinary_connect(tmp_path: Path) -> None:
+def test_remote_broker_without_try_private_support_gets_an_ordinary_connect(tmp_path: Path) -> None:
     rules = ({"direction": "out", "filter": "line/#"}, {"direction": "in", "filter": "recipe/#"})
     with CloudMock(SERVICES["hivemq"]) as far:
         with with_uplink(tmp_path / "near", far.port, *rules, version="3.1.1", status_topics="local") as near:

@@ -47,7 +47,7 @@ def test_ndeath_gets_the_delivery_timestamp_and_is_otherwise_unchanged() -> None
 
 
 @pytest.mark.parametrize("other", [topic("NDATA"), topic("DDEATH", "d"), "x/NDEATH/y", "spBv1.0/STATE/NDEATH"])
-def test_other_messages_stay_as_they_are(other: str) -> None:
+def test_only_ndeath_payloads_get_a_new_timestamp(other: str) -> None:
     assert stamp_death(other, b"\x08\x05", T0) == b"\x08\x05"
 
 
@@ -59,5 +59,5 @@ def test_invalid_payload_is_unchanged(payload: bytes) -> None:
 
 
 @given(st.binary(max_size=40), st.integers(0, 2**63))
-def test_stamping_a_death_never_raises_on_arbitrary_bytes(payload: bytes, now: int) -> None:
+def test_setting_the_ndeath_timestamp_never_raises_on_arbitrary_bytes(payload: bytes, now: int) -> None:
     stamp_death(topic("NDEATH"), payload, now)

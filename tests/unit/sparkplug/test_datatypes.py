@@ -43,13 +43,13 @@ def test_type_name_covers_known_and_unknown_datatypes() -> None:
         (DataType.DateTime, 2**64 - 1, 2**64 - 1),
     ],
 )
-def test_integers_are_read_in_every_form(datatype: DataType, raw: int, value: int) -> None:
+def test_integers_are_read_from_both_int_value_and_long_value_fields(datatype: DataType, raw: int, value: int) -> None:
     assert read_scalar("long_value", raw, datatype) == value
     if raw < 2**32:
         assert read_scalar("int_value", raw, datatype) == value
 
 
-def test_an_int64_in_32_bits_is_signed() -> None:
+def test_int64_in_the_32_bit_field_is_read_as_signed() -> None:
     assert read_scalar("int_value", 2**32 - 1, DataType.Int64) == -1
     assert read_scalar("int_value", 5, DataType.Int64) == 5
 
@@ -91,7 +91,7 @@ def test_value_in_the_wrong_field_for_its_datatype_is_refused(field: str, dataty
         read_scalar(field, 1, datatype)
 
 
-def test_floats_are_read_in_both_widths() -> None:
+def test_floats_are_read_from_both_float_and_double_fields() -> None:
     for datatype in (DataType.Float, DataType.Double):
         assert read_scalar("float_value", 0.5, datatype) == read_scalar("double_value", 0.5, datatype) == 0.5
     assert read_scalar("double_value", 4.2e-69, DataType.Float) == 0.0
@@ -130,7 +130,9 @@ def test_invalid_utf8_is_refused() -> None:
         (DataType.File, b"f", ("bytes_value", b"f")),
     ],
 )
-def test_every_datatype_is_written_in_one_form(datatype: DataType, value: Any, written: tuple[str, Any]) -> None:
+def test_every_datatype_is_written_in_one_canonical_encoding(
+    datatype: DataType, value: Any, written: tuple[str, Any]
+) -> None:
     field, raw = write_scalar(value, datatype)
     assert (field, raw) == written
     assert type(raw) is type(written[1])

@@ -35,7 +35,7 @@ def asked(actions: list[Action]) -> list[str]:
     return [one.topic for one in sent]
 
 
-def test_a_session_begins_with_will_subscriptions_and_state() -> None:
+def test_host_session_sets_its_will_then_subscribes_then_publishes_state() -> None:
     one = Host("h", groups=["g1", "g2"])
     will = one.connect(T0).will
     assert (will.topic, will.qos, will.retain) == (STATE, 1, True)
@@ -62,7 +62,7 @@ def test_state_timestamps_never_decrease() -> None:
     assert state.decode(one.connect(T0 - 5000).will.payload) == State(False, T0)
 
 
-def test_false_offline_state_is_corrected() -> None:
+def test_host_republishes_online_state_after_a_false_offline_state() -> None:
     one = host()
     true = Publish(STATE, state.encode(State(True, T0)), 1, True)
     assert one.message(STATE, state.encode(State(False, T0 - 9)), T0 + 50) == [true]
@@ -81,7 +81,7 @@ def test_legacy_state_uses_the_sparkplug_2_2_format() -> None:
 
 
 @pytest.mark.parametrize("bad", ["", "a/b", "+"])
-def test_ids_are_checked(bad: str) -> None:
+def test_invalid_host_and_group_ids_are_refused(bad: str) -> None:
     with pytest.raises(TopicError):
         Host(bad)
     with pytest.raises(TopicError):
@@ -123,7 +123,7 @@ def test_dead_node_gets_no_more_rebirth_requests() -> None:
     assert asked(one.tick(T0 + 100)) == []
 
 
-def test_nodes_are_unknown_after_a_disconnect_and_reborn_on_reconnect() -> None:
+def test_nodes_are_unknown_after_a_disconnect_and_asked_to_rebirth_on_reconnect() -> None:
     one = host()
     dead = NodeId("g", "dead")
     get(one, nbirth(), nbirth(id=dead), ndeath(id=dead))

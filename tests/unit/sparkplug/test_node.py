@@ -163,7 +163,7 @@ def test_bad_messages_are_refused(topic: str, data: bytes, reason: str) -> None:
     assert reason in refused.reason
 
 
-def test_retained_offline_and_misaddressed_commands_are_not_executed() -> None:
+def test_command_is_refused_if_retained_misaddressed_or_received_offline() -> None:
     node = born()
     (refused,) = node.message("spBv1.0/g/NCMD/e", REBIRTH_COMMAND, T0, retained=True)
     assert isinstance(refused, Refused)
@@ -368,7 +368,7 @@ def test_legacy_state_applies_only_to_the_session_that_received_it() -> None:
     assert types(node.connected(T0)) == []
 
 
-def test_reported_values_are_sent_unchanged_and_history_keeps_the_live_value() -> None:
+def test_report_sends_values_as_given_and_historical_ones_leave_the_live_value() -> None:
     node = born()
     same = [Metric("temp", timestamp=T0 + 1, value=7)]
     for _ in range(2):
@@ -391,7 +391,7 @@ def test_invalid_report_does_not_consume_a_seq() -> None:
     assert edge().report(None, [Metric("speed", value=2)], T0) == []
 
 
-def test_learned_values_enter_the_next_birth_unless_older() -> None:
+def test_next_birth_carries_the_newest_value_passed_to_learn() -> None:
     node = born()
     node.learn("d", [Metric("temp", timestamp=T0 + 5, value=7)], T0 + 9)
     node.learn("d", [Metric("temp", timestamp=T0 + 4, value=6)], T0 + 9)

@@ -44,7 +44,7 @@ def meant_otherwise(case: Case, encoder: str) -> dict[str, Any]:
     ("case", "encoder"),
     [pytest.param(case, encoder, id=f"{case.name}-{encoder}") for case in CASES for encoder in case.others],
 )
-def test_other_encoders_payloads_decode_correctly(case: Case, encoder: str) -> None:
+def test_payloads_from_other_encoders_decode_correctly(case: Case, encoder: str) -> None:
     """Masked integers and UInt32 in long_value decode to the same values; data that aiospb rounds or drops is lost."""
     payload = decode(case.others[encoder])
     assert plain(payload) == meant_otherwise(case, encoder)
@@ -135,7 +135,7 @@ def test_edge_case_is_refused(name: str) -> None:
     assert str(error.value) == REFUSED[name]
 
 
-def test_repeated_metric_is_kept_twice() -> None:
+def test_repeated_metric_is_decoded_as_two_metrics() -> None:
     for name in ("duplicate_alias", "duplicate_name_birth"):
         assert [metric.value for metric in decode(EDGE[name]).metrics] == [1, 2]
 
@@ -150,7 +150,7 @@ def test_zero_bytes_decode_to_an_empty_payload() -> None:
     assert encode(Payload()) == b""
 
 
-def test_received_flags_are_kept() -> None:
+def test_unusual_or_absent_fields_are_decoded_as_received() -> None:
     assert decode(EDGE["seq256"]).seq == 256
     assert decode(EDGE["no_seq"]).seq is None
     assert decode(EDGE["no_timestamp"]).timestamp is None

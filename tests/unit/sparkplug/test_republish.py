@@ -152,7 +152,7 @@ def test_metric_of_an_earlier_birth_is_declared_again_to_send_its_history() -> N
     ]
 
 
-def test_birth_with_changed_metrics_stays_a_birth_and_otherwise_becomes_data() -> None:
+def test_repeated_birth_is_republished_as_data_unless_its_metrics_changed() -> None:
     rig = Rig()
     rig.take(nbirth(T0))
     assert rig.take(nbirth(T0 + 5, metrics=[metric("speed", 1, 11, T0 + 5)])) == [("DDATA/g:e", {"speed": 11}, False)]
@@ -247,7 +247,7 @@ def test_commands_are_not_forwarded_by_default() -> None:
     assert refused(rig.machine.message("spBv1.0/G/DCMD/E/g:e", command, T0)) == ["command forwarding is disabled"]
 
 
-def test_rebirth_is_answered_from_the_cache() -> None:
+def test_rebirth_request_is_answered_from_cached_values() -> None:
     rig = Rig()
     rig.take(nbirth())
     rig.take(data(T0 + 1, 1, 11))
@@ -341,7 +341,7 @@ def test_compressed_payloads_are_inflated() -> None:
 
 
 @pytest.mark.parametrize(("code", "standard"), [(24, 0), (-2147483136, 0), (216, 192)])
-def test_a_vendor_quality_is_mapped_and_kept(code: int, standard: int) -> None:
+def test_vendor_quality_code_is_mapped_to_a_standard_one_and_also_preserved(code: int, standard: int) -> None:
     rig = Rig()
     rig.take(nbirth())
     properties = Pb.PropertySet(keys=["Quality"], values=[Pb.PropertyValue(type=3, int_value=code % 2**32)])
@@ -374,21 +374,21 @@ def test_a_rebirth_has_all_nested_members_with_their_datatypes() -> None:
     assert [(one.name, one.datatype, one.value) for one in inner.metrics] == [("rpm", 3, -5), ("amps", 3, 1)]
 
 
-def test_new_template_definitions_share_an_nbirth() -> None:
+def test_several_new_template_definitions_are_announced_in_one_nbirth() -> None:
     rig = Rig()
     said = [one for n in range(20) for one in rig.take(with_template(NodeId("g", f"e{n}")))] + rig.tick(5000)
     kinds = [name.partition("/")[0] for name, _, _ in said]
     assert (kinds.count("NBIRTH"), kinds.count("DBIRTH")) == (2, 21)
 
 
-def test_a_device_that_is_born_again_gets_new_aliases() -> None:
+def test_device_gets_new_aliases_in_its_next_birth_after_a_death() -> None:
     rig = Rig()
     for message in (nbirth(), ndeath(), nbirth(T0 + 5, bd_seq=1)):
         rig.take(message)
     assert list(rig.names.values()) == ["speed", "speed"]
 
 
-def test_the_replay_window_is_sent_again_when_the_host_returns() -> None:
+def test_messages_in_the_replay_window_are_resent_when_the_host_returns() -> None:
     rig = Rig(primary_host="h", replay_window_ms=10_000)
 
     def host(online: bool) -> list[tuple[str, dict[str, object], bool]]:
@@ -488,7 +488,7 @@ def test_timestamp_alone_does_not_match_late_data_to_a_birth(seq: int) -> None:
     assert refused(rig.machine.take("late", *data(T0 + 500, seq, 42), T0, late=True)) == [AMBIGUOUS]
 
 
-def test_backlog_keeps_its_birth_when_its_seq_overlaps_the_live_seq() -> None:
+def test_backlog_keeps_the_aliases_of_its_birth_when_it_overlaps_the_live_seq() -> None:
     rig = Rig()
     rig.take(nbirth(T0, seq=7))
     rig.take(data(T0, 8, 10))
@@ -546,7 +546,7 @@ def test_duplicate_of_the_latest_birth_replaces_a_redelivered_older_birth() -> N
     assert rig.take(data(T0 + 1001, 1, 6)) == [("DDATA/g:e", {"load": 6}, False)]
 
 
-def test_nodes_that_never_send_a_birth_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_tracked_nodes_without_a_birth_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(republish, "_UNBORN_MAX", 3)
     rig = Rig()
     rig.take(nbirth())

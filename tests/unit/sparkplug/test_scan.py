@@ -19,7 +19,7 @@ def test_scan_finds_seq_timestamp_and_metric_count() -> None:
     assert (found.timestamp, found.seq, found.metrics, found.historical) == (1_700_000_000_123, 7, 30, False)
 
 
-def test_absent_fields_are_minus_one() -> None:
+def test_absent_fields_are_reported_as_minus_one() -> None:
     found = scanned(b"")
     assert (found.timestamp, found.seq, found.bd_seq) == (-1, -1, -1)
 

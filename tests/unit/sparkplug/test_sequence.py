@@ -29,14 +29,14 @@ class Feed:
             self.out.append(item)
 
 
-def test_messages_in_order_pass_and_wrap() -> None:
+def test_in_order_messages_are_delivered_at_once_across_the_seq_wrap() -> None:
     feed = Feed()
     assert {feed.push(number) for number in range(1, 600)} == {Verdict.NOW}
     assert feed.order.since is None
     assert feed.order.lost == 0
 
 
-def test_gap_filled_in_time_stops_the_timer() -> None:
+def test_gap_filled_in_time_stops_the_reorder_timer() -> None:
     feed = Feed()
     assert feed.push(2, T0 + 10) is Verdict.HELD
     assert feed.push(3, T0 + 20) is Verdict.HELD
@@ -47,7 +47,7 @@ def test_gap_filled_in_time_stops_the_timer() -> None:
     assert not feed.order.expired(T0 + 99999)
 
 
-def test_timer_of_a_second_gap_starts_when_it_was_seen() -> None:
+def test_reorder_timer_of_a_second_gap_starts_when_that_gap_is_detected() -> None:
     feed = Feed()
     feed.push(2, T0 + 10)
     feed.push(4, T0 + 50)
@@ -56,7 +56,7 @@ def test_timer_of_a_second_gap_starts_when_it_was_seen() -> None:
     assert feed.order.since == T0 + 50
 
 
-def test_open_gap_is_skipped_and_counted() -> None:
+def test_unfilled_gap_is_skipped_and_its_messages_are_counted_as_lost() -> None:
     feed = Feed()
     feed.push(4, T0)
     feed.push(7, T0 + 1)
@@ -72,7 +72,7 @@ def test_open_gap_is_skipped_and_counted() -> None:
     assert feed.push(8) is Verdict.NOW
 
 
-def test_skipped_message_is_late_when_it_arrives() -> None:
+def test_skipped_message_is_marked_late_if_it_arrives_afterwards() -> None:
     feed = Feed()
     feed.push(2, T0)
     feed.order.give_up()

@@ -78,7 +78,7 @@ def test_invalid_state_is_refused(payload: bytes) -> None:
         ("spBv1.0/group/STATE/eon", b"ONLINE", TopicError),  # the private form of one wrapper library
     ],
 )
-def test_states_from_real_hosts_decode_as_expected(topic: str, payload: bytes, said: object) -> None:
+def test_state_messages_from_real_hosts_decode_as_expected(topic: str, payload: bytes, said: object) -> None:
     def read() -> object:
         found = parse(topic)
         assert isinstance(found, StateTopic)

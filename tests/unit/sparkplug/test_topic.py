@@ -60,7 +60,7 @@ def test_invalid_topic_is_refused_with_the_reason(topic: str, reason: str) -> No
         parse(topic)
 
 
-def test_group_may_be_named_state() -> None:
+def test_group_id_may_be_the_word_state() -> None:
     assert parse("spBv1.0/STATE/NDATA/e") == Topic(MessageType.NDATA, NodeId("STATE", "e"))
 
 

@@ -69,7 +69,7 @@ def test_every_kind_of_load_runs_against_the_broker(bench: Bench, name: str) -> 
     assert ("puback_us" in found) == (name == "W6/kept")
 
 
-def test_acl_of_the_broker_with_features_enabled_allows_the_load(bench: Bench) -> None:
+def test_benchmark_load_passes_the_acl_when_optional_features_are_enabled(bench: Bench) -> None:
     (row,) = selected("W4/20")
     found = dressed.measure(bench, row, 1, 150)
     assert found["plain"] > 0 and found["dressed"] > 0
@@ -81,20 +81,20 @@ def test_interpreted_benchmark_runs_an_uncompiled_broker(bench: Bench) -> None:
         assert "(interpreted)" in broker.log()
 
 
-def test_a_load_that_is_refused_is_an_error(bench: Bench) -> None:
+def test_load_that_the_generator_refuses_raises_an_error(bench: Bench) -> None:
     (row,) = selected("W1")
     with pytest.raises(RuntimeError, match="W1 forebay: load: what is haste=1"):
         compare(bench, [row._replace(load={**row.load, "haste": 1})], [FOREBAY], 1, 100)
 
 
-def test_a_queue_is_filled_restarted_and_drained(bench: Bench) -> None:
+def test_queue_benchmark_measures_disk_use_restart_time_and_drain_rate(bench: Bench) -> None:
     found = scale.queued(bench, FOREBAY, 3000, 200)
     assert found["drain_rate"] > 0
     assert 200 < found["disk_each"] < 4000
     assert found["start_s"] > 0
 
 
-def test_a_sparkplug_backlog_is_replayed(bench: Bench) -> None:
+def test_replay_benchmark_measures_a_sparkplug_backlog_replay(bench: Bench) -> None:
     found = replay.catch_up(bench, 3, nodes=5)
     assert found["backlog"] == 3000
     assert found["rate"] > 0
@@ -129,7 +129,7 @@ def test_microbenchmark_times_every_hot_function() -> None:
     assert len(names) == len(set(names)) == 10
 
 
-def test_sweep_measures_write_batching(bench: Bench) -> None:
+def test_parameter_sweep_benchmark_measures_write_batching(bench: Bench) -> None:
     found = sweep.measure(bench, 200, (50,), (1000,))
     assert list(found) == [f"{path}/50/1000" for path in sweep.PATHS]
     for name in ("direct/50/1000", "device/50/1000"):

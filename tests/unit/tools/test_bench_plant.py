@@ -20,7 +20,7 @@ except ImportError:
 RUN = {"rate": 100.0, "cpu_us": 50.0, "written": 90.0, "day_gb": 0.1, "stored": 300.0, "payload": 1259.0}
 
 
-def test_sensor_data_compresses_like_recorded_data() -> None:
+def test_generated_sensor_data_compresses_like_recorded_data() -> None:
     batch = [Sensors(node).sparkplug(1_700_000_000_000 + 2 * node, 1) for node in range(50)]
     assert len(decode(batch[0]).metrics) == METRICS
     assert len(batch[0]) == pytest.approx(1259, rel=0.02)
@@ -36,7 +36,7 @@ def test_benchmark_row_produces_measurements(tmp_path: Path, name: str) -> None:
 
 
 @pytest.mark.slow
-def test_logins_and_status_are_measured(tmp_path: Path) -> None:
+def test_cpu_time_of_logins_and_status_requests_is_measured(tmp_path: Path) -> None:
     assert chores.logins_cpu_s(tmp_path, 3) >= 0
     assert chores.status_cpu_s(tmp_path, 1) > 0
 

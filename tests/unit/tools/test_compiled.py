@@ -44,7 +44,7 @@ def test_cache_key_changes_with_compiled_sources_and_their_imports(tree: Path, n
     assert (TOOL["key"](tree) != before) == recompiles
 
 
-def test_cache_key_changes_with_flags_and_options(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_key_changes_with_compiler_flags_and_options(tree: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     keys = {TOOL["key"](tree)}
     monkeypatch.setenv("CPPFLAGS", "-DCHANGED")
     keys.add(TOOL["key"](tree))

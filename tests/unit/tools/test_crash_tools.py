@@ -100,7 +100,7 @@ def test_injected_fault_fails_only_the_nth_call(shim: Path, tmp_path: Path, op: 
     assert len(said) == 20
 
 
-def test_calls_fail_while_the_flag_file_exists(shim: Path, tmp_path: Path) -> None:
+def test_io_calls_fail_while_the_fault_flag_file_exists(shim: Path, tmp_path: Path) -> None:
     (tmp_path / "flag").touch()
     said = run(shim, tmp_path / "data", "full", 3, fail_while=tmp_path / "flag", errno="ENOSPC", log=tmp_path / "log")
     assert "full" in said[-1]
@@ -120,7 +120,7 @@ def test_unsynced_changes_can_be_dropped_kept_torn_or_zeroed() -> None:
     assert len({lose(content, changes, "sectors", chance) for _ in range(50)}) > 5
 
 
-def test_a_sync_covers_only_what_was_written_before_it_began() -> None:
+def test_sync_covers_only_writes_made_before_it_began() -> None:
     disk = Disk()
     for record in (
         Record("W", "f", 0, b"early"), Record("S", "f", 1), Record("W", "f", 5, b"late"), Record("F", "f", 1),

@@ -37,7 +37,7 @@ def shown(node: Node) -> list[tuple[str, dict[str, bytes]]]:
     return [(one.name, one.values) for one in node.all()]
 
 
-def test_device_tree_round_trip() -> None:
+def test_device_tree_is_unchanged_after_writing_and_reading() -> None:
     tree = a_tree()
     found = read(write(tree))
     assert shown(found) == shown(tree)

@@ -28,7 +28,7 @@ def test_server_can_be_started_killed_and_restarted_on_the_same_port(tmp_path: P
     assert not server.running()
 
 
-def test_a_server_that_cannot_start_shows_its_log(tmp_path: Path) -> None:
+def test_error_for_a_server_that_cannot_start_includes_its_log(tmp_path: Path) -> None:
     with pytest.raises(RuntimeError, match=r"(?s)ended with .*nonsense"):
         Mosquitto(tmp_path / "data", {"nonsense": 1}).start()
 

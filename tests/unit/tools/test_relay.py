@@ -31,7 +31,7 @@ def one(*numbers: int, acknowledged: tuple[int, ...] | None = None) -> Passed:
     return Passed([numbered(n) for n in numbers], [numbered(n) for n in done])
 
 
-def test_violations_are_detected() -> None:
+def test_relay_detects_delivery_violations() -> None:
     assert faults([one(0, 1, 2, acknowledged=(0, 1)), one(2, 3)], 4, window=1, again=0) == []
     assert faults([one(0, 1)], 3, 1, 0) == ["lost: [2] (1 of 3)"]
     assert faults([one(0, 1, 2, acknowledged=(0, 1))], 3, 1, 0) == ["lost: [2] (1 of 3)"]

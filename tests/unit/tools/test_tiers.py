@@ -7,7 +7,7 @@ from tests.support.process.harness import REPO
 
 
 @pytest.mark.parametrize("pattern", [*tiers.SLOW, *tiers.SMOKE, *tiers.BOTH_BUILDS])
-def test_pattern_names_existing_tests(pattern: str) -> None:
+def test_each_tier_pattern_matches_existing_tests(pattern: str) -> None:
     """Otherwise a rename would silently remove a smoke test or an interpreted run."""
     path, _, function = pattern.partition("[")[0].partition("::")
     files = list((REPO / "tests").glob(path))

@@ -21,7 +21,7 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 
 @pytest.mark.parametrize("version", [3, 4, 5])
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_message_round_trip(port: int, version: int, qos: int) -> None:
+def test_test_client_can_publish_and_receive_a_message(port: int, version: int, qos: int) -> None:
     with Wire.connect(port, "sub", version, present=0) as sub, Wire.connect(port, "pub", version) as pub:
         assert sub.subscribe("a/+", qos=qos) == [qos]
         if qos:
@@ -37,7 +37,7 @@ def test_message_round_trip(port: int, version: int, qos: int) -> None:
         pub.disconnect()
 
 
-def test_properties_come_back_as_sent(port: int) -> None:
+def test_mqtt_5_properties_are_received_as_they_were_sent(port: int) -> None:
     sent = [
         (mqtt.PAYLOAD_FORMAT, 1), (mqtt.CONTENT_TYPE, "text/plain"), (mqtt.RESPONSE_TOPIC, "back"),
         (mqtt.CORRELATION_DATA, b"\x00\x01"), (mqtt.USER_PROPERTY, ("k", "1")), (mqtt.USER_PROPERTY, ("k", "2")),
@@ -60,7 +60,7 @@ def test_client_observes_a_will_and_a_session_takeover(port: int) -> None:
         watch.expect(mqtt.PUBLISH, topic="will", payload=b"gone", props=[(mqtt.CONTENT_TYPE, "t")])
 
 
-def test_failures_show_the_packet_received_instead(port: int) -> None:
+def test_failed_expectation_shows_the_packet_that_was_actually_received(port: int) -> None:
     with Wire.connect(port, "fail") as wire:
         wire.subscribe("f")
         wire.publish("f", b"\xfe")
@@ -85,6 +85,6 @@ def test_failures_show_the_packet_received_instead(port: int) -> None:
         ("60 02 00 01", "flags"), ("30 04 00 02 c3 28", "UTF-8"), ("c0 00", "sends no PINGREQ"),
     ],
 )  # fmt: skip
-def test_the_parser_is_strict(raw: str, why: str) -> None:
+def test_test_parser_rejects_malformed_packets(raw: str, why: str) -> None:
     with pytest.raises(WireError, match=why):
         mqtt.parse(bytes.fromhex(raw), 4)

@@ -19,7 +19,7 @@ def test_boot_files_are_written_replaced_and_removed(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
-def test_folder_is_replaced(tmp_path: Path) -> None:
+def test_boot_folder_is_replaced_by_a_copy_of_the_source_folder(tmp_path: Path) -> None:
     source, target = tmp_path / "source", tmp_path / "b"
     (source / "overlays").mkdir(parents=True)
     (source / "vmlinuz").write_bytes(b"kernel")

@@ -16,7 +16,7 @@ DATA_REASON="e2fsck cannot repair it by itself"
 """
 
 
-def test_the_initrd_file_is_read() -> None:
+def test_boot_information_written_by_the_initrd_is_parsed() -> None:
     found = parse(TEXT)
     assert (found.disk, found.slot, found.data) == ("/dev/vda", "a", "/dev/vda5")
     assert found.data_reason == "e2fsck cannot repair it by itself"
@@ -44,16 +44,16 @@ def test_data_partition_in_ram_is_reported_as_volatile(tmp_path: Path, text: str
     assert volatile_reason(tmp_path / "another") == ""
 
 
-def test_missing_keys_are_named() -> None:
+def test_error_names_the_missing_keys() -> None:
     with pytest.raises(ValueError, match="SLOT, DATA_STATE: missing"):
         parse(TEXT.replace("SLOT=a\n", "").replace("DATA_STATE=read-only\n", ""))
 
 
-def test_boot_facts_are_absent_on_a_non_appliance(tmp_path: Path) -> None:
+def test_boot_information_is_absent_if_the_machine_is_not_an_appliance(tmp_path: Path) -> None:
     assert read(tmp_path / "none") is None
 
 
-def test_initrd_writes_every_fact() -> None:
+def test_initrd_script_writes_every_key_of_the_boot_information() -> None:
     script = (Path(__file__).parents[4] / "images/initramfs/init").read_text()
     written = script[script.index("cat >/run/forebay-boot.env") :]
     for line in TEXT.splitlines():

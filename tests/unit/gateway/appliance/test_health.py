@@ -33,7 +33,7 @@ def test_running_gateway_passes_the_health_check(tmp_path: Path) -> None:
         assert ask(control(data), {"cmd": "status"})["store"]["commits"] > 0
 
 
-def test_acl_and_users_do_not_block_the_check(tmp_path: Path) -> None:
+def test_acl_and_users_do_not_block_the_health_check(tmp_path: Path) -> None:
     """The check needs no user, because access to the control socket grants full control."""
     data = tmp_path / "data"
     settings = {"allow_anonymous": "false", "acl": "allow write a/#"}
@@ -41,13 +41,13 @@ def test_acl_and_users_do_not_block_the_check(tmp_path: Path) -> None:
         assert wait_for_health(control(data), 0) == ""
 
 
-def test_no_broker_is_unhealthy(tmp_path: Path) -> None:
+def test_health_check_fails_if_no_broker_is_running(tmp_path: Path) -> None:
     with pytest.raises(UnhealthyError, match="the broker is not running"):
         round_trip(control(tmp_path))
     assert "is not running" in wait_for_health(control(tmp_path), 0.01)
 
 
-def test_check_waits_for_a_starting_broker(tmp_path: Path) -> None:
+def test_health_check_waits_for_a_starting_broker(tmp_path: Path) -> None:
     broker = Broker(tmp_path / "data")
     broker.start(wait=False)
     try:
@@ -56,7 +56,7 @@ def test_check_waits_for_a_starting_broker(tmp_path: Path) -> None:
         broker.kill9()
 
 
-def test_frozen_gateway_is_unhealthy(tmp_path: Path) -> None:
+def test_health_check_fails_if_the_broker_process_is_suspended(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         os.kill(broker.pid, signal.SIGSTOP)
         try:
@@ -66,7 +66,7 @@ def test_frozen_gateway_is_unhealthy(tmp_path: Path) -> None:
             os.kill(broker.pid, signal.SIGCONT)
 
 
-def test_full_disk_is_unhealthy(tmp_path: Path) -> None:
+def test_health_check_fails_on_a_full_disk(tmp_path: Path) -> None:
     with small_disk(tmp_path / "data", 16 * MIB) as data, Broker(data, {"store.min_free_bytes": "1MiB"}):
         assert wait_for_health(control(data), 0) == ""
         (data / "forebay.db.spare").unlink(missing_ok=True)
@@ -75,7 +75,7 @@ def test_full_disk_is_unhealthy(tmp_path: Path) -> None:
             round_trip(control(data), 2)
 
 
-def test_unwritable_data_folder_is_unhealthy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_health_check_fails_if_the_data_folder_is_not_writable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The control socket is then at its fallback path, and acknowledged messages are not stored."""
     monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path))
     with contextlib.closing(listen(elsewhere(control(tmp_path / "data")))):

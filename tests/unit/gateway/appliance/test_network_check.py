@@ -68,7 +68,7 @@ def test_update_trial_compares_stored_and_current_addresses(tmp_path: Path, monk
     assert network_check.wait_for_network(tmp_path, tmp_path, "boot", 0) == ""
 
 
-def test_reads_the_files_that_provisioning_writes(tmp_path: Path) -> None:
+def test_network_check_reads_the_files_that_provisioning_writes(tmp_path: Path) -> None:
     assert configured(tmp_path) == Configured()
     entries = [
         {"interface": "eth0", "address": "192.0.2.5/255.255.255.0"},
@@ -91,5 +91,5 @@ def test_reads_the_files_that_provisioning_writes(tmp_path: Path) -> None:
         "systemd/forebay-confirm.service",
     ],
 )
-def test_units_that_install_or_confirm_may_read_addresses(unit: str) -> None:
+def test_update_units_are_allowed_to_read_network_addresses(unit: str) -> None:
     assert "\nRestrictAddressFamilies=AF_INET " in (Path(__file__).parents[4] / unit).read_text()

@@ -62,7 +62,7 @@ def test_successful_update_is_kept(boot: Path) -> None:
     assert (starts(boot), starts(boot)) == ("b", "b")
 
 
-def test_any_reset_ends_a_failed_trial(boot: Path) -> None:
+def test_any_reboot_ends_the_trial_of_an_unconfirmed_update(boot: Path) -> None:
     PiBoot(boot, "a").install("b", boot / "bundle")
     assert (starts(boot), starts(boot), starts(boot)) == ("b", "a", "a")
     loader = PiBoot(boot, "a")
@@ -81,7 +81,7 @@ def test_unhealthy_update_is_rolled_back(boot: Path) -> None:
     assert (starts(boot), loader.primary(), (boot / TRIAL).exists()) == ("a", "a", False)
 
 
-def test_update_is_cancelled_before_its_trial(boot: Path) -> None:
+def test_update_can_be_cancelled_before_its_first_boot(boot: Path) -> None:
     loader = PiBoot(boot, "a")
     loader.install("b", boot / "bundle")
     loader.set_primary("a")

@@ -76,14 +76,14 @@ def test_install_into_an_empty_root_creates_units_user_and_folders(station: Stat
     assert wanted == {SERVICE, "forebay.socket", "forebay-root.socket", "forebay-trim.timer", "forebay-smart.timer"}
 
 
-def test_existing_files_are_left_unchanged(station: Station) -> None:
+def test_reinstall_leaves_existing_files_unchanged(station: Station) -> None:
     station.install()
     station.machine.at(CONFIG).write_text('data_dir = "/var/lib/forebay"\nlog.level = "debug"\n')
     assert station.install() == []
     assert "debug" in station.text(CONFIG)
 
 
-def test_damaged_files_are_repaired(station: Station) -> None:
+def test_reinstall_repairs_damaged_unit_files(station: Station) -> None:
     station.install()
     station.machine.at(OWN / SERVICE).write_text("[Unit]\n")
     assert [str(step) for step in station.install()] == [f"write {station.machine.at(OWN / SERVICE)}"]
@@ -177,7 +177,7 @@ PLACES = [
 
 
 @pytest.mark.parametrize(("prefix", "base", "data_dir", "config"), PLACES)
-def test_sandbox_is_strict_for_every_prefix(
+def test_sandbox_is_strict_for_every_installation_prefix(
     tmp_path: Path, prefix: Path, base: Path, data_dir: Path, config: Path
 ) -> None:
     text = unit(SERVICE, prefix, base, config, data_dir)
@@ -186,7 +186,7 @@ def test_sandbox_is_strict_for_every_prefix(
     assert exposure(tmp_path, text.replace("NoNewPrivileges=yes\n", "")) > 1.2  # it is measured at all
 
 
-def test_sandbox_exposes_only_the_environment_in_a_home() -> None:
+def test_sandbox_hides_home_folders_except_the_python_installation() -> None:
     text = unit(SERVICE, Path("/home/pi/env"), Path("/home/pi/python"), Path(CONFIG), Path("/srv/data"))
     assert "ProtectHome=tmpfs\nBindReadOnlyPaths=/home/pi/env /home/pi/python\n" in text
     assert "ReadWritePaths=/srv/data\n" in text

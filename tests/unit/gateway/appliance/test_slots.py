@@ -8,7 +8,7 @@ from tests.support.appliance.loop_devices import loop_device
 from tests.support.appliance.machine_root import machine_root
 
 
-def test_slots_come_from_the_initramfs_facts(tmp_path: Path) -> None:
+def test_slots_are_taken_from_the_boot_information_of_the_initramfs(tmp_path: Path) -> None:
     where = appliance(machine_root(tmp_path, "b"))
     assert (where.slot, where.disk, other(where.slot)) == ("b", Path("/dev/sdx"), "a")
     assert where.devices == {"a": tmp_path / "dev/sdx2", "b": tmp_path / "dev/sdx3"}
@@ -61,7 +61,7 @@ def test_unwritable_data_partition_is_reported(tmp_path: Path) -> None:
         require_data(appliance(root))
 
 
-def test_boot_partition_is_writable_only_within_the_block(tmp_path: Path) -> None:
+def test_boot_partition_is_writable_only_inside_the_context_manager(tmp_path: Path) -> None:
     (tmp_path / "disk").write_bytes(bytes(8 << 20))
     boot = tmp_path / "boot"
     boot.mkdir()

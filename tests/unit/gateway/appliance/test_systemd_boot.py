@@ -86,7 +86,7 @@ def test_repeated_updates_and_rollbacks_boot_the_right_slot(boot: Path) -> None:
     assert firmware_boots(boot) == "b"
 
 
-def test_exhausted_slot_can_be_tried_again(boot: Path) -> None:
+def test_slot_with_no_boot_attempts_left_can_be_tried_again(boot: Path) -> None:
     loader = SystemdBoot(boot, "a")
     loader.install("b", boot / "bundle")
     for _ in range(4):

@@ -3,7 +3,7 @@ from pathlib import Path
 from gateway.appliance.update_history import CONFIRMED, HISTORY_MAX, Pending, UpdateHistory, Version, read_history
 
 
-def test_history_round_trip(tmp_path: Path) -> None:
+def test_update_history_is_written_and_read_back_unchanged(tmp_path: Path) -> None:
     journal = read_history(tmp_path / "update")
     assert journal == UpdateHistory(tmp_path / "update")
     journal.slots = {"b": Version("1.3.0", 4, 3)}

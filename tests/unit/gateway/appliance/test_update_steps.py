@@ -174,7 +174,7 @@ def test_overwritten_slot_is_not_bootable(root: Path, monkeypatch: pytest.Monkey
     assert (last.version, last.outcome) == ("1.3.0", FAILED)
 
 
-def test_unhealthy_update_stays_without_a_rollback_slot(root: Path) -> None:
+def test_unhealthy_update_is_kept_if_there_is_no_rollback_slot(root: Path) -> None:
     installed(root, no_rollback=True)
     boot_next(root, "second")
     assert updates(root).confirm(lambda: "why").result == UNHEALTHY
@@ -206,7 +206,7 @@ def test_manual_rollback_switches_slots_and_is_recorded(root: Path) -> None:
 
 
 @pytest.mark.parametrize(("min_reader", "result", "primary"), [(3, LEAVE, "a"), (4, UNHEALTHY, "b")])
-def test_confirmed_version_rolls_back_only_to_one_that_can_read_the_data(
+def test_confirmed_version_is_rolled_back_only_if_the_older_one_reads_the_data(
     root: Path, min_reader: int, result: str, primary: str
 ) -> None:
     installed(root)
@@ -225,7 +225,7 @@ def test_rollback_to_an_empty_slot_is_refused(root: Path) -> None:
         updates(root).roll_back(0)
 
 
-def test_system_failure_rolls_back(root: Path) -> None:
+def test_system_failure_during_an_update_trial_causes_a_rollback(root: Path) -> None:
     assert updates(root).fail("emergency mode").result == NOTHING  # not on trial
     installed(root)
     boot_next(root, "second")
@@ -243,7 +243,7 @@ def test_boot_loader_is_detected(root: Path) -> None:
     assert type(loader_of(appliance(root))).__name__ == "PiBoot"
 
 
-def test_download_is_deleted(root: Path) -> None:
+def test_downloaded_bundle_can_be_deleted(root: Path) -> None:
     where = appliance(root)
     forget_download(where)
     where.state_dir.mkdir(parents=True)

@@ -84,7 +84,7 @@ def test_keys_are_readable_only_by_the_owner(authority: Authority) -> None:
     assert stat.S_IMODE(authority.certificate.stat().st_mode) == 0o644
 
 
-def test_no_certificate_outlives_the_ca(tmp_path: Path) -> None:
+def test_no_certificate_is_valid_for_longer_than_the_ca(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca", NOW_MS)
     authority.create("Plant", days=10)
     authority.issue("plc-1", days=1000)

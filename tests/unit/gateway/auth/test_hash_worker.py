@@ -29,7 +29,7 @@ def pids(made: HashWorkers) -> list[int]:
     return [process.pid for process in made._free]
 
 
-def test_works_with_a_thousand_open_connections() -> None:
+def test_password_check_works_with_a_thousand_open_connections() -> None:
     code = f"""
 import os
 from gateway.auth import hash_worker
@@ -41,7 +41,7 @@ assert hash_worker.HashWorkers().verify({RIGHT!r}, b"right")
     subprocess.run([sys.executable, "-c", code], env=beside_env(), check=True)
 
 
-def test_verifies_in_one_low_priority_process(made: HashWorkers) -> None:
+def test_passwords_are_verified_in_one_low_priority_process(made: HashWorkers) -> None:
     assert made.verify(RIGHT, b"right")
     (pid,) = pids(made)
     for password in (b"wrong", b"", b"right\n", b"\xff\x00", bytes(60_000)):
@@ -79,7 +79,9 @@ def test_exited_worker_is_replaced(made: HashWorkers) -> None:
     assert pids(made) != [process.pid]
 
 
-def test_falls_back_to_hashing_in_process(made: HashWorkers, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hashing_falls_back_to_the_main_process_if_no_worker_can_start(
+    made: HashWorkers, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sys, "executable", "/nothing")
     assert made.verify(RIGHT, b"right")
     assert not made.verify(RIGHT, b"wrong")

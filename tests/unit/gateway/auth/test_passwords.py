@@ -24,7 +24,7 @@ def test_only_the_right_password_is_accepted(passwords: Passwords) -> None:
     assert Passwords(passwords.path).verify("anna", b"secret")
 
 
-def test_empty_file_accepts_nobody(passwords: Passwords) -> None:
+def test_empty_password_file_rejects_every_login(passwords: Passwords) -> None:
     assert not passwords.path.exists()
     assert not passwords.verify("anna", b"")
 
@@ -34,7 +34,7 @@ def test_a_password_may_be_any_bytes(passwords: Passwords) -> None:
     assert Passwords(passwords.path).verify("ünï", b"\x00\xff:\n")
 
 
-def test_adding_again_changes_the_password(passwords: Passwords) -> None:
+def test_adding_an_existing_user_changes_the_password(passwords: Passwords) -> None:
     passwords.add("anna", b"one")
     passwords.add("berta", b"other")
     assert passwords.add("anna", b"two") is False
@@ -63,7 +63,7 @@ def test_hashes_are_argon2id_within_19_mib_and_salted(passwords: Passwords) -> N
     assert {extract_parameters(hashed).memory_cost for hashed in hashes} == {MEMORY_KIB}
 
 
-def test_an_unknown_user_costs_a_hash_too(passwords: Passwords) -> None:
+def test_login_of_an_unknown_user_also_computes_a_hash(passwords: Passwords) -> None:
     """The dummy hash for an unknown user costs as much as a real one."""
     assert extract_parameters(passwords_module._NOBODY).memory_cost == MEMORY_KIB
     assert not passwords.verify("nobody", b"anything")
@@ -133,7 +133,7 @@ def test_concurrent_writers_lose_no_user(tmp_path: Path) -> None:
     assert sorted(Passwords(path).names()) == [f"user{i}" for i in range(6)]
 
 
-def test_file_errors_give_one_line(tmp_path: Path) -> None:
+def test_file_errors_give_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     with pytest.raises(AuthError, match="cannot be read: Is a directory"):
         Passwords(tmp_path / "folder")
@@ -151,7 +151,7 @@ def test_a_failed_reload_keeps_the_users(passwords: Passwords) -> None:
     assert passwords.verify("anna", b"one")
 
 
-def test_only_a_generated_password_is_cheap_to_verify_and_only_when_it_is_right(tmp_path: Path) -> None:
+def test_only_a_correct_generated_password_is_cheap_to_verify(tmp_path: Path) -> None:
     costs: list[int] = []
 
     def counting(hashed: str, password: bytes) -> bool:

@@ -12,7 +12,7 @@ def access(tmp_path: Path) -> Access:
     return Access(tmp_path / "data" / "access.toml")
 
 
-def test_changes_are_saved(access: Access) -> None:
+def test_role_and_rule_changes_are_saved_to_the_file(access: Access) -> None:
     with access.change():
         access.roles['anna "b" ünï'] = "device"
         access.rules.append(Rule(True, READ, "a/#", username="anna"))
@@ -104,7 +104,7 @@ def test_non_string_role_grants_no_permissions(access: Access) -> None:
 
 
 @pytest.mark.parametrize("data", [b"rules = [", b"\xff\xfea", bytes(512), b"a = " + b"[" * 5000])
-def test_invalid_toml_gives_one_line_and_changes_nothing(access: Access, data: bytes) -> None:
+def test_invalid_toml_gives_a_one_line_error_and_changes_nothing(access: Access, data: bytes) -> None:
     with access.change():
         access.roles["anna"] = "device"
     access.path.write_bytes(data)
@@ -114,7 +114,7 @@ def test_invalid_toml_gives_one_line_and_changes_nothing(access: Access, data: b
     assert access.roles == {"anna": "device"}
 
 
-def test_file_errors_give_one_line(tmp_path: Path) -> None:
+def test_file_errors_give_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     with pytest.raises(AccessError, match="cannot be read: Is a directory"):
         Access(tmp_path / "folder")

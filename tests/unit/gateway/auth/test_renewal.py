@@ -35,7 +35,7 @@ def test_certificate_reader_agrees_with_the_cryptography_package(tmp_path: Path)
     assert read_chain(tmp_path / "bad.crt") == read_chain(tmp_path / "none") == read_chain(tmp_path) == []
 
 
-def test_certificate_is_renewed_in_its_last_third_with_the_same_key(tmp_path: Path) -> None:
+def test_certificate_is_renewed_with_the_same_key_in_its_last_third_of_validity(tmp_path: Path) -> None:
     path = issued(tmp_path, "mqtt.plant.example")
     assert not renew(tmp_path, path, [], NOW_MS + 500 * DAY_MS)
     assert renew(tmp_path, path, [], NOW_MS + 600 * DAY_MS, synchronised=True)

@@ -13,7 +13,7 @@ def tokens(tmp_path: Path) -> Tokens:
     return Tokens(tmp_path / "data" / "tokens")
 
 
-def test_create_look_up_and_revoke(tokens: Tokens) -> None:
+def test_tokens_are_created_looked_up_and_revoked(tokens: Tokens) -> None:
     first, second = tokens.make("ann", OPERATOR), tokens.make("monitor", READ_ONLY)
     assert first != second
     assert len(first) > 40
@@ -28,7 +28,7 @@ def test_create_look_up_and_revoke(tokens: Tokens) -> None:
     assert tokens.holder(second) is not None
 
 
-def test_only_hashes_are_kept_and_only_the_owner_reads_them(tokens: Tokens) -> None:
+def test_only_token_hashes_are_stored_in_a_file_readable_only_by_its_owner(tokens: Tokens) -> None:
     token = tokens.make("ann", OPERATOR)
     kept = tokens.path.read_text()
     assert token not in kept
@@ -74,7 +74,7 @@ def test_invalid_operations_are_refused(tokens: Tokens) -> None:
         Tokens(tokens.path)
 
 
-def test_damaged_lines_are_ignored_and_others_work(tokens: Tokens) -> None:
+def test_damaged_lines_are_ignored_and_the_other_tokens_still_work(tokens: Tokens) -> None:
     token = tokens.make("ann", OPERATOR)
     line = tokens.path.read_text()
     hashed = line.strip().rpartition(":")[2]

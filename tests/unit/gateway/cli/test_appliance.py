@@ -15,7 +15,7 @@ def test_appliance_commands_fail_without_a_forebay_image(forebay: Forebay, comma
     assert result.err == "forebay: this machine was not booted from a Forebay image\n"
 
 
-def test_units_call_existing_commands(forebay: Forebay) -> None:
+def test_systemd_units_call_only_existing_appliance_commands(forebay: Forebay) -> None:
     shown = forebay("appliance", "--help").out
     top = Path(__file__).parents[4]
     own = [top / "systemd" / name for name in ("forebay-provision.service", "forebay-console@.service")]

@@ -105,7 +105,7 @@ def test_backup_under_load_has_every_earlier_acknowledged_message(forebay: Foreb
             assert [packet["payload"] for packet in wire.take(1)] == [b"delayed"]
 
 
-def test_refusals_give_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_refused_backup_or_restore_gives_a_one_line_error(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     target = tmp_path / "backup"
     assert forebay("backup", str(target), *data).code == 1
@@ -156,7 +156,7 @@ def test_a_backup_of_a_newer_version_is_refused_and_changes_nothing(
     assert not (tmp_path / "new").exists()
 
 
-def test_backup_includes_every_file_in_the_settings(forebay: Forebay, tmp_path: Path) -> None:
+def test_backup_includes_every_file_that_the_settings_refer_to(forebay: Forebay, tmp_path: Path) -> None:
     """This covers future settings too, since they are found in the table by their type."""
     keys = [name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath)]
     keys = [name for name in keys if name not in ("data_dir", "listeners.unix", "import.mosquitto_db")]
@@ -186,7 +186,7 @@ def test_backup_includes_every_file_in_the_settings(forebay: Forebay, tmp_path: 
     assert (data / "forebay.db").exists(), "where the settings in the backup look for it"
 
 
-def test_missing_file_is_named_and_unreadable_file_fails(
+def test_backup_reports_a_missing_file_and_fails_on_an_unreadable_one(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     data = tmp_path / "data"
@@ -211,7 +211,7 @@ def test_missing_file_is_named_and_unreadable_file_fails(
 
 
 @pytest.mark.parametrize("unit", [True, False], ids=["by the timer", "by root"])
-def test_systemd_credentials_are_restored_to_their_source(
+def test_systemd_credentials_are_restored_to_their_original_paths(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, unit: bool
 ) -> None:
     keys, copies = tmp_path / "credentials", tmp_path / "run"
@@ -265,7 +265,7 @@ def test_backup_includes_settings_and_users(forebay: Forebay, tmp_path: Path) ->
     assert (tmp_path / "data" / "uplinks.json").read_text() == own, "brokers know this gateway by its id"
 
 
-def test_a_remote_restore_ends_when_the_backup_lacks_the_token(
+def test_remote_restore_stops_polling_once_its_token_becomes_invalid(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     polls = []

@@ -16,7 +16,7 @@ from tests.support.process.command import Forebay
 ROOT: Any = get_command(app)
 
 
-def test_every_command_is_in_one_group(forebay: Forebay) -> None:
+def test_every_command_is_in_exactly_one_help_group(forebay: Forebay) -> None:
     assert list(ROOT.commands) == [name for names in GROUPS.values() for name in names]
     out = forebay("--help").out
     assert sorted(GROUPS, key=out.index) == list(GROUPS)
@@ -46,7 +46,7 @@ def test_no_help_page_shows_a_python_type(forebay: Forebay) -> None:
     assert [text for text in texts if re.search(r"<[a-z]|list\[", text)] == []
 
 
-def test_help_names_values_and_lists_choices(forebay: Forebay) -> None:
+def test_help_shows_option_value_placeholders_and_choices(forebay: Forebay) -> None:
     assert re.search(r"--config +-c +PATH ", forebay("queue", "peek", "--help").out)
     assert re.search(r"--count +-n +N ", forebay("queue", "peek", "--help").out)
     assert "tbmq|emqx|mosquitto" in forebay("config", "import", "--help").out

@@ -63,7 +63,9 @@ def test_help_prints_the_usage(forebay: Forebay, arguments: tuple[str, ...]) -> 
         (("run", "--set", "mqtt.max_inflight=0"), "--set: mqtt.max_inflight = 0: expected an integer from 1 to 65535"),
     ],
 )
-def test_bad_usage_gives_one_line_and_exit_code_2(forebay: Forebay, arguments: tuple[str, ...], expected: str) -> None:
+def test_bad_usage_gives_a_one_line_error_and_exit_code_2(
+    forebay: Forebay, arguments: tuple[str, ...], expected: str
+) -> None:
     code, out, err = forebay(*arguments)
     assert (code, out) == (2, "")
     assert expected.lower() in err.lower()
@@ -71,14 +73,14 @@ def test_bad_usage_gives_one_line_and_exit_code_2(forebay: Forebay, arguments: t
     assert err.count("\n") == 1
 
 
-def test_system_errors_give_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_operating_system_errors_give_a_one_line_error(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "images").symlink_to(REPO / "images")
     (tmp_path / "x.deb").touch()
     said = forebay("image", "build", "--board", "x86-64", "--deb", "x.deb", "--signing", "x.deb")
     assert said == (1, "", "forebay: x.deb: Not a directory\n")
 
 
-def test_python_dash_m_is_the_same_command() -> None:
+def test_python_m_gateway_behaves_like_the_forebay_command() -> None:
     root = Path(str(gateway.__file__)).parent.parent
     ended = subprocess.run(
         [sys.executable, "-P", "-m", "gateway", "config", "show", "mqtt.nothing"],
@@ -88,7 +90,7 @@ def test_python_dash_m_is_the_same_command() -> None:
     assert ended.stderr == "forebay: mqtt.nothing is not a setting; forebay config show lists them\n"
 
 
-def test_shells_complete_commands(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_shell_completion_suggests_commands(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COMP_WORDS", "forebay sess")
     monkeypatch.setenv("COMP_CWORD", "1")
     monkeypatch.setenv("_FOREBAY_COMPLETE", "complete_bash")

@@ -33,7 +33,7 @@ def test_man_page_has_every_command_and_option() -> None:
                 assert name in sections[title], (path, name)
 
 
-def test_the_reference_has_the_same_exit_codes() -> None:
+def test_cli_reference_and_man_page_list_the_same_exit_codes() -> None:
     table = re.findall(r"^\| (\d) \| (.+) \|$", (REPO / "docs/reference/cli.md").read_text(), re.MULTILINE)
     assert tuple(table) == EXIT
 
@@ -45,7 +45,7 @@ def test_text_is_escaped_for_roff() -> None:
     assert "\n\n" not in PAGE
 
 
-def test_date_comes_from_the_tree_or_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_man_page_date_comes_from_the_source_tree_or_source_date_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     assert re.match(r'\.TH FOREBAY 1 "20\d\d-\d\d-\d\d" ', PAGE)
     monkeypatch.setenv("SOURCE_DATE_EPOCH", "1700000000")
     assert next(lines()).startswith('.TH FOREBAY 1 "2023-11-14" "Forebay ')

@@ -19,13 +19,13 @@ def run(*arguments: str) -> tuple[int, str]:
     return ended.returncode, ended.stderr
 
 
-def test_serves_until_sigterm(tmp_path: Path) -> None:
+def test_run_serves_until_sigterm(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         socket.create_connection(("127.0.0.1", broker.port)).close()
         assert broker.sigterm() == 0
 
 
-def test_start_errors_are_named(tmp_path: Path) -> None:
+def test_start_errors_name_the_port_or_path_without_a_traceback(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()

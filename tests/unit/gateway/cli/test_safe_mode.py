@@ -7,7 +7,7 @@ from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker
 
 
-def test_show_and_leave_safe_mode(forebay: Forebay, tmp_path: Path) -> None:
+def test_safe_mode_can_be_shown_and_left_from_the_cli(forebay: Forebay, tmp_path: Path) -> None:
     broker = Broker(tmp_path / "data", {"safe_mode.crashes": 1, "safe_mode.within": "10m"})
     there = ("--data-dir", str(broker.data_dir))
     with broker.start():

@@ -11,13 +11,13 @@ from tests.support.process.harness import Broker, free_port, gateway_root
 from tests.support.process.status_page import Page
 
 
-def test_web_needs_an_address(forebay: Forebay) -> None:
+def test_web_command_needs_a_listen_address(forebay: Forebay) -> None:
     code, out, err = forebay("web")
     assert (code, out) == (2, "")
     assert err.startswith("forebay: http.listen = []: expected an address")
 
 
-def test_serves_for_a_broker_without_http_listener(tmp_path: Path) -> None:
+def test_web_command_serves_metrics_for_a_broker_without_an_http_listener(tmp_path: Path) -> None:
     port = free_port()
     line = ["-m", "gateway", "web", "--data-dir", str(tmp_path / "data"), "--set", f"http.listen=127.0.0.1:{port}"]
     environment = {**os.environ, "PYTHONPATH": str(gateway_root())}

@@ -28,7 +28,7 @@ def test_reconnect_delay_grows_to_30_seconds_with_jitter() -> None:
     assert len({pause(5) for _ in range(20)}) == 20, "not all that lost a broker come back at one moment"
 
 
-async def test_retries_for_a_limited_time() -> None:
+async def test_connection_attempts_are_retried_for_a_limited_time() -> None:
     errors: list[Exception] = [LostError("1"), LostError("2")]
 
     async def attempt() -> None:
@@ -44,7 +44,7 @@ async def test_retries_for_a_limited_time() -> None:
         await retry_for(attempt, WAIT_S)
 
 
-async def test_retries_until_closed() -> None:
+async def test_reconnecting_continues_until_the_client_is_closed() -> None:
     closing = asyncio.Event()
     happened: list[float] = []
 
@@ -75,7 +75,7 @@ async def test_close_interrupts_the_reconnect_delay(monkeypatch: pytest.MonkeyPa
         await until_closed(stay, closing)
 
 
-async def test_refusal_ends_the_retries() -> None:
+async def test_refused_connection_is_not_retried() -> None:
     async def stay() -> None:
         raise RefusedError("no", 0x87)
 

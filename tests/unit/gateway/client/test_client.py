@@ -362,7 +362,7 @@ async def test_resumed_session_retransmits_with_dup_without_delaying_open() -> N
         await client.close()
 
 
-async def test_lost_session_gets_messages_and_subscriptions_again() -> None:
+async def test_client_resends_messages_and_resubscribes_after_losing_its_session() -> None:
     async def first(peer: Peer) -> None:
         await peer.greet()
         frame = await peer.until(SUBSCRIBE)
@@ -475,7 +475,9 @@ async def test_persistent_session_sets_clean_start_only_on_the_first_connect() -
         ("20 02 00 04", 4, "bad user name or password"),
     ],
 )
-async def test_permanent_refusals_are_named(connack: str, version: int, text: str) -> None:
+async def test_permanent_connect_refusal_raises_an_error_and_is_not_retried(
+    connack: str, version: int, text: str
+) -> None:
     async def script(peer: Peer) -> None:
         await peer.greet(connack)
 
@@ -525,7 +527,7 @@ async def test_open_times_out_if_the_server_sends_no_connack(monkeypatch: pytest
         await broker.played()
 
 
-async def test_reconnects_and_reports_its_state() -> None:
+async def test_client_reconnects_and_reports_its_connection_state() -> None:
     said: list[object] = []
 
     async def dies(peer: Peer) -> None:
@@ -727,7 +729,7 @@ async def test_packet_ids_never_run_out() -> None:
     assert seen == [*range(65531, 65536), *range(1, 16)]
 
 
-async def test_properties_are_sent() -> None:
+async def test_publish_properties_are_sent_to_the_broker() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         assert await peer.until(PUBLISH) == bytes.fromhex(

@@ -99,7 +99,7 @@ async def test_nothing_is_lost_over_a_restart_of_the_broker(server: Server, qos:
     assert set(got) == {b"%d" % i for i in range(21)}
 
 
-async def test_reconnects_after_kills_and_loses_nothing(server: Server) -> None:
+async def test_clients_reconnect_after_broker_kills_and_lose_no_message(server: Server) -> None:
     """A publisher, a consumer and a broker. The consumer acknowledges from separate tasks and delays the first of each
     dozen.
     """
@@ -151,7 +151,7 @@ async def test_reconnects_after_kills_and_loses_nothing(server: Server) -> None:
     assert consumer.connections >= 3
 
 
-async def test_outbox_is_sent_by_the_next_run(server: Server, tmp_path: Path) -> None:
+async def test_messages_stored_in_the_outbox_are_sent_after_a_client_restart(server: Server, tmp_path: Path) -> None:
     await collected(server.port, 0)
     path = tmp_path / "out.db"
     first = Client("127.0.0.1", server.port, client_id="me", outbox=SqliteOutbox(path, "me"))

@@ -42,7 +42,7 @@ async def test_packets_may_arrive_byte_by_byte() -> None:
     assert [one.payload for one in got] == [b"x"]
 
 
-async def test_buffered_output_precedes_gmqtts_writes() -> None:
+async def test_buffered_output_is_sent_before_packets_written_by_gmqtt() -> None:
     async def script(peer: Peer) -> None:
         await peer.greet()
         frame = await peer.until(SUBSCRIBE)

@@ -191,7 +191,7 @@ def test_unacknowledged_qos_2_is_redelivered_on_the_next_connection() -> None:
 
 
 @pytest.mark.parametrize("present", [False, True])
-def test_packet_id_is_not_a_duplicate_for_another_session_or_message(present: bool) -> None:
+def test_reused_packet_id_is_no_duplicate_if_the_session_or_payload_differs(present: bool) -> None:
     inbox = Inbox()
     inbox.comes(1, 2)
     inbox.got[0].ack()

@@ -82,7 +82,7 @@ async def turns(count: int = 5) -> None:
 
 
 @pytest.mark.parametrize("code", [0, 0x10, 0x80, 0x97])
-async def test_qos_1_ends_with_the_code_of_its_puback(code: int) -> None:
+async def test_qos_1_publish_returns_the_reason_code_of_its_puback(code: int) -> None:
     out = Outgoing()
     out.connect()
     done = await out.send()
@@ -169,7 +169,7 @@ async def test_offline_client_accepts_publishes_up_to_the_inflight_limit() -> No
     await (await third)
 
 
-async def test_resumed_session_gets_retransmissions_within_its_window() -> None:
+async def test_retransmissions_on_a_resumed_session_respect_the_inflight_window() -> None:
     out = Outgoing()
     out.connect()
     await out.send(payload=b"1")
@@ -200,7 +200,7 @@ async def test_messages_are_resent_as_new_after_the_session_is_lost() -> None:
     assert [await one for one in done] == [0, 0]
 
 
-async def test_pubcomp_for_an_unknown_id_ends_the_exchange() -> None:
+async def test_pubcomp_with_packet_id_not_found_completes_the_publish() -> None:
     out = Outgoing()
     out.connect()
     done = await out.send(2)
@@ -340,7 +340,7 @@ async def test_poison_message_that_causes_disconnects_is_isolated(caplog: pytest
     assert late.result() == 0
 
 
-async def test_good_message_is_not_blamed_for_a_qos_0_message() -> None:
+async def test_qos_1_message_is_not_marked_as_poison_for_a_bad_qos_0_message() -> None:
     out = Outgoing()
     out.connect()
     done = await out.send()

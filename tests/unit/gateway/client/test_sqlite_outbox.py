@@ -49,7 +49,7 @@ def test_file_that_is_not_a_database_is_refused(tmp_path: Path) -> None:
 
 
 @needs_root
-def test_forced_read_only_disk_fails_the_write(tmp_path: Path) -> None:
+def test_write_fails_if_the_disk_is_forced_read_only(tmp_path: Path) -> None:
     outbox = SqliteOutbox(tmp_path / "out.db", "me")
     outbox.load()
     with read_only_by_force(tmp_path), pytest.raises(OSError, match="Read-only file system"):

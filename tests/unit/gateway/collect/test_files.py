@@ -68,7 +68,7 @@ def test_large_batch_is_written_completely_and_in_order(tmp_path: Path) -> None:
     assert [row[4] for row in rows_of(tmp_path / "m.db")] == list(range(5_000))
 
 
-def test_torn_line_is_removed(tmp_path: Path) -> None:
+def test_partly_written_last_line_is_removed(tmp_path: Path) -> None:
     path = tmp_path / "m.jsonl"
     for torn in (b'{"topic": "t', b'{"topic": "t"}'):
         file = Lines(path)
@@ -100,7 +100,7 @@ def test_only_the_end_of_a_long_file_is_read_at_open(tmp_path: Path) -> None:
     file.close()
 
 
-def test_foreign_files_are_refused(tmp_path: Path) -> None:
+def test_files_that_are_not_collector_output_are_refused(tmp_path: Path) -> None:
     (tmp_path / "m.db").write_text("no database" * 500)
     (tmp_path / "m.jsonl").write_text("no json\n")
     (tmp_path / "list.jsonl").write_text("[1]\n")
@@ -127,7 +127,7 @@ def test_untruncatable_file_is_refused() -> None:
 
 
 @pytest.mark.parametrize("text", [b'{"mine": 1}', b"notes", b'{"topic": "a", "payload": "1"}\n{"mine"'])
-def test_foreign_trailing_data_is_kept(tmp_path: Path, text: bytes) -> None:
+def test_trailing_data_not_written_by_a_collector_is_refused_and_left_intact(tmp_path: Path, text: bytes) -> None:
     path = tmp_path / "m.jsonl"
     path.write_bytes(text)
     with pytest.raises(FileError, match="expected lines written by a collector"):
@@ -146,7 +146,7 @@ def test_zero_blocks_from_a_power_cut_are_removed(tmp_path: Path) -> None:
 
 @needs_root
 @pytest.mark.parametrize("name", ["m.db", "m.jsonl"])
-def test_forced_read_only_disk_fails_the_write(tmp_path: Path, name: str) -> None:
+def test_write_fails_if_the_disk_is_forced_read_only(tmp_path: Path, name: str) -> None:
     file = file_at(tmp_path / name)
     file.open()
     with read_only_by_force(tmp_path), pytest.raises(FileError, match="Read-only file system"):

@@ -34,7 +34,7 @@ def test_preset_generates_collector_client_type_and_session_expiry_settings() ->
     assert found["min_session_expiry"] == [{"client_id": "line1", "seconds": 604_800}]
 
 
-def test_collector_rows_are_recognized() -> None:
+def test_settings_rows_generated_for_a_collector_are_recognized() -> None:
     ours = is_ours("line1", "line1")
     for table, added in rows(WANTED).items():
         assert all(ours[table](row) for row in added)
@@ -57,7 +57,7 @@ def test_tls_is_configured_for_every_collector_product(product: str) -> None:
     assert "TLS" in text and "tcp://" not in text
 
 
-def test_redpanda_output_is_a_valid_file() -> None:
+def test_redpanda_output_is_a_valid_configuration_file() -> None:
     lines = client_config(dataclasses.replace(WANTED, product="redpanda", host="fd00::1", tls=True), "p")
     found = yaml.safe_load("\n".join(lines))["input"]["mqtt"]
     assert (found["urls"], found["tls"]["enabled"], found["clean_session"]) == (["ssl://[fd00::1]:1883"], True, False)

@@ -43,7 +43,7 @@ def steps(standing: NodeLevel) -> list[Step]:
     return [advice.to for advice in standing.advice]
 
 
-def test_unknown_node_is_at_ingest_level_and_needs_a_probe() -> None:
+def test_unknown_node_has_the_ingest_guarantee_level_and_needs_a_probe() -> None:
     standing = stand(None, None, None)
     assert (standing.step, standing.verdict, standing.source) == (Step.INGEST, "unknown", "nothing")
     assert "probe" in standing.advice[-1].text
@@ -51,18 +51,18 @@ def test_unknown_node_is_at_ingest_level_and_needs_a_probe() -> None:
 
 
 @pytest.mark.parametrize("verdict", ["qos1_persistent", "qos1_ram"])
-def test_retransmission_in_a_probe_gives_device_level(verdict: str) -> None:
+def test_retransmission_seen_in_a_probe_gives_the_device_guarantee_level(verdict: str) -> None:
     standing = stand(None, facts(1), Probed(verdict, "2026-11-30"))
     assert (standing.step, standing.source, standing.advice) == (Step.DEVICE, "probe", ())
     assert ("reboot" in standing.remains) == (verdict == "qos1_ram")
 
 
-def test_observed_retransmission_gives_device_level() -> None:
+def test_retransmission_seen_in_traffic_gives_the_device_guarantee_level() -> None:
     standing = stand(None, facts(1, resends=2), None)
     assert (standing.step, standing.verdict, standing.source) == (Step.DEVICE, "qos1_ram", "wire")
 
 
-def test_a_qos_1_header_alone_proves_nothing() -> None:
+def test_qos_1_without_an_observed_retransmission_does_not_raise_the_level() -> None:
     standing = stand(profile("qos1_ram"), facts(1), None)
     assert standing.step is Step.INGEST
     assert any("the profile claims" in reason for reason in standing.why)
@@ -106,7 +106,7 @@ def test_native_store_and_forward_counts_only_once_observed() -> None:
     assert stand(covered, facts(0, historical=1), None).remains == "data that overflows the device's buffer"
 
 
-def test_sequence_gaps_lower_the_level_to_rebirth_then_keep_alive() -> None:
+def test_seq_gaps_lower_the_level_to_rebirth_or_to_keep_alive_if_rebirths_fail() -> None:
     assert stand(None, facts(0, seq_gaps=2), None).step is Step.REBIRTH
     assert stand(None, facts(0, seq_gaps=2, rebirths_asked=3, rebirths_answered=2), None).step is Step.REBIRTH
     silent = stand(None, facts(0, seq_gaps=2, rebirths_asked=3), None)
@@ -115,7 +115,7 @@ def test_sequence_gaps_lower_the_level_to_rebirth_then_keep_alive() -> None:
     assert stand(profile(session={"rebirth": False}), facts(0, seq_gaps=1), None).step is Step.KEEP_ALIVE
 
 
-def test_loss_windows_are_reported() -> None:
+def test_periods_of_possible_message_loss_are_reported() -> None:
     lossy = facts(0)
     lossy.lost(LossWindow(1, 2, "connection"))
     standing = stand(None, lossy, None)
@@ -133,7 +133,7 @@ def test_a_long_keep_alive_is_advised_against() -> None:
     assert Step.KEEP_ALIVE not in steps(stand(None, facts(1, keep_alive_s=60), Probed("qos1_ram", "2026-11-30")))
 
 
-def test_evidence_of_another_firmware_does_not_count() -> None:
+def test_probe_result_from_another_firmware_version_is_ignored() -> None:
     old = stand(profile("qos1_ram"), facts(1, firmware="2.0"), Probed("qos1_ram", "2026-11-30", "1.0"))
     assert (old.step, old.verdict, old.source) == (Step.INGEST, "unknown", "nothing")
     assert old.why[0] == "the probe of 2026-11-30 was on firmware 1.0, now it is 2.0"
@@ -142,7 +142,7 @@ def test_evidence_of_another_firmware_does_not_count() -> None:
     assert same.step is Step.DEVICE
 
 
-def test_every_built_in_profile_has_a_level() -> None:
+def test_every_built_in_profile_yields_a_guarantee_level() -> None:
     for one in load()[0].values():
         for seen in (None, facts(0), facts(1), facts(0, seq_gaps=1, historical=1, keep_alive_s=60)):
             standing = stand(one, seen, None)
@@ -154,7 +154,7 @@ def test_verdicts_match_the_profile_schema() -> None:
     assert list(VERDICTS) == schema()["properties"]["evidence"]["properties"]["verdict"]["enum"]
 
 
-def test_upgrade_is_judged_by_later_traffic() -> None:
+def test_qos_upgrade_is_verified_from_the_traffic_that_follows_it() -> None:
     before = facts(0)
     saw(before, "NDATA", 0)
     after = NodeFacts.from_dict(before.as_dict())

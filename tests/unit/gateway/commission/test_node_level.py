@@ -28,13 +28,13 @@ PROBED = profile("plant-press", {"topic": ["plant/press"]}, "probe", "qos1_ram")
 FACTS = NodeFacts("plant/press", make="Acme", qos={"NDATA": [0, 5, 0]})
 
 
-def test_family_profile_gives_advice_and_probe_gives_the_level() -> None:
+def test_advice_comes_from_the_family_profile_and_the_level_from_the_probe() -> None:
     assert known([FAMILY, PROBED], FACTS) == (FAMILY, Probed("qos1_ram", "2026-11-30", "1.0"))
     name, stands = standing([FAMILY, PROBED], FACTS)
     assert (name, stands.step, stands.source) == ("acme-press", Step.DEVICE, "probe")
 
 
-def test_profile_or_probe_alone_is_enough() -> None:
+def test_node_is_rated_from_only_a_profile_or_only_a_probe_result() -> None:
     assert known([PROBED], FACTS)[0] is PROBED
     assert known([FAMILY], FACTS) == (FAMILY, None)
     assert known([], FACTS) == (None, None)

@@ -81,13 +81,13 @@ def test_historical_flag_is_used_without_counter_and_timestamps() -> None:
     assert (outage.late, outage.historical, outage.made, outage.original_timestamps) == (3, 3, None, None)
 
 
-def test_restamped_old_values_are_reported() -> None:
+def test_old_values_sent_with_new_timestamps_are_reported() -> None:
     fresh = [message(BACK + n, BEFORE + 1 + n) for n in range(20)]
     outage = seen([birth(BACK), *fresh, *LIVE])
     assert (outage.late, outage.original_timestamps) == (18, False)
 
 
-def test_restarted_counter_is_not_taken_for_stored_data() -> None:
+def test_values_of_a_restarted_counter_are_not_counted_as_buffered_data() -> None:
     anew = live(1, BACK + 100, END)
     outage = seen([birth(BACK), *anew])
     assert outage.late == 0
@@ -100,7 +100,7 @@ def test_order_of_history_and_live_data_is_detected() -> None:
     assert seen([birth(BACK), *REPLAY[:5], *LIVE[:3], *REPLAY[5:], *LIVE[3:]]).order == "mixed"
 
 
-def test_history_in_one_message_counts_in_full() -> None:
+def test_all_buffered_values_in_a_single_message_are_counted() -> None:
     counts = tuple(range(BEFORE + 1, BEFORE + 21))
     whole = dataclasses.replace(REPLAY[0], integers={"n": counts}, historical=True)
     outage = seen([birth(BACK), whole, *LIVE])

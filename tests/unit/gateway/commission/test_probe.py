@@ -40,7 +40,9 @@ def judged(lab: Lab) -> ProbeVerdict:
     ],
     ids=str,
 )
-def test_each_kind_of_device_gets_its_verdict(policy: Policy, verdict: str, confidence: str) -> None:
+def test_probe_gives_the_expected_verdict_for_each_kind_of_device(
+    policy: Policy, verdict: str, confidence: str
+) -> None:
     lab = Lab(policy)
     got = judged(lab)
     assert (got.verdict, got.confidence) == (verdict, confidence), got.evidence
@@ -124,14 +126,14 @@ def test_probe_records_the_connection_details() -> None:
     assert 150 <= found.interval_ms <= 250
 
 
-def test_a_device_that_stays_away_ends_the_probe() -> None:
+def test_probe_ends_if_the_device_does_not_reconnect() -> None:
     lab = Lab(Policy(comes_back=False))
     assert lab.probe.findings.failed == "the node did not reconnect within 30 s"
     assert lab.done == ["cut", "revive", "admit", "release"]
     assert judged(lab).verdict == "unknown"
 
 
-def test_too_little_data_ends_the_probe() -> None:
+def test_probe_ends_if_the_device_sends_too_few_messages() -> None:
     lab = Lab(Policy(interval_ms=15_000))
     assert "too few" in lab.probe.findings.failed
     assert judged(lab).verdict == "unknown"
@@ -147,7 +149,7 @@ def test_publish_interval_is_measured_on_the_counter_metric() -> None:
     assert 150 <= lab.probe.findings.interval_ms <= 250
 
 
-def test_missing_counter_ends_the_probe() -> None:
+def test_probe_ends_if_the_counter_metric_never_arrives() -> None:
     lab = Lab(Policy(), dataclasses.replace(SHORT, counter="None"))
     assert lab.probe.findings.failed == "no data with the counter None arrived"
 

@@ -64,7 +64,7 @@ def test_data_aliases_are_resolved_with_the_birth() -> None:
     assert eyes.aliases
 
 
-def test_the_metrics_of_devices_are_told_apart() -> None:
+def test_metrics_of_different_devices_are_distinguished() -> None:
     eyes = ProbeEventReader()
     for device, alias in (("a", 1), ("b", 2)):
         read(eyes, published(f"spBv1.0/g/DBIRTH/e/{device}", Payload(1, [metric("n", 0, alias=alias)], 1)))
@@ -72,7 +72,7 @@ def test_the_metrics_of_devices_are_told_apart() -> None:
     assert (found.type, found.device, found.integers) == ("DDATA", "b", {"b/n": (5,)})
 
 
-def test_a_metric_may_come_several_times_in_a_message() -> None:
+def test_metric_may_occur_several_times_in_one_message() -> None:
     history = [metric("n", value, timestamp=value, is_historical=True) for value in (4, 5, 6)]
     found = read(ProbeEventReader(), published("spBv1.0/g/NDATA/e", Payload(9, history, 1)))
     assert (found.integers, found.historical, found.made_at) == ({"n": (4, 5, 6)}, True, 4)

@@ -51,7 +51,7 @@ def ours() -> dict[str, Profile]:
     return found
 
 
-def test_every_family_has_a_profile(ours: dict[str, Profile]) -> None:
+def test_every_device_family_has_a_built_in_profile(ours: dict[str, Profile]) -> None:
     assert set(ours) == FAMILIES
     assert not any(profile.own for profile in ours.values())
 
@@ -84,7 +84,7 @@ def test_profile_classes_have_the_fields_of_the_schema() -> None:
     assert {field.name for field in dataclasses.fields(profiles.Ncmd)} == set(ncmd)
 
 
-def test_a_profile_is_read_as_it_was_written(tmp_path: Path) -> None:
+def test_profile_is_parsed_with_the_values_in_its_file(tmp_path: Path) -> None:
     values = changed(
         transport={"qos": {"NDATA": 1}, "clean": False, "keep_alive_s": 30}, retry={"queue": "ram", "resends": True}
     )
@@ -138,7 +138,7 @@ def test_profile_error_names_the_file_key_and_expected_value(
         (b"#" * (profiles.FILE_BYTES_MAX + 1), "too large"),
     ],
 )
-def test_non_profile_file_gives_one_line(tmp_path: Path, data: bytes, said: str) -> None:
+def test_file_that_is_not_a_profile_gives_a_one_line_error(tmp_path: Path, data: bytes, said: str) -> None:
     path = tmp_path / "x.toml"
     path.write_bytes(data)
     with pytest.raises(ProfileError) as caught:
@@ -149,7 +149,7 @@ def test_non_profile_file_gives_one_line(tmp_path: Path, data: bytes, said: str)
     assert "\n" not in fault
 
 
-def test_unreadable_file_gives_one_line(tmp_path: Path) -> None:
+def test_unreadable_profile_file_gives_a_one_line_error(tmp_path: Path) -> None:
     for path in (tmp_path / "none.toml", tmp_path):
         with pytest.raises(ProfileError, match="cannot be read"):
             read(path)
@@ -177,7 +177,7 @@ def test_devices_match_by_their_properties(ours: dict[str, Profile]) -> None:
     assert best(ours) == []
 
 
-def test_every_profile_is_found_by_its_own_rules(ours: dict[str, Profile]) -> None:
+def test_every_profile_matches_a_device_built_from_its_own_match_rules(ours: dict[str, Profile]) -> None:
     for profile in ours.values():
         rules = profile.match
         facts = {
@@ -200,14 +200,14 @@ def test_specific_rules_win_and_another_model_does_not_match() -> None:
     assert best(profiles_, client_id="p1x") == [], "a bracket stands for itself"
 
 
-def test_custom_profile_wins_a_tie(tmp_path: Path) -> None:
+def test_custom_profile_wins_over_an_equally_matching_built_in_one(tmp_path: Path) -> None:
     mine = read(write(tmp_path, {**MINIMAL, "name": "z"}, "z"))
     theirs = parse({**MINIMAL, "name": "a"})
     theirs = dataclasses.replace(theirs, path=DEVICES / "a.toml")
     assert [one.profile.name for one in match([theirs, mine], make="Acme")] == ["z", "a"]
 
 
-def test_evidence_expires_with_another_firmware() -> None:
+def test_profile_evidence_expires_when_the_firmware_changes() -> None:
     profile = parse(MINIMAL)
     assert profile.expired("1.1")
     assert not profile.expired("1.0")

@@ -43,7 +43,7 @@ def test_message_size_comes_from_the_store_if_queues_are_empty() -> None:
 
 
 @pytest.mark.parametrize(("filters", "rate", "collectors"), [("aa", 5, 2), ("ab", 10, 1), (["$share/g/a"] * 2, 10, 1)])
-def test_a_message_counts_once_and_only_if_it_is_queued(filters: list[str], rate: int, collectors: int) -> None:
+def test_load_counts_each_message_once_and_only_if_it_is_queued(filters: list[str], rate: int, collectors: int) -> None:
     viewer = session("viewer", "#", 200, persistent=False)
     load = measure(viewer, session("1", filters[0], 50), session("2", filters[1], 50)).load
     assert (load.rate, load.collectors) == (rate, collectors)

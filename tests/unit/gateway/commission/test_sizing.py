@@ -46,14 +46,16 @@ def test_large_row_spills_into_overflow_pages_as_in_sqlite() -> None:
         (20, 1000, 68_011, 19_882), (100, 200, 75_269, 21_651), (400, 200, 284_411, 85_524),
     ],
 )  # fmt: skip
-def test_model_matches_measurements(together: int, payload: int, written: int, used: int) -> None:
+def test_sizing_model_matches_measured_disk_usage_and_writes(
+    together: int, payload: int, written: int, used: int
+) -> None:
     row = row_bytes(Load(rate=1, payload=payload, topic=12), together)
     leaf, pages = pages_of(row)
     assert leaf + pages * PAGE == pytest.approx(used, rel=0.1)
     assert written_bytes(row) == pytest.approx(written, rel=0.12)
 
 
-def test_each_commit_writes_a_page_at_least() -> None:
+def test_each_commit_writes_at_least_one_page() -> None:
     assert written_bytes(100) > FRAME
 
 
@@ -63,7 +65,7 @@ def test_larger_commits_write_less_per_message() -> None:
     assert many.per_commit == 20
 
 
-def test_prompt_online_collector_causes_almost_no_writes() -> None:
+def test_collector_that_acknowledges_promptly_causes_almost_no_writes() -> None:
     prompt, late = size(LOAD, BOARD), size(dataclasses.replace(LOAD, prompt=False), BOARD)
     assert prompt.written_s_online < 3000
     assert late.written_s_online == pytest.approx(late.written_s_away)
@@ -79,7 +81,7 @@ def test_packet_id_write_cost_per_message_falls_at_higher_rates() -> None:
     assert a_message(100_000) == pytest.approx((FRAME + JOURNAL) / 8192)
 
 
-def test_commits_are_rate_limited_once_the_write_allowance_is_spent() -> None:
+def test_commits_are_rate_limited_once_the_flash_write_allowance_is_spent() -> None:
     load, pi = Load(rate=1000, payload=200, outage_s=3600), board("pi-4")
     fresh, spent = size(load, pi), size(load, pi, allowance=0)
     assert (fresh.per_commit, fresh.unpaced_s) == (20, 3600)
@@ -139,7 +141,7 @@ def test_collector_slower_than_the_inflow_never_catches_up() -> None:
     assert size(dataclasses.replace(LOAD, drain=200), BOARD).drain_s == pytest.approx(LOAD.outage_s)
 
 
-def test_load_that_does_not_fit_is_reported() -> None:
+def test_load_that_does_not_fit_on_the_board_is_reported() -> None:
     huge = size(Load(rate=1000, payload=10_000, outage_s=7 * 86_400), board("pi-4"))
     assert not huge.fits
     assert huge.longest_s < 7 * 86_400

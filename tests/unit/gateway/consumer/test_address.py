@@ -42,7 +42,7 @@ def test_invalid_url_is_refused(url: str) -> None:
         address_of(url)
 
 
-def test_a_password_is_not_shown() -> None:
+def test_password_is_not_shown_in_url_errors() -> None:
     with pytest.raises(DeclarationError) as raised:
         address_of("http://user:secret@gateway")
     assert "secret" not in str(raised.value)

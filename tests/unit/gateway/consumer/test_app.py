@@ -49,7 +49,7 @@ def test_invalid_handler_declaration_raises_in_subscribe() -> None:
         app.subscribe("t/#")
 
 
-def test_the_journal_is_named_after_the_client() -> None:
+def test_journal_file_is_named_after_the_client_id() -> None:
     assert Consumer("mqtt://nowhere", client_id="press/7 ü").journal == Path("press_7__.copies.db")
     assert Consumer("mqtt://nowhere", client_id="c", journal="/x/y").journal == Path("/x/y")
 

@@ -79,7 +79,7 @@ class Bench:
         self.server.close()
 
 
-async def test_subscriptions_carry_their_identifiers(tmp_path: Path) -> None:
+async def test_subscribe_packets_carry_subscription_identifiers(tmp_path: Path) -> None:
     async with Bench(tmp_path, MqttTopic("a"), MqttFilter("b/#")) as bench:
         states = [bench.transport.connected]
         await bench.transport.subscribe(bench.wanted)
@@ -93,7 +93,7 @@ async def test_subscriptions_carry_their_identifiers(tmp_path: Path) -> None:
         assert found == {one.wire_filter: [one.identifier] for one in bench.wanted}
 
 
-async def test_no_identifiers_if_the_broker_lacks_them(tmp_path: Path) -> None:
+async def test_subscription_identifiers_are_omitted_if_the_broker_lacks_support(tmp_path: Path) -> None:
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.properties.subscription_identifier_available = 0
     async with bench:
@@ -102,7 +102,7 @@ async def test_no_identifiers_if_the_broker_lacks_them(tmp_path: Path) -> None:
         assert properties is None or properties.subscription_identifiers == []
 
 
-async def test_overlaps_are_refused_if_the_broker_lacks_identifiers(tmp_path: Path) -> None:
+async def test_overlapping_filters_are_refused_without_broker_identifier_support(tmp_path: Path) -> None:
     bench = Bench(tmp_path, MqttTopic("b/1"), MqttFilter("b/#"))
     bench.script.properties.subscription_identifier_available = 0
     async with bench:
@@ -150,7 +150,9 @@ async def test_connections_are_logged(tmp_path: Path, caplog: pytest.LogCaptureF
             bench.server.close()
 
 
-async def test_warns_if_the_session_cannot_queue(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_warns_if_the_broker_shortens_the_session_expiry_or_loses_the_session(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     bench = Bench(tmp_path, MqttTopic("a"))
     bench.script.properties.session_expiry_interval = 60
     async with bench:

@@ -49,7 +49,7 @@ def topics(peer: Peer) -> list[str]:
     return [message.topic for message in peer.published]
 
 
-async def test_immediate_copy_completes_when_the_broker_acknowledges_it(
+async def test_immediate_retry_copy_completes_when_the_broker_acknowledges_it(
     copies: Copies, peer: Peer, tmp_path: Path
 ) -> None:
     peer.open.clear()
@@ -62,14 +62,14 @@ async def test_immediate_copy_completes_when_the_broker_acknowledges_it(
     assert not (tmp_path / "j").exists()
 
 
-async def test_copy_is_retried_after_a_temporary_refusal(copies: Copies, peer: Peer) -> None:
+async def test_retry_copy_is_published_again_after_a_temporary_refusal(copies: Copies, peer: Peer) -> None:
     peer.codes = [0x97, 0x80, 0x83, 0]
     assert await copies.make(COPY, 0)
     assert topics(peer) == ["t"] * 4
 
 
 @pytest.mark.parametrize("code", [0x87, 0x90, 0x95, 0x99])
-async def test_copy_is_not_retried_after_a_permanent_refusal(
+async def test_retry_copy_is_not_published_again_after_a_permanent_refusal(
     copies: Copies, peer: Peer, code: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     peer.codes = [code]
@@ -77,14 +77,16 @@ async def test_copy_is_not_retried_after_a_permanent_refusal(
     assert said(caplog.records) == [f"the broker rejected a copy to t (reason code 0x{code:02x})"]
 
 
-async def test_copy_without_subscribers_is_logged(copies: Copies, peer: Peer, caplog: pytest.LogCaptureFixture) -> None:
+async def test_retry_copy_without_subscribers_is_logged(
+    copies: Copies, peer: Peer, caplog: pytest.LogCaptureFixture
+) -> None:
     peer.codes = [0x10]
     assert await copies.make(COPY, 0)
     assert said(caplog.records) == ["no subscriber for t: messages published there are discarded"]
 
 
 @pytest.mark.parametrize(("delay_s", "topic"), [(5, "$delayed/5/t"), (0.2, "$delayed/1/t"), (1.01, "$delayed/2/t")])
-async def test_copy_uses_delayed_publish_if_the_broker_supports_it(
+async def test_retry_copy_uses_delayed_publish_if_the_broker_supports_it(
     copies: Copies, peer: Peer, delay_s: float, topic: str, tmp_path: Path
 ) -> None:
     copies.through_broker = True
@@ -93,7 +95,7 @@ async def test_copy_uses_delayed_publish_if_the_broker_supports_it(
     assert not (tmp_path / "j").exists()
 
 
-async def test_journal_stores_the_copy_without_broker_delay(
+async def test_retry_copy_is_journaled_if_the_broker_has_no_delayed_publish(
     copies: Copies, peer: Peer, clock: Clock, tmp_path: Path
 ) -> None:
     assert await copies.make(COPY, 0.2)
@@ -107,7 +109,9 @@ async def test_journal_stores_the_copy_without_broker_delay(
 
 
 @pytest.mark.parametrize("code", [0x90, 0x97, 0x87])
-async def test_copy_that_the_broker_refuses_to_delay_goes_to_the_journal(copies: Copies, peer: Peer, code: int) -> None:
+async def test_retry_copy_that_the_broker_refuses_to_delay_goes_to_the_journal(
+    copies: Copies, peer: Peer, code: int
+) -> None:
     copies.through_broker = True
     peer.codes = [code]
     assert await copies.make(COPY, 60)
@@ -117,7 +121,7 @@ async def test_copy_that_the_broker_refuses_to_delay_goes_to_the_journal(copies:
     assert copies.journaled == 2
 
 
-async def test_concurrent_copies_are_journaled_in_one_commit(copies: Copies, clock: Clock, peer: Peer) -> None:
+async def test_concurrent_retry_copies_are_journaled_in_one_commit(copies: Copies, clock: Clock, peer: Peer) -> None:
     assert all(await asyncio.gather(*[copies.make(COPY._replace(payload=b"%d" % i), 1) for i in range(500)]))
     assert copies.journaled == 500
     clock.ms += 1000
@@ -139,7 +143,7 @@ async def test_journal_of_an_earlier_run_is_resumed(peer: Peer, clock: Clock, tm
     await second.close()
 
 
-async def test_refused_copy_stays_in_the_journal(
+async def test_refused_retry_copy_stays_in_the_journal(
     copies: Copies, peer: Peer, clock: Clock, caplog: pytest.LogCaptureFixture
 ) -> None:
     peer.codes = [0x87, 0x87, 0]
@@ -158,7 +162,7 @@ async def test_refused_copy_stays_in_the_journal(
     assert all("it stays in the journal" in line for line in said(caplog.records))
 
 
-async def test_copy_fails_while_the_journal_cannot_be_written(
+async def test_delayed_retry_copy_fails_while_the_journal_cannot_be_written(
     peer: Peer, clock: Clock, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     copies = Copies(peer.publish, tmp_path / "none" / "j", clock)
@@ -169,7 +173,7 @@ async def test_copy_fails_while_the_journal_cannot_be_written(
     await copies.close()
 
 
-async def test_a_journal_that_another_process_has_locked_is_waited_for(
+async def test_journal_write_waits_for_a_lock_held_by_another_process(
     peer: Peer, clock: Clock, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     first = Copies(peer.publish, tmp_path / "j", clock)
@@ -192,7 +196,7 @@ async def test_a_journal_that_another_process_has_locked_is_waited_for(
     await copies.close()
 
 
-async def test_unsendable_copy_does_not_block_the_others(
+async def test_unsendable_retry_copy_does_not_block_other_copies(
     clock: Clock, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     sent: list[str] = []
@@ -228,7 +232,9 @@ async def test_damaged_journal_is_logged(
     await copies.close()
 
 
-async def test_message_expiry_runs_while_in_the_journal(copies: Copies, peer: Peer, clock: Clock) -> None:
+async def test_message_expiry_counts_down_while_a_retry_copy_is_in_the_journal(
+    copies: Copies, peer: Peer, clock: Clock
+) -> None:
     properties = Properties()
     properties.message_expiry_interval = 100
     assert await copies.make(COPY._replace(properties=properties), 40.5)
@@ -239,7 +245,7 @@ async def test_message_expiry_runs_while_in_the_journal(copies: Copies, peer: Pe
     assert found.message_expiry_interval == 60
 
 
-async def test_a_topic_that_is_too_long_for_the_broker_to_delay_waits_in_the_journal(
+async def test_retry_copy_is_journaled_if_its_topic_is_too_long_for_delayed_publish(
     copies: Copies, peer: Peer, clock: Clock
 ) -> None:
     copies.through_broker = True
@@ -249,9 +255,7 @@ async def test_a_topic_that_is_too_long_for_the_broker_to_delay_waits_in_the_jou
     await until(lambda: topics(peer) == ["t" * 65_535])
 
 
-async def test_excessive_delay_fails_the_copy_and_blocks_nothing(
-    copies: Copies, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_excessive_delay_fails_only_that_retry_copy(copies: Copies, caplog: pytest.LogCaptureFixture) -> None:
     assert not await copies.make(COPY, 2.0**70)
     assert "a copy to t cannot be stored" in caplog.text
     assert await copies.make(COPY, 5)

@@ -79,7 +79,7 @@ def test_max_attempts_is_refused_on_mqtt_3_1_1_with_the_reason() -> None:
     assert wire(one(MqttTopic("t"), dead_letter="dead"), version=4) == {"t": 1}
 
 
-def test_dead_letter_topic_that_matches_an_own_filter_is_refused() -> None:
+def test_dead_letter_topic_that_the_consumer_subscribes_to_is_refused() -> None:
     first = one(MqttTopic("a"), dead_letter="press/dead")
     for reader in (MqttFilter("press/#"), MqttTopic("press/dead"), MqttFilter("+/dead")):
         with pytest.raises(DeclarationError, match=r'dead_letter="press/dead" matches'):
@@ -112,7 +112,7 @@ def test_handlers_with_the_same_filter_share_one_subscription() -> None:
         subscriptions([one(MqttTopic("t")), one(MqttTopic("t"), handler=other, qos=2)], 5)
 
 
-def test_identifiers_depend_on_the_filter_not_the_order() -> None:
+def test_subscription_identifiers_depend_on_the_filter_not_on_handler_order() -> None:
     first, second = one(MqttTopic("a")), one(MqttTopic("b"), handler=other)
     there = {each.wire_filter: each.identifier for each in subscriptions([first, second], 5)}
     back = {each.wire_filter: each.identifier for each in subscriptions([second, first], 5)}

@@ -48,7 +48,7 @@ class Reader:
         return self.answer
 
 
-async def test_identifiers_tell_overlapping_filters_apart(tmp_path: Path) -> None:
+async def test_subscription_identifiers_route_overlapping_filters_to_their_handlers(tmp_path: Path) -> None:
     wide, narrow = Reader(), Reader()
     bench = Bench(tmp_path, [Registration(wide, MqttFilter("press/#")), Registration(narrow, MqttTopic("press/7"))])
     await bench.start()
@@ -103,7 +103,9 @@ async def test_unroutable_message_is_acknowledged_and_logged(tmp_path: Path, cap
 
 
 @pytest.mark.parametrize(("version", "why"), [(4, "MQTT 3.1.1 has none"), (5, "this broker has none")])
-async def test_overlapping_filters_fail_at_start_without_identifiers(tmp_path: Path, version: int, why: str) -> None:
+async def test_overlapping_filters_fail_at_start_without_subscription_identifiers(
+    tmp_path: Path, version: int, why: str
+) -> None:
     bench = Bench(
         tmp_path, [Registration(Reader(), MqttFilter("press/#")), Registration(Reader(), MqttTopic("press/7"))], version
     )
@@ -114,7 +116,7 @@ async def test_overlapping_filters_fail_at_start_without_identifiers(tmp_path: P
     await bench.dispatcher.finish(1)
 
 
-async def test_routing_by_topic_without_identifiers(tmp_path: Path) -> None:
+async def test_messages_are_routed_by_topic_without_subscription_identifiers(tmp_path: Path) -> None:
     first, second = Reader(), Reader()
     bench = Bench(tmp_path, [Registration(first, MqttFilter("a/#")), Registration(second, MqttFilter("b/#"))], 4)
     await bench.start(identifiers=False)
@@ -124,7 +126,9 @@ async def test_routing_by_topic_without_identifiers(tmp_path: Path) -> None:
     await bench.dispatcher.finish(1)
 
 
-async def test_warns_before_the_window_is_full(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_warns_before_unacknowledged_messages_fill_the_receive_window(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     bench = Bench(tmp_path, [Registration(Reader(let_go()), MqttTopic("t"))])
     await bench.start()
     levels = []
@@ -143,7 +147,7 @@ async def test_warns_before_the_window_is_full(tmp_path: Path, caplog: pytest.Lo
     await bench.dispatcher.finish(1)
 
 
-async def test_failure_stops_all_handlers_and_the_first_is_raised(tmp_path: Path) -> None:
+async def test_handler_failure_stops_all_handlers_and_the_first_error_is_raised(tmp_path: Path) -> None:
     async def fails(message: Message[Any]) -> None:
         raise KeyError(message.topic)
 

@@ -58,7 +58,7 @@ class Bench:
     ("makes", "answer"), [(lambda: None, "ack"), (ack, "ack"), (drop, "ack"), (retry, "left"), (let_go, "left")]
 )
 @pytest.mark.parametrize("raises", [False, True])
-async def test_outcomes_are_returned_or_raised(
+async def test_handler_can_return_or_raise_its_outcome(
     tmp_path: Path, makes: Callable[[], Outcome | None], answer: str, raises: bool
 ) -> None:
     async def handler(message: Message[bytes]) -> Outcome | None:
@@ -131,7 +131,7 @@ async def test_handler_exception_follows_the_on_error_policy(
     await bench.end()
 
 
-async def test_stop_policy_leaves_the_message_unacknowledged_and_takes_no_more(tmp_path: Path) -> None:
+async def test_stop_policy_leaves_the_message_unacknowledged_and_stops_handling(tmp_path: Path) -> None:
     async def handler(message: Message[bytes]) -> None:
         raise ZeroDivisionError("a")
 
@@ -321,7 +321,7 @@ async def test_queued_qos_1_deliveries_are_dropped_on_reconnect(tmp_path: Path) 
     await bench.end()
 
 
-async def test_deliveries_of_qos_0_are_bounded(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_queue_of_qos_0_deliveries_is_bounded(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async def handler(message: Message[bytes]) -> None:
         await asyncio.Event().wait()
 
@@ -338,7 +338,7 @@ async def test_deliveries_of_qos_0_are_bounded(tmp_path: Path, caplog: pytest.Lo
     assert not await bench.handling.finish(0.01)
 
 
-async def test_running_handlers_finish_and_queued_deliveries_stay_unacknowledged(tmp_path: Path) -> None:
+async def test_shutdown_finishes_running_handlers_and_leaves_queued_messages_unacked(tmp_path: Path) -> None:
     going = asyncio.Event()
 
     async def handler(message: Message[bytes]) -> None:

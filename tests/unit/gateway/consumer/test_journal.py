@@ -43,7 +43,7 @@ def test_message_round_trips_through_the_journal(tmp_path: Path) -> None:
     assert [shown(one.message) for one in journal.due(110, 9)] == [shown(Outgoing("t", b"", 1)), shown(full())]
 
 
-def test_due_copies_come_in_order(tmp_path: Path) -> None:
+def test_due_retry_copies_are_returned_in_order(tmp_path: Path) -> None:
     journal = opened(tmp_path / "j")
     assert journal.next_due_ms() is None
     journal.add([(Outgoing("c", b"", 1), 30), (Outgoing("a", b"", 1), 10), (Outgoing("b", b"", 1), 10)], 100)
@@ -72,7 +72,7 @@ def test_delay_restarts_after_a_reboot(tmp_path: Path) -> None:
     assert opened(tmp_path / "j", "b2", now_ms=4000).next_due_ms() == 5030
 
 
-def test_a_damaged_file_is_set_aside(tmp_path: Path) -> None:
+def test_damaged_journal_file_is_moved_aside(tmp_path: Path) -> None:
     (tmp_path / "j").write_bytes(b"no database at all" * 100)
     journal = Journal(tmp_path / "j", "b1")
     assert "moved to j.damaged-1" in journal.open(0)
@@ -81,7 +81,7 @@ def test_a_damaged_file_is_set_aside(tmp_path: Path) -> None:
     assert journal.count() == 1
 
 
-def test_uncreatable_file_gives_one_line(tmp_path: Path) -> None:
+def test_journal_file_that_cannot_be_created_gives_a_one_line_error(tmp_path: Path) -> None:
     with pytest.raises(JournalError, match="cannot be used as a journal") as raised:
         Journal(tmp_path / "none" / "j", "b1").open(0)
     assert not raised.value.is_busy
@@ -89,7 +89,7 @@ def test_uncreatable_file_gives_one_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("frame", [b"", b"\x30", b"x" * 50, b"\x32\x05\x00\x01#\x00\x01", b"\xc0\x00", "text", None])
-def test_invalid_row_is_set_aside(tmp_path: Path, frame: object) -> None:
+def test_invalid_journal_row_is_moved_to_the_damaged_table(tmp_path: Path, frame: object) -> None:
     journal = opened(tmp_path / "j")
     journal.add([(Outgoing("a", b"", 1), 1)], 0)
     database = sqlite3.connect(tmp_path / "j", isolation_level=None)
@@ -147,7 +147,7 @@ def test_sqlite_versions_with_the_wal_reset_bug_are_recognized() -> None:
     assert not any(map(has_wal_reset_bug, [(3, 44, 6), (3, 50, 7), (3, 51, 3), (3, 53, 0)]))
 
 
-def test_an_affected_sqlite_leaves_wal_mode_once_the_file_is_not_shared(
+def test_sqlite_with_the_wal_reset_bug_leaves_wal_mode_when_file_is_not_shared(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, wal = tmp_path / "journal", tmp_path / "journal-wal"

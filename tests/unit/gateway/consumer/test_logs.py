@@ -17,7 +17,7 @@ def record(**fields: object) -> logging.LogRecord:
     return made
 
 
-def test_json_has_one_object_per_line() -> None:
+def test_json_log_has_one_object_per_line() -> None:
     line = JsonLines().format(record(topic="prüf", qos=1, error=ValueError("x")))
     assert "\n" not in line
     assert json.loads(line) == {

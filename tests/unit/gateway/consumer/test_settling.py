@@ -103,7 +103,7 @@ async def test_retry_copy_has_no_properties_on_mqtt_3_1_1(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("qos", [0, 1])
-async def test_rejected_copy_leaves_the_original_unacknowledged(tmp_path: Path, qos: int) -> None:
+async def test_rejected_retry_copy_leaves_the_original_unacknowledged(tmp_path: Path, qos: int) -> None:
     bench = Bench(tmp_path, max_attempts=2)
     bench.peer.codes = [0x87]
     log = await bench.settle(bench.given(qos=qos), retry())
@@ -111,7 +111,7 @@ async def test_rejected_copy_leaves_the_original_unacknowledged(tmp_path: Path, 
     assert (bench.stats.copies_refused, bench.stats.left, bench.left) == (1, qos, qos)
 
 
-async def test_original_stays_unacknowledged_if_its_copy_is_cancelled_in_flight(tmp_path: Path) -> None:
+async def test_original_stays_unacknowledged_if_its_inflight_retry_copy_is_cancelled(tmp_path: Path) -> None:
     bench = Bench(tmp_path, max_attempts=2)
     bench.peer.open.clear()
     bench.settler.settle(bench.given(), retry())
@@ -123,7 +123,7 @@ async def test_original_stays_unacknowledged_if_its_copy_is_cancelled_in_flight(
     assert bench.log == ["publish t", "leave t"]
 
 
-async def test_message_that_expires_before_its_retry_is_not_copied(tmp_path: Path) -> None:
+async def test_message_that_would_expire_before_its_retry_gets_no_retry_copy(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     assert await bench.settle(bench.given(expiry_s=5), retry_after(5)) == ["ack t"]
     assert bench.stats.expired == 1

@@ -37,7 +37,7 @@ def test_invalid_retry_topic_is_refused(retry_to: str) -> None:
         MqttFilter("a/#", retry_to=retry_to)
 
 
-def test_topic_is_its_own_retry_topic() -> None:
+def test_plain_topic_is_its_own_retry_topic_but_a_filter_has_none() -> None:
     assert MqttTopic("press/7").retry_to == "press/7"
     assert MqttFilter("press/#").retry_to is None
 
@@ -63,6 +63,6 @@ TOPICS = st.lists(st.sampled_from(["a", "b", "$c", ""]), min_size=1, max_size=4)
 
 
 @given(FILTERS, FILTERS, TOPICS)
-def test_filters_that_share_a_topic_overlap(one: str, other: str, topic: str) -> None:
+def test_filters_that_match_a_common_topic_overlap(one: str, other: str, topic: str) -> None:
     if matches(one, topic) and matches(other, topic):
         assert overlap(one, other)

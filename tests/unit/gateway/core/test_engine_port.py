@@ -82,7 +82,7 @@ def test_engine_backlog_survives_a_crash() -> None:
     assert broker.store.segments == {}
 
 
-def test_crash_redelivers_at_most_16_drained_messages() -> None:
+def test_at_most_16_messages_are_resent_to_the_engine_after_a_crash() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -101,7 +101,7 @@ def test_crash_redelivers_at_most_16_drained_messages() -> None:
     assert got - 16 <= again <= got
 
 
-def test_uncommitted_progress_is_counted_until_stored() -> None:
+def test_engine_deliveries_count_as_possible_duplicates_until_committed() -> None:
     broker = with_engine(up=False)
     p = publisher(broker)
     for n in range(100):
@@ -163,7 +163,7 @@ def test_new_messages_queue_behind_the_backlog() -> None:
     assert got == [b"%d" % n for n in range(late)]
 
 
-def test_qos_2_and_retained_are_stored_locally_and_forwarded_at_qos_1() -> None:
+def test_qos_2_and_retained_messages_are_stored_locally_and_forwarded_at_qos_1() -> None:
     broker = with_engine()
     p = publisher(broker)
     two = p.publish("plant/a", b"2", qos=2)
@@ -173,7 +173,7 @@ def test_qos_2_and_retained_are_stored_locally_and_forwarded_at_qos_1() -> None:
     assert [(one.payload, one.qos, one.retain) for one in packets] == [(b"2", 1, False), (b"r", 1, True)]
 
 
-def test_qos_0_is_forwarded_while_up_and_otherwise_counted_as_dropped() -> None:
+def test_qos_0_is_forwarded_if_the_engine_is_up_and_else_counted_as_dropped() -> None:
     broker = with_engine()
     p = publisher(broker)
     p.publish("plant/a", b"0", qos=0)
@@ -206,7 +206,7 @@ def test_full_engine_driver_buffer_pauses_appends() -> None:
     assert payloads(taken(broker)) == [b"1"]
 
 
-def test_events_report_application_subscriptions() -> None:
+def test_events_report_the_subscriptions_of_application_type_clients() -> None:
     broker = with_engine()
     client = application(broker)
     client.unsubscribe("plant/#")
@@ -219,7 +219,7 @@ def test_events_report_application_subscriptions() -> None:
     assert [(e.kind, e.fresh) for e in port_of(broker).take_events()] == [(ENDED, False)]
 
 
-def test_applications_are_known_after_a_restart() -> None:
+def test_application_type_sessions_are_announced_to_the_engine_after_a_restart() -> None:
     broker = with_engine()
     application(broker)
     broker.crash()

@@ -42,7 +42,7 @@ def test_router_reports_full_at_the_connection_limit() -> None:
     assert not router.full()
 
 
-def test_late_results_are_ignored() -> None:
+def test_late_read_and_commit_results_are_ignored() -> None:
     """Covers a read result for an unloaded queue and a commit result for a disconnected client."""
     b = broker(window_messages=2)
     client = connect(b, "s", receive_maximum=1)
@@ -85,7 +85,7 @@ def test_reloaded_limits_apply_to_cached_topics() -> None:
     assert client.expect("PUBLISH").qos == 1
 
 
-def test_an_operator_may_end_a_session() -> None:
+def test_operator_can_remove_a_session() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1)

@@ -53,7 +53,7 @@ def test_two_queues_share_one_read() -> None:
         assert [d.message.payload for d in backlog_of(b, name).held] == [b"%d" % n for n in range(9)]
 
 
-def test_reconnected_client_reads_again() -> None:
+def test_segments_are_read_again_for_a_client_that_reconnects() -> None:
     b = rig("s")
     ((token, ids),) = asked(b, "s")
     next(link for link in list(b.links.values()) if link.client.session is not None).close()

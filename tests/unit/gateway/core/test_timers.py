@@ -110,7 +110,7 @@ def test_refused_packet_id_is_freed_even_after_a_crash_or_disconnect() -> None:
     assert backlog_of(b, "s").count == 1
 
 
-def test_commit_in_progress_is_not_refused() -> None:
+def test_publish_is_not_refused_while_its_commit_is_in_progress() -> None:
     """The commit may still succeed."""
     b, client, publisher = trouble(5)
     publisher.publish("t", b"1", 1)

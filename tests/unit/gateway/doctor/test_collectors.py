@@ -52,14 +52,14 @@ def test_non_persistent_collector_session_is_reported(
     assert found.machine in ("this gateway", f"{found.collector} at 10.0.0.2")
 
 
-def test_a_product_that_acknowledges_early_is_buffered_only_while_it_runs() -> None:
+def test_early_acknowledging_collector_is_reported_as_safe_only_while_it_runs() -> None:
     for drain_rate, severity in ((0, "warning"), (100, "note")):
         found = report(scene(collector={"client_id": "node-red-line"}, session={"drain_rate": drain_rate}))
         assert [(f.code, f.severity) for f in found.findings] == [("collector_acknowledges_early", severity)]
         assert [(flow.buffered, flow.loses) for flow in found.flows] == [("only_while", ("collector_killed",))]
 
 
-def test_a_drain_rate_below_the_traffic_never_catches_up() -> None:
+def test_drain_rate_below_the_traffic_rate_is_reported() -> None:
     roomy = {"store_max": 1 << 39}
     assert codes(scene(session={"drain_rate": 100, "rate": 150.0}, gateway=roomy)) == ["drain_slow"]
     assert codes(scene(session={"drain_rate": 100, "rate": 50.0}, gateway=roomy)) == []
@@ -73,7 +73,7 @@ def test_declared_collector_without_a_subscription_is_reported() -> None:
     assert "subscription_missing" in found
 
 
-def test_subscriber_of_decoded_topics_is_the_sparkplug_flow_collector() -> None:
+def test_subscriber_of_decoded_topics_counts_as_collector_of_a_sparkplug_flow() -> None:
     route = {"topic": "spBv1.0/g/NDATA/e", "sparkplug": True, "targets": {"$sparkplug/decoded": 1}}
     decoded = {"prefix": "uns", "session": "$sparkplug/decoded", "error": None, "dead_letters": 0, "dropped": 0}
     for topic, collectors in (("uns/g/#", [HISTORIAN]), ("uns/other/#", [])):
@@ -102,7 +102,7 @@ def test_qos_0_subscription_is_reported_unless_the_gateway_compensates(gateway: 
     assert codes(snapshot) == ([] if gateway else ["subscription_qos0"])
 
 
-def test_advice_uses_the_products_setting_names() -> None:
+def test_advice_uses_the_setting_names_of_the_collector_product() -> None:
     declared = CollectorRule("h", HISTORIAN, "factry", ())
     found = only(scene(session={"subscriptions": {"line/#": 0}}, gateway={"collectors": (declared,)}))
     assert found.setting == "qosCollector = 1"
@@ -172,7 +172,7 @@ def test_duplicate_client_id_is_reported_with_both_addresses() -> None:
     assert "10.0.0.9:1" in found.what and "10.0.0.2:4712" in found.what
 
 
-def test_repeatedly_silent_connection_is_reported() -> None:
+def test_connection_with_repeated_keep_alive_timeouts_is_reported() -> None:
     assert only(scene(publisher={"silences": 3})).code == "connection_silent"
 
 

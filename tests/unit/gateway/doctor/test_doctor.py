@@ -59,7 +59,7 @@ def test_flow_omits_findings_about_other_clients() -> None:
     assert {flow.publisher: flow.findings for flow in flows} == {PLC: (), "plc2": ("publish_qos0",)}
 
 
-def test_buffered_flows_are_omitted_first_at_the_flow_limit() -> None:
+def test_report_omits_buffered_flows_first_when_it_reaches_the_flow_limit() -> None:
     more = tuple(
         Route(publisher=f"p{n}", topic=f"line/{n}", qos=(n % 2,), targets={HISTORIAN: 1}) for n in range(FLOWS_MAX)
     )

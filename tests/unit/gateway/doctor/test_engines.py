@@ -25,7 +25,7 @@ def test_engine_errors_are_reported() -> None:
     assert codes(name="nats", state="up", log={"sync": "unknown"}) == ["engine_sync_unknown"]
 
 
-def test_backlog_and_its_cost_are_reported() -> None:
+def test_engine_outage_finding_names_the_local_backlog_and_its_space_limit() -> None:
     (finding,) = check({"name": "nats", "state": "down", "error": "no answer", "waiting": 3, "log": {}})
     assert "3 messages are queued locally" in finding.why
     assert finding.only_while == "the local store has space"

@@ -38,7 +38,7 @@ def test_sufficient_limits_give_no_finding() -> None:
     assert codes(scene(gateway={"device_limit": 1000, "device_ttl_s": 60}, session={"application": True})) == []
 
 
-def test_no_size_findings_without_a_rate() -> None:
+def test_no_size_findings_are_reported_if_the_message_rate_is_unknown() -> None:
     assert codes(scene(gateway={"device_limit": 1, "store_max": 1 << 20}, session={"rate": None})) == []
 
 

@@ -21,11 +21,11 @@ from gateway.settings.groups.collector import PRODUCTS
         ("historian", "other", False),
     ],
 )
-def test_product_is_found_by_client_id(client_id: str, product: str, made_up: bool) -> None:
+def test_product_is_identified_by_its_client_id(client_id: str, product: str, made_up: bool) -> None:
     assert (product_of(client_id).name, is_generated(client_id)) == (product, made_up)
 
 
-def test_declared_product_wins() -> None:
+def test_declared_product_overrides_the_one_inferred_from_the_client_id() -> None:
     assert product_of("nodered_x", "factry").word(QOS) == "qosCollector = 1"
     assert product_of("x", "other").word(QOS) == "QoS = 1"
     for name in PRODUCTS:

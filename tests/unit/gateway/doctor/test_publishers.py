@@ -97,7 +97,7 @@ def test_collector_with_too_small_a_maximum_packet_size_is_reported() -> None:
     assert (found.code, found.setting) == ("collector_max_packet", "maximum packet size = 10000 or more")
 
 
-def test_a_topic_that_nobody_subscribes_to_is_a_note() -> None:
+def test_topic_without_subscribers_gives_a_finding_of_severity_note() -> None:
     other = Route(publisher="plc", topic="spare/1", qos=(1,), targets={})
     found = report(scene(routes=(other,)))
     assert [(f.code, f.severity) for f in found.findings] == [("no_subscriber", "note")]

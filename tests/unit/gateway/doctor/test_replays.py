@@ -17,12 +17,12 @@ def test_finding_names_why_a_replay_is_waiting() -> None:
     assert "node g/n: not authorized" in found(error="node g/n: not authorized")["replay_error"]
 
 
-def test_settings_that_lose_data_and_dead_letters_are_reported() -> None:
+def test_replay_dead_letters_and_replay_settings_that_lose_data_are_reported() -> None:
     assert list(found(primary_host=None, stand_in=False)) == ["replay_no_host"]
     assert list(found(stand_in=False, dead_letters=2)) == ["replay_dead_letters", "replay_no_stand_in"]
 
 
-def test_an_unlimited_rate_and_an_ignored_state_are_reported() -> None:
+def test_unlimited_replay_rate_and_an_ignored_host_state_are_reported() -> None:
     assert list(found(unlimited=True)) == ["replay_unlimited"]
     said = found(state="waiting_for_host", ignored_state="ignored an online STATE: its timestamp is 9 ms older")
     assert said == {"replay_state_ignored": "uplink wan ignored an online STATE: its timestamp is 9 ms older"}

@@ -41,7 +41,7 @@ def examined(
     return report(read(collect(facts(core_of(b), b.now), found, settings, nodes)), ask or Ask())
 
 
-def test_only_a_misconfigured_plant_has_findings() -> None:
+def test_only_a_misconfigured_setup_has_findings() -> None:
     assert examined(clean=False)["findings"] == []
     (finding,) = examined(clean=True)["findings"]
     assert finding["code"] == "collector_clean_session"
@@ -62,7 +62,7 @@ def test_worn_storage_is_reported() -> None:
     assert (finding["code"], finding["what"]) == ("flash_worn", "the storage is worn: 10 % of its life is left")
 
 
-def test_nodes_have_their_guarantee_level() -> None:
+def test_report_includes_the_guarantee_level_of_each_sparkplug_node() -> None:
     topic = "spBv1.0/g/NDATA/n"
     found = examined(clean=False, topic=topic, qos=0, nodes=[{"node": "g/n", "qos": {"NDATA": [5, 0, 0]}}])
     (finding,) = found["findings"]

@@ -29,7 +29,7 @@ def test_collector_is_declared_by_a_client_id_pattern() -> None:
     assert found.rule(PLC) is None
 
 
-def test_similar_ids_from_one_host_count_as_random() -> None:
+def test_similar_client_ids_from_one_host_count_as_randomly_generated() -> None:
     ids = [f"agent-7f3a9c2{n}" for n in range(3)]
     clients = {
         name: Client(client_id=name, peer=f"10.0.0.7:{n}", connected=n == 2, since_ms=900 - 100 * n, asked={"a/#": 1})
@@ -45,7 +45,7 @@ def test_similar_ids_from_one_host_count_as_random() -> None:
     assert not case(scene(clients=apart)).is_random(ids[2])
 
 
-def test_long_gone_client_is_not_reported() -> None:
+def test_client_that_has_long_been_offline_is_not_counted_as_a_collector() -> None:
     gone = Client(client_id="spare", connected=False, since_ms=10, connects=2, asked={"line/#": 1})
     assert len(case(scene(clients={"spare": gone})).collectors) == 2
     long_ago, once = dataclasses.replace(gone, since_ms=90_000_000), dataclasses.replace(gone, connects=1)

@@ -20,7 +20,7 @@ def test_edge_node_with_a_clean_session_gives_no_finding() -> None:
 
 
 @pytest.mark.parametrize("state", ["spBv1.0/STATE/scada", "STATE/scada"])
-def test_host_is_advised_to_use_the_replay(state: str) -> None:
+def test_unbuffered_sparkplug_host_gets_the_advice_to_set_primary_host_id(state: str) -> None:
     snapshot = scene(
         collector={"clean": True, "publishes": True, "asked": {"spBv1.0/#": 0}},
         session={"persistent": False, "subscriptions": {"spBv1.0/#": 0}},
@@ -52,7 +52,7 @@ def test_raw_sparkplug_on_a_plain_uplink_is_reported(filter: str, nodes: object,
 
 @pytest.mark.parametrize("user", ["scada", "ign"])
 @pytest.mark.parametrize("connected", [True, False])
-def test_the_declared_host_may_use_any_client_id(user: str, connected: bool) -> None:
+def test_declared_primary_host_may_use_any_client_id(user: str, connected: bool) -> None:
     host, filters = "engine", {"spBv1.0/#": 1}
     targets = {host: 1} if connected else {}
     snapshot = scene(
@@ -69,6 +69,8 @@ def test_the_declared_host_may_use_any_client_id(user: str, connected: bool) -> 
 
 
 @pytest.mark.parametrize(("topics", "missing"), [(("spBv1.0/#",), False), (("spBv1.0/#", "line/#"), True)])
-def test_only_sparkplug_is_queued_before_the_host_first_connects(topics: tuple[str, ...], missing: bool) -> None:
+def test_unconnected_primary_host_is_reported_only_for_non_sparkplug_topics(
+    topics: tuple[str, ...], missing: bool
+) -> None:
     gateway = Gateway(collectors=(CollectorRule("scada", "scada", "ignition", topics),))
     assert ("collector_missing" in codes(Snapshot(gateway=gateway, replays=(status_row(uplink=None),)))) is missing

@@ -72,7 +72,7 @@ def test_host_without_debian_sources_fails_the_build(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("host", ["bookworm", "trixie"])
-def test_the_image_uses_the_hosts_mirrors_for_its_own_release(tmp_path: Path, host: str) -> None:
+def test_image_uses_the_mirrors_of_the_build_host_with_its_own_debian_release(tmp_path: Path, host: str) -> None:
     (tmp_path / "sources.list").write_text(
         f"deb [signed-by=/etc/apt/keyrings/vendor.gpg] http://vendor.example {host} main\n"
         f"deb http://one.example/debian {host} main\n"

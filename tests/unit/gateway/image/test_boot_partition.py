@@ -66,7 +66,7 @@ def test_pi_boot_partition_has_firmware_device_trees_and_a_slot(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("model", models(), ids=lambda model: str(model.tree))
-def test_each_model_finds_its_boot_files(tmp_path: Path, model: Model) -> None:
+def test_each_raspberry_pi_model_finds_its_boot_files(tmp_path: Path, model: Model) -> None:
     out = tmp_path / "out"
     plan = read_plan(IMAGES, "rpi")
     fill(plan, a_root(tmp_path), b"initrd", "1.2.3", out)
@@ -106,7 +106,7 @@ def test_unbootable_partition_is_detected(tmp_path: Path, name: str, data: bytes
     assert found[0].startswith(fault)
 
 
-def test_missing_package_files_are_named(tmp_path: Path) -> None:
+def test_error_names_the_package_files_that_are_missing(tmp_path: Path) -> None:
     root = a_root(tmp_path)
     next(root.rglob("*.dtb")).unlink()
     with pytest.raises(BuildError, match=r"no bcm\S+\.dtb: expected it in the package of the kernel"):
@@ -124,7 +124,7 @@ def test_two_installed_kernels_fail_the_build(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(shutil.which("dtc") is None, reason="needs the device tree compiler")
-def test_a_pi_5_takes_kernel_and_trees_from_the_modules_folder(tmp_path: Path) -> None:
+def test_pi_5_kernel_and_device_trees_come_from_the_modules_folder(tmp_path: Path) -> None:
     plan, folder = read_plan(IMAGES, "rpi5"), tmp_path / "root/usr/lib/modules/7.3.4-arm64"
     (folder / "dtb/broadcom").mkdir(parents=True)
     for name in ("vmlinuz", *(f"dtb/broadcom/{tree}" for tree in plan.device_trees)):

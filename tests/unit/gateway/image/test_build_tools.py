@@ -14,7 +14,7 @@ def test_tool_gets_a_clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "SECRET" not in out
 
 
-def test_failure_includes_the_tools_error() -> None:
+def test_build_error_includes_the_error_output_of_the_failed_tool() -> None:
     with pytest.raises(BuildError, match=r"sh failed \(3\): too bad"):
         run(["sh", "-c", "echo too bad >&2; exit 3"], environment(0))
     with pytest.raises(BuildError, match="/no/such: cannot be started: No such file"):
@@ -25,7 +25,7 @@ def test_tool_receives_stdin_and_its_output_is_returned() -> None:
     assert run(["cat"], environment(0), b"abc") == b"abc"
 
 
-def test_missing_tool_is_named_with_its_package(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_names_a_missing_tool_and_its_package(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.image.build_tools.PATH", "/nowhere")
     with pytest.raises(BuildError, match=r"mksquashfs: not found: .*apt-get install squashfs-tools"):
         require(["mksquashfs"])

@@ -37,7 +37,7 @@ def test_pi_layout_is_an_mbr_with_four_partitions() -> None:
     assert text.count("  partition ") == 4
 
 
-def test_fits_compares_bytes_with_the_partition_size() -> None:
+def test_size_check_compares_bytes_with_the_partition_size_in_mib() -> None:
     assert fits(MIB, 1)
     assert not fits(MIB + 1, 1)
 

@@ -36,7 +36,7 @@ def test_qemu_is_registered_once(tmp_path: Path) -> None:
     assert (tmp_path / "register").read_bytes() == b""
 
 
-def test_missing_emulator_is_named(tmp_path: Path) -> None:
+def test_error_names_a_missing_emulator(tmp_path: Path) -> None:
     plan = plans()[1]
     with pytest.raises(BuildError, match=r"qemu-\w+\.conf: not found: .*apt-get install qemu-user-static arch-test"):
         allow(plan, tmp_path, tmp_path)

@@ -44,7 +44,7 @@ def root(tmp_path: Path) -> Path:
     return folder
 
 
-def test_archive_has_the_boot_files(tmp_path: Path) -> None:
+def test_initrd_archive_contains_the_boot_files(tmp_path: Path) -> None:
     found = {entry.name: entry for entry in entries(root(tmp_path), "6.1", b"#!/bin/sh\n", ["ext4", "usb_storage"])}
     assert found["init"].data == b"#!/bin/sh\n"
     assert stat.S_IMODE(found["init"].mode) == 0o755

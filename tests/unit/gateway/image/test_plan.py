@@ -34,7 +34,7 @@ def test_kernel_command_line_has_the_initrd_parameters(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", names())
-def test_images_meet_the_board_requirements(name: str) -> None:
+def test_image_plans_meet_the_requirements_of_their_boards(name: str) -> None:
     wanted = board(name).image
     if wanted is None or wanted.name not in boards(IMAGES):
         return
@@ -46,7 +46,7 @@ def test_images_meet_the_board_requirements(name: str) -> None:
     assert {path.rpartition("/")[2] for path in wanted.dtb} <= set(plan.device_trees)
 
 
-def test_there_is_an_image_for_most_boards() -> None:
+def test_raspberry_pi_and_x86_64_boards_have_an_image() -> None:
     found = {wanted.name for name in names() if (wanted := board(name).image) is not None}
     assert {"rpi", "x86-64"} <= found & set(boards(IMAGES))
 
@@ -61,7 +61,9 @@ def test_there_is_an_image_for_most_boards() -> None:
         ("[modules]", "[modules", "cannot be read"),
     ],
 )
-def test_invalid_plan_is_named(tmp_path: Path, old: str, new: str, said: str) -> None:
+def test_error_for_an_invalid_image_plan_names_the_file_and_the_problem(
+    tmp_path: Path, old: str, new: str, said: str
+) -> None:
     text = (IMAGES / "x86-64/image.toml").read_text()
     assert old in text
     (tmp_path / "x").mkdir()

@@ -54,7 +54,7 @@ def test_links_replace_empty_folders_and_file_modes_are_normalized(tmp_path: Pat
     assert (target / "a/read").stat().st_mode & 0o777 == 0o644
 
 
-def test_root_must_contain_exactly_one_kernel(tmp_path: Path) -> None:
+def test_root_file_system_must_contain_exactly_one_kernel(tmp_path: Path) -> None:
     (tmp_path / "lib/modules/6.1").mkdir(parents=True)
     assert kernel_release(tmp_path) == "6.1"
     (tmp_path / "lib/modules/6.2").mkdir()
@@ -62,7 +62,9 @@ def test_root_must_contain_exactly_one_kernel(tmp_path: Path) -> None:
         kernel_release(tmp_path)
 
 
-def test_listed_drivers_stay_and_missing_ones_fail_the_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_listed_drivers_are_kept_and_a_missing_one_fails_the_build(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     folder = tmp_path / "lib/modules/6.12"
     needs = {"kernel/scsi/vmw_pvscsi.ko": "kernel/scsi/base.ko", "kernel/scsi/base.ko": "", "kernel/scsi/tape.ko": ""}
     for path in needs:

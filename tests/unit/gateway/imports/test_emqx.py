@@ -124,7 +124,7 @@ def test_mapping_has_only_documented_keys_and_existing_target_settings() -> None
         ("delayed.max_delayed_messages", "12435", "delayed.max_messages", 12_435),
     ],
 )
-def test_values_keep_their_meaning(key: str, text: str, ours: str, value: object) -> None:
+def test_imported_emqx_values_are_converted_to_equivalent_values(key: str, text: str, ours: str, value: object) -> None:
     assert convert(EMQX, [FileSetting(key, text, 1)]).taken[ours].value == value
 
 
@@ -161,7 +161,7 @@ mqtt {
 """
 
 
-def test_documented_fragment_keeps_its_queue_settings(tmp_path: Path) -> None:
+def test_queue_settings_of_the_documented_emqx_example_are_imported(tmp_path: Path) -> None:
     result = convert(EMQX, read(FRAGMENT, MAPS))
     (toml := tmp_path / "forebay.toml").write_text("\n".join(result.toml()))
     limits = load(Sources(toml), {}).limits()
@@ -184,14 +184,14 @@ def test_priority_that_emqx_would_reject_is_an_error(entry: str, said: str) -> N
         convert(EMQX, read(f"mqtt.mqueue_priorities {{ {entry} }}\n", MAPS))
 
 
-def test_invalid_filter_is_omitted_and_named() -> None:
+def test_invalid_priority_filter_is_omitted_and_reported() -> None:
     """EMQX accepts any text as a priority filter, even if no topic can match it."""
     result = convert(EMQX, read('mqtt.mqueue_priorities { "fine" = 3, "a/#/b" = 9 }\n', MAPS))
     assert "mqtt.mqueue_priorities" not in result.taken
     assert any('"a/#/b" = 9' in remark and "priority from 1 to 255" in remark for remark in result.remarks)
 
 
-def test_unsupported_strategy_is_reported() -> None:
+def test_unsupported_shared_subscription_strategy_is_reported() -> None:
     result = convert(EMQX, [FileSetting("mqtt.shared_subscription_strategy", "random", 4)])
     assert not result.taken
     assert result.remarks[0].startswith('line 4: mqtt.shared_subscription_strategy: no counterpart for "random": ')

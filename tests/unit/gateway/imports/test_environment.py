@@ -30,7 +30,7 @@ def test_equivalent_notations_give_the_same_settings(text: str) -> None:
     assert {given.name: given.text for given in read(text)} == _EXPECTED
 
 
-def test_keys_without_a_variable_keep_their_dotted_name() -> None:
+def test_keys_without_an_environment_variable_keep_their_dotted_name() -> None:
     text = "mqtt:\n  write-and-flush: false\nspring.lifecycle.timeout: 1m\nlist:\n  - a: 1\n"
     assert read(text) == [
         FileSetting("mqtt.write-and-flush", "false", 2),
@@ -63,7 +63,7 @@ def test_empty_input_gives_no_settings(text: str) -> None:
         ("a: &a\n  b: *a\n", "line 1: a.b.b"),
     ],
 )
-def test_syntax_errors_are_named(text: str, line: str) -> None:
+def test_syntax_errors_are_reported_with_their_line_number(text: str, line: str) -> None:
     with pytest.raises(ImportFileError) as raised:
         read(text)
     assert str(raised.value).startswith(line)

@@ -56,7 +56,7 @@ def test_zones_lists_and_strings_are_parsed() -> None:
     }
 
 
-def test_a_table_of_priorities_is_one_value() -> None:
+def test_table_of_topic_priorities_is_parsed_as_one_value() -> None:
     assert _pairs('mqtt.mqueue_priorities { "t/1" = 10, "a.b/#" = 255 }') == {
         "mqtt.mqueue_priorities": {"t/1": "10", "a.b/#": "255"}
     }
@@ -83,7 +83,7 @@ def test_a_table_of_priorities_is_one_value() -> None:
         ("a{" * 40, "line 1: expected at most 30 nested braces"),
     ],
 )
-def test_syntax_errors_are_named(text: str, line: str) -> None:
+def test_syntax_errors_are_reported_with_their_line_number(text: str, line: str) -> None:
     with pytest.raises(ImportFileError) as raised:
         read(text, _MAPS)
     assert str(raised.value) == line

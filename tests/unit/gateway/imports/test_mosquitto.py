@@ -125,7 +125,9 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_file_is_converted(folder: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_mosquitto_conf_is_converted_to_the_expected_settings_and_remarks(
+    folder: Path, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(folder)
     case = CASES[name]
     settings, remarks = imported(folder, case.text)
@@ -215,7 +217,7 @@ def test_each_certificate_in_a_bridge_ca_file_needs_a_valid_root_ca(folder: Path
             mosquitto.convert(text, folder)
 
 
-def test_listeners_with_other_users_or_rules_become_realms(folder: Path) -> None:
+def test_listeners_with_their_own_users_or_acl_rules_become_separate_realms(folder: Path) -> None:
     text = (
         "per_listener_settings true\nlistener 1 127.0.0.1\nallow_anonymous true\n"
         "listener 2 127.0.0.1\npassword_file users\nacl_file acl\nlistener 3\npassword_file guests\nacl_file acl\n"
@@ -229,7 +231,9 @@ def test_listeners_with_other_users_or_rules_become_realms(folder: Path) -> None
 
 
 @pytest.mark.parametrize(("more", "denies"), [("", False), ("pattern read +/%u\n", True)])
-def test_a_denying_pattern_restricts_only_other_patterns(folder: Path, more: str, denies: bool) -> None:
+def test_deny_pattern_is_imported_only_if_it_restricts_another_acl_pattern(
+    folder: Path, more: str, denies: bool
+) -> None:
     text = "listener 1\npassword_file users\nacl_file own\n"
     settings, remarks = imported(folder, text, own=f"user a\ntopic read #\npattern deny secret/#\n{more}")
     assert any(not rule.allow for rule in settings.acl) == denies
@@ -256,7 +260,7 @@ def test_included_files_are_read_in_their_order(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not MANUAL.exists(), reason="mosquitto's manual is not installed")
-def test_every_setting_of_the_manual_is_known() -> None:
+def test_every_setting_in_the_mosquitto_manual_is_recognized() -> None:
     with gzip.open(MANUAL, "rt", encoding="utf-8") as manual:
         found = set(re.findall(r"^\\fB([a-z_0-9.]+)\\fR(?: (?:\[|\\fI|\().*)?$", manual.read(), re.MULTILINE))
     words = {"dlt", "file", "ipv4", "ipv6", "mosquitto", "stderr", "stdout", "syslog", "value", "websockets"}

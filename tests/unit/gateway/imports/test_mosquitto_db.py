@@ -42,7 +42,7 @@ def test_a_damaged_file_stops_the_import(tmp_path: Path, data: bytes, message: s
         mosquitto.convert("persistence true\n", tmp_path)
 
 
-def test_the_data_folder_of_a_container_is_found(tmp_path: Path) -> None:
+def test_mosquitto_db_is_found_in_the_data_folder_of_a_container_layout(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data/mosquitto.db").write_bytes(sample())
     result = mosquitto.convert("persistence true\npersistence_location /mosquitto/data/\n", tmp_path / "config")

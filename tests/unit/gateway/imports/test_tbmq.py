@@ -234,7 +234,7 @@ def test_mapping_has_only_documented_keys_and_existing_target_settings() -> None
         ("MQTT_APP_MSG_WRITE_AND_FLUSH", "TRUE", _APP + "write-and-flush", True),
     ],
 )
-def test_values_keep_their_meaning(env: str, text: str, ours: str, value: object) -> None:
+def test_imported_tbmq_values_are_converted_to_equivalent_values(env: str, text: str, ours: str, value: object) -> None:
     assert convert(TBMQ, [FileSetting(env, text, 1)]).taken[ours].value == value
 
 
@@ -247,7 +247,7 @@ def test_largest_payload_limit_is_used() -> None:
         assert "SSL_NETTY_MAX_PAYLOAD_SIZE" in taken.source
 
 
-def test_differences_are_reported() -> None:
+def test_behaviour_that_differs_from_tbmq_is_reported() -> None:
     env = "MQTT_PERSISTENT_SESSION_DEVICE_PERSISTED_MESSAGES_LIMIT"
     (remark,) = convert(TBMQ, [FileSetting(env, "10000", 3)]).remarks
     assert remark.startswith(f"line 3: {env}: {_DEVICE}limit differs: ")
@@ -264,6 +264,6 @@ def test_rate_limit_is_imported_only_if_enabled() -> None:
     assert not convert(TBMQ, [off, rates]).taken
 
 
-def test_absent_topic_property_sets_nothing() -> None:
+def test_kafka_topic_properties_without_a_mapped_key_set_nothing() -> None:
     result = convert(TBMQ, [FileSetting(_TOPIC, "segment.bytes:26214400", 3)])
     assert not result.taken

@@ -35,6 +35,6 @@ def test_tbmq_access_controls_are_imported_as_restrictions(text: str, closed: li
 
 
 @pytest.mark.parametrize("kind", ["bridges", "connectors"])
-def test_a_bridge_stops_the_import(kind: str) -> None:
+def test_emqx_bridge_configuration_stops_the_import(kind: str) -> None:
     with pytest.raises(ImportFileError, match=rf"line 1: {kind}\.mqtt\.up\.server: cannot be imported safely"):
         convert(emqx.EMQX, hocon.read(f'{kind}.mqtt.up.server = "cloud:1883"', emqx.MAPS))

@@ -13,7 +13,7 @@ def gateway_in(folder: Path) -> Gateway:
     )
 
 
-def test_the_log_is_bounded_and_keeps_the_newest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_audit_log_is_bounded_and_keeps_the_newest_entries(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(audit, "FILE_BYTES_MAX", 500)
     for number in range(40):
         audit.record(gateway_in(tmp_path), "users.add", {"name": number, "password": "secret"})

@@ -49,7 +49,7 @@ def test_alternative_paths_to_a_secret_file_are_refused(
     )
 
 
-def test_a_secret_in_use_cannot_be_sent_to_another_peer(tmp_path: Path) -> None:
+def test_operator_cannot_redirect_a_configured_secret_to_another_peer(tmp_path: Path) -> None:
     secret = tmp_path / "data/cloud.password"
     engine = {"application_log.engine_user": "u", "application_log.engine_password_file": str(secret)}
     config.change.function(gateway_in(tmp_path, "admin"), uplink(secret) | engine)

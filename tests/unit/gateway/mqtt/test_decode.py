@@ -69,7 +69,7 @@ def test_publish_properties_are_split_into_fields_and_forwarded_bytes() -> None:
     assert raw[packet.id_at : packet.id_at + 2] == b"\x00\x07"
 
 
-def test_the_topic_is_not_validated() -> None:
+def test_decoder_does_not_validate_the_topic_name() -> None:
     assert one_publish(publish(b"\xff/#", version=4), 4).topic == b"\xff/#"
 
 
@@ -261,17 +261,17 @@ def cpu_s(raw: bytes, chunk: int) -> float:
     return min(found)
 
 
-def test_a_big_packet_in_small_chunks_is_not_quadratic() -> None:
+def test_decoding_a_large_packet_in_small_chunks_takes_linear_time() -> None:
     """Copying the buffer at each chunk would make small chunks 64 times slower."""
     packet = publish("a", bytes(64_000_000))
     assert cpu_s(packet, 16_384) < 9 * cpu_s(packet, 1 << 20)
 
 
-def test_many_packets_in_one_chunk_are_not_quadratic() -> None:
+def test_decoding_many_packets_in_one_chunk_takes_linear_time() -> None:
     assert cpu_s(b"\xc0\x00" * 200_000, 1 << 20) < 9 * cpu_s(b"\xc0\x00" * 50_000, 1 << 20)
 
 
-def test_one_byte_chunks_are_not_quadratic() -> None:
+def test_decoding_one_byte_chunks_takes_linear_time() -> None:
     assert cpu_s(publish("a", bytes(200_000)), 1) < 9 * cpu_s(publish("a", bytes(50_000)), 1)
 
 

@@ -121,7 +121,7 @@ def test_empty_properties_encode_as_a_zero_length() -> None:
     assert plain(decode_properties(b"", 0, 0, CONNECT)) is None
 
 
-def test_scan_keeps_forwarded_properties_in_order() -> None:
+def test_property_scan_keeps_forwarded_properties_in_order() -> None:
     def raw(*props: tuple[int, object]) -> bytes:
         return wire_format.properties(props)[1:]
 

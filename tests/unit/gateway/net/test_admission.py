@@ -102,13 +102,13 @@ async def test_concurrent_logins_share_a_limited_thread_pool(rig: Rig) -> None:
     assert rig.most == THREADS
 
 
-async def test_no_admission_after_close(rig: Rig) -> None:
+async def test_no_client_is_admitted_after_close(rig: Rig) -> None:
     rig.admission.close()
     with pytest.raises(ConnectionResetError):
         await rig.connack(True)
 
 
-async def test_a_login_is_hashed_once_until_users_change(rig: Rig) -> None:
+async def test_password_is_hashed_once_and_cached_until_the_users_change(rig: Rig) -> None:
     verify = rig.verify
     rig.admission.verify = verify
     for _ in range(3):
@@ -163,7 +163,7 @@ async def test_a_flood_of_wrong_passwords_costs_few_hashes(rig: Rig) -> None:
     assert len(rig.asked) <= 3 + THREADS
 
 
-async def test_waiting_logins_are_refused_one_per_iteration(rig: Rig) -> None:
+async def test_waiting_logins_are_refused_one_per_event_loop_iteration(rig: Rig) -> None:
     """Live messages are handled in between, and repeated calls must not multiply the logins per iteration."""
     go = threading.Event()
     rig.admission.verify = lambda _username, _password: not go.wait(60)
@@ -199,7 +199,7 @@ async def test_clients_that_share_a_password_cost_few_hashes(rig: Rig) -> None:
     assert len(rig.asked) <= THREADS
 
 
-async def test_flapping_client_is_banned_and_named(rig: Rig) -> None:
+async def test_flapping_client_is_banned_and_reported(rig: Rig) -> None:
     rig.admission.flapping = Flapping(3, 1000, 5000)
     for peer in ("10.0.0.1:1", "10.0.0.2:1", "10.0.0.1:2"):
         assert await rig.connack(True, client_id="a", version=5, peer=peer) == 0

@@ -202,7 +202,7 @@ def test_clock_is_boot_time_plus_the_stored_offset() -> None:
     assert boottime_ms() <= clock.now() + 5000 <= boottime_ms()
 
 
-def test_packets_may_come_byte_by_byte(loop: Loop) -> None:
+def test_packets_may_arrive_byte_by_byte(loop: Loop) -> None:
     connection, transport = loop.open()
     for byte in mqtt.connect("slow", 4) + mqtt.frame(0xC0, b""):
         connection.data_received(bytes([byte]))
@@ -241,7 +241,7 @@ def test_final_packet_is_flushed_and_the_peer_may_close_first(loop: Loop) -> Non
     assert loop.faults == []
 
 
-def test_closes_at_once_without_a_final_packet(loop: Loop) -> None:
+def test_connection_closes_at_once_if_there_is_no_final_packet_to_send(loop: Loop) -> None:
     connection, transport = loop.connect("four", 4)
     connection.data_received(mqtt.disconnect(4))
     loop.run()
@@ -301,7 +301,7 @@ def test_internal_error_closes_only_the_affected_connection(loop: Loop) -> None:
     assert healthy.writes == [mqtt.publish("t", b"to both")]
 
 
-def test_flooding_peer_waits_for_the_next_iteration(loop: Loop) -> None:
+def test_reading_from_a_flooding_peer_pauses_until_the_next_loop_iteration(loop: Loop) -> None:
     connection, transport = loop.connect("flood")
     connection.data_received(PING * (READ_BYTES_MAX // 4))
     assert transport.is_reading()

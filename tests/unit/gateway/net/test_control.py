@@ -189,7 +189,7 @@ async def test_rows_are_streamed_in_slices_and_responses_stay_ordered(tmp_path: 
     server.close()
 
 
-async def test_rows_for_a_stalled_caller_wait_and_end_with_the_connection(tmp_path: Path) -> None:
+async def test_streaming_pauses_for_a_stalled_caller_and_stops_on_disconnect(tmp_path: Path) -> None:
     made, ended = 0, asyncio.Event()
 
     def rows() -> Iterator[str]:

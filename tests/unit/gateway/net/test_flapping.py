@@ -44,7 +44,7 @@ def test_a_ban_can_be_lifted() -> None:
     assert not flapping.lift("a", 0)
 
 
-def test_tracked_names_are_bounded() -> None:
+def test_number_of_tracked_client_ids_and_bans_is_bounded() -> None:
     flapping = Flapping(1, 1000, 5000)
     for number in range(KEYS_MAX + 10):
         flapping.came(str(number), "10.0.0.1:1", 0)

@@ -41,7 +41,7 @@ def test_ipv6_address_is_formatted_in_brackets() -> None:
     assert address_text("127.0.0.1", 1883) == "127.0.0.1:1883"
 
 
-def test_a_port_in_use_is_named() -> None:
+def test_error_names_a_port_that_is_in_use() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -50,7 +50,7 @@ def test_a_port_in_use_is_named() -> None:
             bind("127.0.0.1", port)
 
 
-def test_unresolvable_host_is_named() -> None:
+def test_error_names_an_unresolvable_host() -> None:
     with pytest.raises(ListenError, match=r"no\.such\.invalid:1883"):
         bind("no.such.invalid", 1883)
 

@@ -129,7 +129,7 @@ async def test_certificate_file_is_not_loaded_while_it_is_being_written(rig: Rig
     assert rig.contexts() != before
 
 
-async def test_bad_files_are_logged_once_and_previous_ones_stay(rig: Rig) -> None:
+async def test_invalid_tls_files_are_logged_once_and_the_previous_ones_stay_in_use(rig: Rig) -> None:
     rig.open(*ALL[:1])
     before = rig.contexts()
     (rig.folder / "key.pem").write_text("broken")

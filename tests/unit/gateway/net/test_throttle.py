@@ -39,7 +39,7 @@ def test_each_key_has_its_own_bucket() -> None:
     assert not throttle.is_spent("a", 20_000)
 
 
-def test_no_limit_counts_nothing_and_memory_is_bounded() -> None:
+def test_unlimited_throttle_tracks_nothing_and_tracked_keys_are_bounded() -> None:
     unlimited = Throttle(0, 60)
     for _ in range(10):
         unlimited.spend("a", 0)
@@ -52,7 +52,7 @@ def test_no_limit_counts_nothing_and_memory_is_bounded() -> None:
     assert not throttle.is_spent("first", 0), "the one that was quiet for the longest is forgotten"
 
 
-def test_failures_lock_out_one_user_and_many_users_the_address() -> None:
+def test_failed_logins_block_one_user_or_the_whole_address_if_many_users_fail() -> None:
     failures = Failures(2)
     for _ in range(9):
         failures.spend("10.0.0.1", "broken", 0)

@@ -25,7 +25,7 @@ def test_tls_1_2_is_the_default_minimum(tmp_path: Path) -> None:
     assert server_context(cert, key, "1.3").minimum_version == ssl.TLSVersion.TLSv1_3
 
 
-def test_a_missing_file_is_named(tmp_path: Path) -> None:
+def test_error_names_a_missing_tls_file(tmp_path: Path) -> None:
     cert, _ = issue(tmp_path)
     with pytest.raises(TlsError, match=r"nothing\.pem: No such file"):
         server_context(cert, tmp_path / "nothing.pem")
@@ -39,7 +39,7 @@ def test_a_key_of_another_certificate_is_refused(tmp_path: Path) -> None:
         server_context(cert, key)
 
 
-def test_invalid_certificate_gives_one_line(tmp_path: Path) -> None:
+def test_invalid_certificate_gives_a_one_line_error(tmp_path: Path) -> None:
     _, key = issue(tmp_path)
     (tmp_path / "no.pem").write_text("hello")
     with pytest.raises(TlsError) as caught:
@@ -147,7 +147,9 @@ def test_revoked_certificate_is_refused(plant: Plant, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("name", "data"), [("client_ca", b"hello"), ("crl", b"hello"), ("crl", None)])
-def test_files_that_cannot_be_used_are_named(plant: Plant, tmp_path: Path, name: str, data: bytes | None) -> None:
+def test_error_names_a_tls_file_that_cannot_be_used(
+    plant: Plant, tmp_path: Path, name: str, data: bytes | None
+) -> None:
     bad = tmp_path / "bad.pem"
     bad.write_bytes(plant.ca.read_bytes() if data is None else data)
     files = plant.files

@@ -100,13 +100,15 @@ def test_der_files_load(folder: Path) -> None:
         ("store.jks", "gw.key", "keytool"),
     ],
 )
-def test_config_check_names_the_cause(folder: Path, cert: str, key: str, message: str) -> None:
+def test_config_check_reports_why_a_certificate_or_key_is_unusable(
+    folder: Path, cert: str, key: str, message: str
+) -> None:
     with pytest.raises(SettingsError, match=message):
         TlsCheck(Settings(tls_cert=folder / cert, tls_key=folder / key), 0)
 
 
 @pytest.mark.parametrize("name", ["locked.key", "locked-old.key", "locked.pfx"])
-def test_a_passphrase_unlocks_an_upload(folder: Path, name: str) -> None:
+def test_encrypted_upload_is_decrypted_with_its_passphrase(folder: Path, name: str) -> None:
     data = (folder / name).read_bytes()
     assert pem.parse(data, b"hush").keys == [(folder / "gw.key").read_text()]
     with pytest.raises(pem.PemError, match=r"passphrase of .* is wrong"):
@@ -114,7 +116,7 @@ def test_a_passphrase_unlocks_an_upload(folder: Path, name: str) -> None:
 
 
 @pytest.mark.parametrize(("days", "words"), [(-99, "is not valid before"), (31, "expires on"), (61, "expired on")])
-def test_config_check_reports_validity(folder: Path, days: int, words: str) -> None:
+def test_config_check_reports_the_certificate_validity_period(folder: Path, days: int, words: str) -> None:
     settings = Settings(tls_cert=folder / "gw.cer", tls_key=folder / "gw.key")
     now_s = read_clocks().wall_ms // 1000
     assert not TlsCheck(settings, now_s + 60).warnings

@@ -61,7 +61,7 @@ def test_setup_code_is_created_without_a_card_file_or_user(places: Places) -> No
     assert Passwords(places.users).names() == ["admin"]
 
 
-def test_errors_are_written_to_the_card_and_the_rest_applies(places: Places) -> None:
+def test_errors_are_written_to_the_card_and_valid_settings_still_apply(places: Places) -> None:
     uplink = '[[uplink]]\nname = "cloud"\naddresses = ["nonsense"]\nuser = "u"\npassword = "of-the-cloud"\n'
     user = '[user]\nname = "admin"\npassword = "12345678"\n'
     text = f'hostname = "line 4"\n{user}{uplink}[settings]\nlog.level = "loud"\n'
@@ -100,7 +100,7 @@ def test_invalid_toml_is_reported_and_left_unchanged(places: Places) -> None:
         '[settings]\napplication_log.engine = "nats"\napplication_log.nats.servers = []\n',
     ],
 )
-def test_each_error_is_one_line_and_the_rest_applies(places: Places, text: str) -> None:
+def test_each_card_error_is_one_line_and_valid_settings_still_apply(places: Places, text: str) -> None:
     rest = '[[collector]]\nname = "tele"\npassword = "12345678"\ntopics = ["a/#"]\n'
     found = start(places, text + rest)
     assert found.errors[0].isprintable()

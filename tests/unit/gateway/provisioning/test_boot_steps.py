@@ -4,7 +4,7 @@ from pathlib import Path
 from gateway.provisioning.boot_steps import FAT, PLACES, ask_for_reset, mount_of
 
 
-def test_root_file_system_is_not_a_card(tmp_path: Path) -> None:
+def test_mount_lookup_returns_none_for_the_root_file_system(tmp_path: Path) -> None:
     assert mount_of(Path("/")) is None
     assert mount_of(Path("/proc/self")) == Path("/proc")
 

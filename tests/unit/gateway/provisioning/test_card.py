@@ -37,7 +37,7 @@ mqtt = { max_inflight = 64 }
 """
 
 
-def test_complete_card_file_is_parsed() -> None:
+def test_complete_sd_card_provisioning_file_is_parsed() -> None:
     card = parse(FULL)
     assert card.errors == []
     assert card.hostname == "line-4"
@@ -53,7 +53,7 @@ def test_complete_card_file_is_parsed() -> None:
     assert card.settings == {"log.level": "debug", "mqtt.max_inflight": 64}
 
 
-def test_shipped_file_is_empty_and_its_examples_are_valid() -> None:
+def test_shipped_provisioning_file_sets_nothing_and_its_examples_are_valid() -> None:
     text = (Path(__file__).parents[4] / "images/fat/forebay.toml").read_bytes()
     card = parse(text)
     assert card.errors == []
@@ -111,7 +111,7 @@ def test_invalid_toml_gives_one_error(text: bytes, said: str) -> None:
         ("netwrok = {}", "netwrok: unknown key; expected hostname, ssh_keys"),
     ],
 )
-def test_invalid_section_is_named_and_affects_only_itself(text: str, said: str) -> None:
+def test_invalid_section_is_reported_and_does_not_affect_other_sections(text: str, said: str) -> None:
     good = b'\n[[uplink]]\nname = "other"\n' if b"uplink" not in text.encode() else b""
     card = parse(text.encode() + good)
     assert len(card.errors) == 1
@@ -130,12 +130,12 @@ def test_a_top_level_key_below_a_section_is_reported(section: str, key: str) -> 
     assert (card.hostname, card.ssh_keys, card.settings) == ("", (), {})
 
 
-def test_a_name_that_appears_twice_applies_neither_row() -> None:
+def test_two_rows_with_the_same_name_are_both_rejected() -> None:
     card = parse(b'[[user]]\nname = "a"\npassword = "12345678"\n' * 2)
     assert card.users == [] and card.errors == [f"user {n}.name: 'a' appears twice" for n in (1, 2)]
 
 
-def test_wiping_removes_only_passwords() -> None:
+def test_wiping_the_provisioning_file_removes_only_passwords() -> None:
     left = wiped(FULL, lambda key, table: False)
     assert b"secret" not in left
     assert left.count(b'password = ""') == 4
@@ -144,7 +144,7 @@ def test_wiping_removes_only_passwords() -> None:
     ]
 
 
-def test_failed_item_keeps_its_password() -> None:
+def test_entry_that_failed_to_apply_keeps_its_password_in_the_file() -> None:
     left = wiped(FULL, lambda key, table: key == "uplink" and table["name"] == "cloud")
     assert b"uplink-secret" in left
     assert left.count(b"secret") == 1

@@ -53,7 +53,9 @@ def stored(places: Places) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("first_release", [False, True], ids=["", "applied by the first release"])
-def test_an_edit_keeps_secrets_and_later_changes(places: Places, first_release: bool) -> None:
+def test_editing_the_card_keeps_stored_secrets_and_changes_made_on_the_gateway(
+    places: Places, first_release: bool
+) -> None:
     assert start(places, FULL).errors == []
     assert Access(places.access).admins == {"boss"} and Access(places.access).roles["plc"] == "device"
     assert "secret" not in card(places) + (places.own / "card.json").read_text()
@@ -74,7 +76,7 @@ def test_an_edit_keeps_secrets_and_later_changes(places: Places, first_release: 
     assert edit(places, 'role = "admin"', 'role = "operator"') == [] and start(places).code
 
 
-def test_wiped_card_on_a_fresh_gateway_reports_the_missing_passwords(places: Places) -> None:
+def test_card_with_wiped_passwords_reports_them_as_missing_on_a_fresh_gateway(places: Places) -> None:
     start(places, FULL)
     for path in (places.data, places.settings.parent, places.own / "wifi"):
         shutil.rmtree(path)
@@ -130,7 +132,7 @@ def test_certificate_files_are_copied_and_private_keys_erased(places: Places) ->
     assert (places.fat / "forebay-ca.crt").read_bytes() == (places.data / "ca/ca.crt").read_bytes()
 
 
-def test_the_card_gets_the_ca_and_its_fingerprint(places: Places) -> None:
+def test_ca_certificate_and_its_fingerprint_are_written_to_the_sd_card(places: Places) -> None:
     start(places, '[settings]\nhttp.listen_tls = []\nlisteners.tls = ["192.0.2.5:8883"]\n')
     assert (stored(places)["http"]["listen_tls"], stored(places)["listeners"]["tls"]) == ([], ["192.0.2.5:8883"])
     (authority,) = read_chain(places.fat / "ca.crt")
@@ -138,7 +140,7 @@ def test_the_card_gets_the_ca_and_its_fingerprint(places: Places) -> None:
     assert fingerprint(authority.der) in (places.fat / "forebay-fingerprint.txt").read_text()
 
 
-def test_ssh_is_on_only_while_the_card_has_a_key(places: Places) -> None:
+def test_ssh_is_enabled_only_while_the_sd_card_has_a_key(places: Places) -> None:
     key = "ssh-ed25519 " + base64.b64encode(b"\0\0\0\x0bssh-ed25519\0\0\0\x20" + bytes(32)).decode()
     assert start(places, "").ssh_keys == ()
     assert start(places, f'ssh_keys = ["{key} me@laptop"]\n').ssh_keys == start(places).ssh_keys == (key,)
@@ -152,7 +154,9 @@ def test_ssh_is_on_only_while_the_card_has_a_key(places: Places) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as other users")
-def test_root_does_not_follow_links_in_the_gateways_folders(places: Places, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_root_does_not_follow_symlinks_in_the_folders_of_the_gateway(
+    places: Places, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(places.own.parent)  # the folders above are closed to other users
     places = Places(Path("fat"), Path("own"), Path("etc/forebay.toml"), Path("data"))
     Path().chmod(0o755)

@@ -33,7 +33,7 @@ def open_ports(own: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("name", [HOSTNAME, WIFI])
-def test_other_files_do_not_affect_the_rules(own: Path, name: str) -> None:
+def test_damaged_non_network_files_do_not_affect_the_firewall_rules(own: Path, name: str) -> None:
     before = open_ports(own)
     (own / name).write_bytes(b"\xff")
     assert open_ports(own) == before
@@ -47,7 +47,7 @@ def test_only_intact_network_files_open_ports(own: Path, data: bytes, capsys: py
     assert f"{topology.FIRST}: damaged" in capsys.readouterr().err
 
 
-def test_a_read_error_counts_as_damage(own: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreadable_network_file_is_treated_as_damaged(own: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def read_text(path: Path, **_: str) -> str:
         if path == own / topology.FIRST:
             raise OSError(errno.EIO, "Input/output error")
@@ -57,7 +57,7 @@ def test_a_read_error_counts_as_damage(own: Path, monkeypatch: pytest.MonkeyPatc
     assert open_ports(own) == ['iifname "eth1" tcp dport 1883 accept']
 
 
-def test_a_reverted_repair_opens_nothing(own: Path) -> None:
+def test_reverting_the_repair_of_a_damaged_network_file_opens_no_port(own: Path) -> None:
     (own / topology.FIRST).write_bytes(b"\xff")
     network_trial.begin(own, Host("line-4", NETWORKS), list, 60)
     assert not damaged_networks(own)
@@ -66,7 +66,7 @@ def test_a_reverted_repair_opens_nothing(own: Path) -> None:
 
 
 @pytest.mark.parametrize("data", DAMAGE)
-def test_an_unchanged_card_repairs_the_network(places: Places, data: bytes) -> None:
+def test_unchanged_provisioning_file_repairs_a_damaged_network_file(places: Places, data: bytes) -> None:
     start(places, NETWORK)
     before = read_host(places.own)
     (places.own / topology.FIRST).write_bytes(data)
@@ -74,7 +74,7 @@ def test_an_unchanged_card_repairs_the_network(places: Places, data: bytes) -> N
     assert (read_host(places.own), damaged_networks(places.own)) == (before, [])
 
 
-def test_the_card_overwrites_every_damaged_file(places: Places) -> None:
+def test_provisioning_overwrites_every_damaged_host_file(places: Places) -> None:
     start(places)
     for name in (HOSTNAME, WIFI, topology.FIRST, "network/11-forebay.network"):
         (places.own / name).parent.mkdir(exist_ok=True)

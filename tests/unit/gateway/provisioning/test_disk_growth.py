@@ -32,7 +32,7 @@ AS_SHIPPED = (1574912 + 131072 + 2048) * 512
 NUMBERS = [UUID(int=number << 96) for number in range(0xA1, 0xB0)]
 
 
-def test_first_start_grows_the_last_partition_and_assigns_new_ids() -> None:
+def test_first_boot_grows_the_last_partition_and_assigns_new_partition_ids() -> None:
     numbers = iter(NUMBERS)
     table = new_table(GPT, 32 << 30, SHIPPED, lambda: next(numbers))
     assert table is not None
@@ -47,18 +47,18 @@ def test_first_start_grows_the_last_partition_and_assigns_new_ids() -> None:
     assert [row[row.index("uuid=") :][:13] for row in rows] == ["uuid=000000A2", "uuid=000000A3", "uuid=000000A4"]
 
 
-def test_disk_of_the_image_size_only_gets_new_ids() -> None:
+def test_disk_no_larger_than_the_image_gets_new_partition_ids_and_is_not_grown() -> None:
     numbers = iter(NUMBERS)
     table = new_table(GPT, AS_SHIPPED, SHIPPED, lambda: next(numbers))
     assert table is not None
     assert "size=131072" in table
 
 
-def test_later_starts_change_nothing() -> None:
+def test_later_boots_leave_the_partition_table_unchanged() -> None:
     assert new_table(GPT, AS_SHIPPED, "another", lambda: pytest.fail("no new id is needed")) is None
 
 
-def test_disk_that_already_has_new_ids_is_only_grown() -> None:
+def test_disk_that_already_has_new_partition_ids_is_only_grown() -> None:
     table = new_table(GPT, 32 << 30, "another", lambda: pytest.fail("no new id is needed"))
     assert table is not None
     assert "uuid=33333333" in table

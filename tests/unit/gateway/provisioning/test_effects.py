@@ -62,13 +62,13 @@ def test_systemd_sockets_match_the_configured_listeners(places: Places, tmp_path
     assert part.read_text().splitlines() == lines
 
 
-def test_the_first_settings_are_written_once(places: Places) -> None:
+def test_initial_settings_do_not_overwrite_later_changes(places: Places) -> None:
     set_keys(places, {"log.level": "debug"}, STAMP)
     first_settings(places, STAMP)
     assert settings(places).log_level == "debug"
 
 
-def test_first_host_name_derives_from_the_machine_id_and_stays(places: Places) -> None:
+def test_initial_host_name_derives_from_the_machine_id_and_does_not_change(places: Places) -> None:
     name_machine(places)
     first = hostname(places)
     assert first.startswith("forebay-")
@@ -84,7 +84,7 @@ def test_first_host_name_derives_from_the_machine_id_and_stays(places: Places) -
     assert hostname(places) != first
 
 
-def test_own_certificates_enable_tls(places: Places) -> None:
+def test_certificates_generated_by_the_gateway_enable_tls(places: Places) -> None:
     name_machine(places, "line-4")
     make_certificate(places, NOW_MS, STAMP)
     found = settings(places)
@@ -134,7 +134,7 @@ def test_a_collector_may_read_its_topics_and_nothing_else(places: Places) -> Non
     assert [(rule.username, rule.topic) for rule in Access(places.access).rules] == [("tele", "line/#")]
 
 
-def test_card_user_becomes_an_operator(places: Places) -> None:
+def test_user_from_the_provisioning_file_gets_the_operator_role(places: Places) -> None:
     add_user(places, "admin", "12345678", "operator")
     assert Passwords(places.users).verify("admin", b"12345678")
     with pytest.raises(AuthError):

@@ -3,7 +3,7 @@ from pathlib import Path
 from gateway.provisioning.emergency import AGAIN_S, reason, screen, show, stay
 
 
-def test_the_reason_names_what_failed() -> None:
+def test_emergency_mode_reason_names_the_failed_units() -> None:
     assert reason([]) == "emergency mode"
     assert reason(["data.mount", "var.mount"]) == "emergency mode: data.mount, var.mount failed"
 

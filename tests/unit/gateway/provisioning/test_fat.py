@@ -9,7 +9,7 @@ from gateway.provisioning import fat
 from gateway.provisioning.applying import write_card
 
 
-def test_the_old_file_is_zeroed_to_the_end_of_its_cluster(tmp_path: Path) -> None:
+def test_replaced_file_is_zeroed_to_the_end_of_its_cluster(tmp_path: Path) -> None:
     card = tmp_path / "forebay.toml"
     card.write_bytes(b"secret")
     with card.open("rb") as old:

@@ -100,7 +100,7 @@ def test_each_interface_gets_its_allowed_services() -> None:
     }
 
 
-def test_the_rules_follow_the_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_firewall_rules_follow_the_listener_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     scripts: list[str] = []
     monkeypatch.setattr(systemd, "run", lambda *command: scripts.append(Path(command[-1]).read_text()))
     for folder in ("run", "etc/forebay", "var/lib/forebay", "proc/net"):

@@ -40,7 +40,7 @@ def test_admin_survives_each_password_file_import_from_the_card(places: Places) 
     assert boot(places) == [] and Passwords(in_use.path).verify("admin", b"the admin's own")
 
 
-def test_a_mosquitto_database_is_copied_or_refused(places: Places) -> None:
+def test_mosquitto_database_on_the_sd_card_is_copied_or_refused(places: Places) -> None:
     card, header = '[settings]\nimport.mosquitto_db = "m.db"\n', b"\0\xb5\0mosquitto db\0\0\0\0\0\0\0\6"
     assert "no such file" in boot(places, card)[0]
     (places.fat / "m.db").write_bytes(header + b"cut")
@@ -55,14 +55,14 @@ def test_a_mosquitto_database_is_copied_or_refused(places: Places) -> None:
     "line",
     ['listeners.ws = ["0.0.0.0:8443"]', 'http.listen_tls = ["0.0.0.0:443"]', 'http.listen_tls = ["10.0.0.6:8443"]'],
 )
-def test_a_card_cannot_cut_management_off(places: Places, line: str) -> None:
+def test_provisioning_file_cannot_make_management_unreachable(places: Places, line: str) -> None:
     (error,) = boot(places, f'[network]\naddress = "10.0.0.5/24"\n[settings]\n{line}\n')
     assert line.split()[0] in error and error in (places.data / "card-errors.txt").read_text()
     assert boot(places) == [] and error in (places.data / "card-errors.txt").read_text()
     assert tomllib.loads(places.settings.read_text())["http"]["listen_tls"] == ["0.0.0.0:8443"]
 
 
-def test_a_start_error_is_on_the_card_until_the_next_boot(places: Places) -> None:
+def test_startup_error_stays_on_the_sd_card_until_the_next_boot(places: Places) -> None:
     boot(places, "[netwrok]\n")
     errors = (places.fat / ERRORS).read_text()
     note_start_error(places.fat, contextlib.nullcontext, "the cause")
@@ -84,7 +84,7 @@ def test_setup_code_expires_when_the_first_admin_is_added(places: Places, by_rol
         users.add.function(gateway, "setup", "long enough", "admin")
 
 
-def test_the_firewall_opens_no_management_or_ssh_port_for_mqtt() -> None:
+def test_mqtt_listeners_cannot_open_the_management_or_ssh_port_in_the_firewall() -> None:
     listeners = [Listener(MQTT, "0.0.0.0", port) for port in (1883, 8443, 22)]
     listeners += [Listener(MANAGEMENT, "10.0.0.5", 8443), Listener(SSH, "", 22)]
     rules = ruleset([Network(interface="eth0", allow=(MQTT,))], listeners).splitlines()
@@ -92,17 +92,19 @@ def test_the_firewall_opens_no_management_or_ssh_port_for_mqtt() -> None:
 
 
 @pytest.mark.parametrize(("text", "expected"), [("[[users]]", True), ("[netwrok]", True), ("[listener]", False)])
-def test_a_misspelt_section_is_recognised_as_a_card(tmp_path: Path, text: str, expected: bool) -> None:
+def test_file_with_a_misspelt_section_is_recognised_as_a_provisioning_file(
+    tmp_path: Path, text: str, expected: bool
+) -> None:
     (tmp_path / "forebay.toml").write_text(text)
     assert is_card(tmp_path / "forebay.toml") is expected
 
 
-def test_the_key_of_the_ca_is_refused_for_the_listeners(places: Places) -> None:
+def test_ca_private_key_is_refused_as_the_tls_key_of_the_listeners(places: Places) -> None:
     (error,) = boot(places, f'[settings]\ntls.key = "{places.data}/ca/ca.key"\n')
     assert "this is the CA's key" in error and "ca.key" not in places.settings.read_text()
 
 
-def test_the_key_of_any_ca_in_the_chain_is_refused(places: Places) -> None:
+def test_key_of_any_ca_in_the_chain_is_refused_as_the_tls_key(places: Places) -> None:
     (places.fat / "chain.pem").write_bytes(Party("gateway", MIDDLE, ca=False).pem + MIDDLE.pem + ROOT.pem)
     for party in (MIDDLE, ROOT):
         (places.fat / "key.pem").write_bytes(party.with_key().removeprefix(party.pem))

@@ -63,7 +63,7 @@ def test_wifi_settings_are_written_to_the_supplicant_file() -> None:
     assert 'psk="quo"ted word"\n' in text
 
 
-def test_an_open_network_has_no_key() -> None:
+def test_open_wifi_network_is_configured_without_a_key() -> None:
     assert "key_mgmt=NONE" in wifi_file(Wifi("plant", ""))
 
 

@@ -31,7 +31,7 @@ def test_setup_code_is_an_admin_password_until_another_admin_exists(tmp_path: Pa
     assert passwords.names() == ["plc", "boss"] and access.admins == {"boss"} and USER not in access.roles
 
 
-def test_a_used_code_or_one_of_another_gateway_is_replaced(tmp_path: Path) -> None:
+def test_setup_code_that_is_used_or_from_another_gateway_is_replaced(tmp_path: Path) -> None:
     passwords, access = Passwords(tmp_path / "passwd"), Access(tmp_path / "access.toml")
     used = offer("", passwords, access)
     finish(passwords, access)
@@ -41,7 +41,7 @@ def test_a_used_code_or_one_of_another_gateway_is_replaced(tmp_path: Path) -> No
     assert len({used, second, third, "AAAA-AAAA-AAAA"}) == 4 and passwords.verify(USER, third.encode())
 
 
-def test_a_user_named_setup_that_the_owner_made_stays(tmp_path: Path) -> None:
+def test_user_named_setup_is_kept_if_the_owner_created_it(tmp_path: Path) -> None:
     passwords, access = Passwords(tmp_path / "passwd"), Access(tmp_path / "access.toml")
     add(passwords, access, USER, "device")
     add(passwords, access, "boss", ADMIN)

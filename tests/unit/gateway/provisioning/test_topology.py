@@ -66,7 +66,7 @@ def test_networkd_files_record_the_complete_network_configuration() -> None:
         ({"routes": ["10.2.0.0/16 via fe80::1%a"]}, "expected a route such as"),
     ],
 )
-def test_a_bad_entry_is_named(other: dict[str, Any], said: str) -> None:
+def test_error_names_the_invalid_network_entry(other: dict[str, Any], said: str) -> None:
     with pytest.raises(CardError) as error:
         parse_networks([MACHINES | {"gateway": "192.0.2.1"}, other and {"interface": "eth1"} | other])
     assert said in str(error.value)
@@ -92,7 +92,9 @@ OFFICE = {"interface": "eth1", "address": "10.0.2.50/24"}
         ([{"interface": "eth0", "vlan": 5}], [OFFICE], "eth0.5", False),
     ],
 )
-def test_a_new_subnet_must_not_contain_another_ports_lease(before: list, new: list, holder: str, refused: bool) -> None:
+def test_new_subnet_must_not_contain_the_dhcp_lease_of_another_port(
+    before: list, new: list, holder: str, refused: bool
+) -> None:
     current = [Address("10.0.2.15", holder), Address("2001:db8::5", holder)]
     error = pytest.raises(CardError, match=f"10.0.2.15, which {holder} has from DHCP, overlap")
     with error if refused else contextlib.nullcontext():
@@ -122,7 +124,7 @@ def test_an_edit_does_not_move_a_subnet_to_a_port_that_was_cabled_later(
     assert chosen_port((tmp_path / FIRST).read_text()) == expected
 
 
-def test_a_bad_card_leaves_the_network_as_it_is(tmp_path: Path) -> None:
+def test_invalid_provisioning_file_leaves_the_network_unchanged(tmp_path: Path) -> None:
     ports = ["eth0", "eth1"]
     places = Places(tmp_path / "fat", tmp_path / "own", tmp_path / "x.toml", tmp_path / "data", links=lambda _: ports)
     for folder in (places.fat, places.own, places.data):

@@ -85,7 +85,7 @@ async def publish(port: int, *messages: tuple[str, bytes]) -> None:
     await link.close()
 
 
-async def test_sources_are_republished_and_the_edge_node_sends_its_death_at_stop(
+async def test_source_nodes_are_republished_and_a_death_is_sent_on_stop(
     servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
 ) -> None:
     here, there = servers
@@ -121,7 +121,7 @@ async def test_unconfirmed_messages_stay_at_the_source_broker(
         assert values == [1, 2, 3, 4, 5]
 
 
-async def test_a_lost_destination_gets_a_new_session_with_the_next_bd_seq(
+async def test_reconnect_to_the_destination_starts_a_session_with_the_next_bdseq(
     servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
 ) -> None:
     here, there = servers
@@ -166,7 +166,7 @@ async def test_unstorable_birth_stops_the_run_and_is_not_acknowledged(
             await ears.until("DBIRTH/g:e")
 
 
-async def test_commands_go_back_to_the_source(servers: tuple[Mosquitto, Mosquitto], tmp_path: Path) -> None:
+async def test_commands_are_forwarded_to_the_source_node(servers: tuple[Mosquitto, Mosquitto], tmp_path: Path) -> None:
     here, there = servers
     async with (
         listening(there.port) as ears,

@@ -11,7 +11,7 @@ STATE = SavedState(
 )
 
 
-def test_state_round_trip_and_private_file(tmp_path: Path) -> None:
+def test_state_survives_save_and_load_in_a_file_only_its_owner_can_read(tmp_path: Path) -> None:
     path = tmp_path / "state.json"
     assert load(path) == SavedState(-1, [])
     save(path, SavedState(3))
@@ -26,14 +26,14 @@ def test_state_round_trip_and_private_file(tmp_path: Path) -> None:
     ["", "[]", "{}", '{"version": 2, "bd_seq": 1, "births": []}', '{"version": 1, "bd_seq": 256, "births": []}',
      '{"version": 1, "bd_seq": 1, "births": [{"topic": "t", "birth": "?", "current": true, "alive": true}]}'],
 )  # fmt: skip
-def test_foreign_file_gives_one_line(tmp_path: Path, text: str) -> None:
+def test_file_that_is_not_a_state_file_gives_a_one_line_error(tmp_path: Path, text: str) -> None:
     path = tmp_path / "state.json"
     path.write_text(text)
     with pytest.raises(StateFileError, match=r"state\.json: expected a state file"):
         load(path)
 
 
-def test_unusable_path_is_named(tmp_path: Path) -> None:
+def test_error_names_a_state_file_path_that_cannot_be_read_or_written(tmp_path: Path) -> None:
     with pytest.raises(StateFileError, match="cannot be read: Is a directory"):
         load(tmp_path)
     with pytest.raises(StateFileError, match="none/state: cannot be written: No such file"):

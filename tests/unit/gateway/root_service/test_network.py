@@ -32,7 +32,7 @@ def confirmed(changes: dict[str, object]) -> None:
     privileged.network_confirm(trial)
 
 
-def test_a_confirmed_change_stays(service: System) -> None:
+def test_confirmed_network_change_is_kept(service: System) -> None:
     confirmed(CHANGES)
     found = privileged.network_get()
     assert (found["hostname"], found["network"]["address"], found["trial"]) == ("line-5", "192.0.2.5/24", None)
@@ -81,7 +81,7 @@ def test_interrupted_network_trial_is_reverted(system: System, power_cut: bool) 
     assert read_files(system.own) == before
 
 
-def test_invalid_changes_change_nothing(service: System) -> None:
+def test_invalid_network_changes_are_refused_and_change_no_files(service: System) -> None:
     before = read_files(service.own)
     for changes in (
         {"hostname": "a\nb"},

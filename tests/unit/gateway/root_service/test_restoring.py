@@ -118,7 +118,9 @@ def test_backup_without_host_settings_keeps_the_current_ones(service: System, ba
 
 
 @pytest.mark.parametrize("marker", [TRIAL, SWITCHING])
-def test_a_compressed_backup_waits_until_the_version_is_confirmed(service: System, backup: Path, marker: str) -> None:
+def test_compressed_backup_is_refused_until_the_running_version_is_confirmed(
+    service: System, backup: Path, marker: str
+) -> None:
     compressed = rewritten(backup, lambda manifest: manifest.update(min_reader=COMPRESSED))
     (service.root / marker).touch()
     before = files(service)
@@ -194,7 +196,7 @@ def test_backup_settings_that_cannot_work_on_this_unit_are_refused(service: Syst
             assert files(service) == before and commands(service) == []
 
 
-def test_management_may_use_the_address_from_the_backup(service: System, top: Path) -> None:
+def test_restore_accepts_a_management_address_that_comes_from_the_backup(service: System, top: Path) -> None:
     changes = {"http.listen_tls": ["192.0.2.5:8443"], "tls.client_ca": str(top / "gone.crt")}
     machine = {"network": {"address": "192.0.2.5/24"}}
     result = restored(rewritten(backup_with(service, top / "backup", changes), lambda m: m.update(machine=machine)))

@@ -49,7 +49,7 @@ def test_bad_requests_get_an_error_and_run_nothing(service: System) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as other users")
-def test_only_root_and_the_gateways_user_are_served(service: System, top: Path) -> None:
+def test_root_service_serves_only_root_and_the_gateway_user(service: System, top: Path) -> None:
     socket_path().chmod(0o666)
     (top / "stranger").mkdir()
     os.chown(top / "stranger", 5884, 5884)
@@ -90,7 +90,7 @@ def test_logs_are_bounded_and_oldest_first(service: System) -> None:
     assert len(commands(service)) == 1
 
 
-def test_a_shared_host_offers_only_the_gateways_own_operations(service: System) -> None:
+def test_non_appliance_host_offers_only_operations_on_the_gateway_service(service: System) -> None:
     (service.root / "run/forebay-boot.env").unlink()
     for call in (privileged.reboot, privileged.network_get, privileged.update_status, lambda: privileged.logs("all")):
         with pytest.raises(UnavailableError, match="needs a flashed gateway"):

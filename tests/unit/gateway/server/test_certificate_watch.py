@@ -47,7 +47,7 @@ def test_an_expired_certificate_is_replaced_without_a_restart(tmp_path: Path) ->
         wait_for(lambda: "certificate was renewed" in broker.log())
 
 
-def test_new_address_is_added_to_the_certificate_and_a_failure_is_reported(tmp_path: Path) -> None:
+def test_new_address_is_added_to_the_certificate_and_failed_renewal_is_reported(tmp_path: Path) -> None:
     cert, key = issued(tmp_path, days_ago=0)
     names = ["line-4", "192.0.2.5"]
     settings = Settings(data_dir=tmp_path, tls_cert=cert, tls_key=key)
@@ -66,7 +66,9 @@ def test_new_address_is_added_to_the_certificate_and_a_failure_is_reported(tmp_p
     assert [one["not_after"] for one in watch.report()] == [row["not_after"]], "the loaded certificate still expires"
 
 
-def test_the_certificate_is_reported_while_it_is_renewed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_certificate_is_still_listed_in_the_status_during_renewal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     cert, key = issued(tmp_path, days_ago=31)
     settings = Settings(data_dir=tmp_path, tls_cert=cert, tls_key=key)
     watch, during = CertificateWatch(lambda: settings, Log(io.StringIO(), "info", "text"), list), []

@@ -22,7 +22,7 @@ def asked(broker: Broker, cmd: str, **more: object) -> Any:
 
 
 @pytest.mark.parametrize("cmd", ["", "nothing", "_on_session", 5, None, []])
-def test_unknown_command_is_named(broker: Broker, cmd: Any) -> None:
+def test_unknown_command_is_refused_with_an_error(broker: Broker, cmd: Any) -> None:
     with pytest.raises(RefusedError, match="no such command"):
         asked(broker, cmd)
 
@@ -60,7 +60,7 @@ def test_unban_of_an_unknown_client_is_refused(broker: Broker) -> None:
     assert asked(broker, "unban", client_id="nobody") is False
 
 
-def test_users_are_reloaded(broker: Broker) -> None:
+def test_reload_users_command_succeeds(broker: Broker) -> None:
     assert asked(broker, "reload_users") is True
 
 

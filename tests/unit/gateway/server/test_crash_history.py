@@ -28,7 +28,7 @@ def test_old_crashes_do_not_count(tmp_path: Path) -> None:
     assert CrashHistory(tmp_path, "boot", WITHIN + 500, WITHIN).count == 1
 
 
-def test_a_loss_of_power_is_no_crash(tmp_path: Path) -> None:
+def test_power_loss_does_not_count_as_a_crash(tmp_path: Path) -> None:
     for _ in range(4):
         start(tmp_path, 1000)
     assert CrashHistory(tmp_path, "another boot", 2000, WITHIN).count == 0

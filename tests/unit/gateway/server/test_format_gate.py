@@ -12,7 +12,7 @@ USED = {KEY_RUNNING: 0}
 SWITCH = {"store.min_reader": 5}
 
 
-def test_existing_store_changes_format_after_a_stable_period_on_a_plain_host(tmp_path: Path) -> None:
+def test_store_changes_format_after_a_stable_period_on_a_non_appliance_host(tmp_path: Path) -> None:
     assert FormatGate({}, 5, tmp_path).rows("auto", 5) == SWITCH
     gate = FormatGate(USED, 5, tmp_path)
     assert [gate.rows("auto", now) for now in (5, PROVEN_MS, PROVEN_MS + 5)] == [{}, {}, SWITCH]

@@ -101,7 +101,7 @@ def test_settings_are_saved_as_last_good_after_a_stable_run(machine: Machine) ->
     assert safe.settings.sources.config == machine.config, "a reload takes the file as it is"
 
 
-def test_reload_restarts_the_trial_period(machine: Machine) -> None:
+def test_reload_restarts_the_wait_before_settings_are_saved_as_last_good(machine: Machine) -> None:
     run = machine.start()
     machine.now += 500_000
     machine.config.write_text("mqtt.max_inflight = 9\n")

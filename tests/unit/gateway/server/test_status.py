@@ -39,7 +39,7 @@ def test_report_has_the_status_and_start_counters(tmp_path: Path) -> None:
         assert later["sessions"] == []
 
 
-def test_numbers_have_numeric_types(tmp_path: Path) -> None:
+def test_report_command_validates_its_numeric_arguments(tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker:
         for wrong in ("5", -1, None, True, 1.5):
             with pytest.raises(RefusedError, match="whole numbers"):

@@ -82,7 +82,7 @@ async def test_status_page_does_not_start_without_an_http_listener() -> None:
     await page.stop()
 
 
-async def test_reload_starts_and_stops_the_page_with_its_listener(
+async def test_reload_starts_and_stops_the_status_page_with_the_http_listener(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(web_process, "ANSWERS_S", 0.01)

@@ -109,7 +109,7 @@ async def test_disabled_services_remove_their_state_and_are_not_loaded_again():
     assert [key for key in broker.store.bridge if key.startswith(("decoded", "replay"))] == []
 
 
-async def test_service_reads_a_plain_queue_and_gets_a_durable_confirmation(copier):
+async def test_service_reads_its_queue_and_its_publish_is_confirmed_once_durable(copier):
     broker = MemoryBroker()
     services = services_of(broker, [copier])
     services.configure(Settings(decoded_enabled=True))

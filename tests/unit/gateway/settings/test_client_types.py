@@ -20,7 +20,7 @@ def test_valid_client_type_rows_are_parsed() -> None:
 
 
 @pytest.mark.parametrize("value", [{"client_id": "a", "type": "device"}, "a"])
-def test_value_must_be_a_list(value: object) -> None:
+def test_client_type_setting_must_be_a_list(value: object) -> None:
     with pytest.raises(ValueError, match=r"^$"):
         ClientTypes().parse(value)
 
@@ -47,7 +47,7 @@ def test_invalid_client_type_rows_are_refused(row: dict[str, object], key: str) 
     assert str(error.value).startswith(f"[2].{key} = ")
 
 
-def test_row_must_be_a_table() -> None:
+def test_client_type_row_must_be_a_table() -> None:
     with pytest.raises(ValueError, match=r"^$"):
         ClientTypes().parse(["a"])
 
@@ -95,7 +95,7 @@ def test_error_for_an_invalid_client_type_names_its_row_and_key(tmp_path: Path, 
         ("", []),
     ],
 )
-def test_text_form_matches_toml(text: str, value: object) -> None:
+def test_client_types_given_as_text_parse_to_the_same_value_as_toml(text: str, value: object) -> None:
     assert ClientTypes().from_text(text) == value
 
 

@@ -65,13 +65,15 @@ def test_password_file_is_read_in_each_encoding(encoding: str) -> None:
         (b"Listen = []", "did you mean listen"),
     ],
 )
-def test_error_for_an_ambiguous_settings_file_names_the_cause(tmp_path: Path, data: bytes, message: str) -> None:
+def test_error_for_an_ambiguously_encoded_settings_file_names_the_cause(
+    tmp_path: Path, data: bytes, message: str
+) -> None:
     (tmp_path / "forebay.toml").write_bytes(data)
     with pytest.raises(SettingsError, match=message):
         load(Sources(tmp_path / "forebay.toml"), {})
 
 
-def test_a_rule_is_never_imported_with_a_guessed_encoding(tmp_path: Path) -> None:
+def test_an_acl_rule_is_never_imported_with_a_guessed_encoding(tmp_path: Path) -> None:
     save(tmp_path / "acl", "topic deny Süd/#\n", "cp1252", "\n")
     with pytest.raises(ImportFileError, match="line 2 has non-ASCII characters"):
         mosquitto.convert("acl_file acl\n", tmp_path)

@@ -34,7 +34,7 @@ type = "APPLICATION"
         (TEXT, "mqtt.buffered-delivery.session-cache-max-size", 9, "session-cache-max-size = 9"),
     ],
 )
-def test_one_key_changes_and_the_rest_stays(text: str, name: str, value: object, line: str) -> None:
+def test_editing_one_key_leaves_the_rest_of_the_file_unchanged(text: str, name: str, value: object, line: str) -> None:
     changed = edited(text, {name: value})
     assert line in changed.splitlines()
     assert [kept for kept in text.splitlines() if kept.startswith("#")] == [
@@ -100,7 +100,7 @@ def test_invalid_settings_are_refused_and_change_nothing(file: Path) -> None:
     assert [path.name for path in file.parent.iterdir()] == [file.name]
 
 
-def test_history_is_bounded(file: Path) -> None:
+def test_history_of_previous_settings_files_is_bounded(file: Path) -> None:
     for number in range(HISTORY_MAX + 5):
         write(file, f"# {number}\n", f"{number:03}")
     kept = history(file)
@@ -118,7 +118,7 @@ def test_unreadable_file_gives_a_one_line_error(tmp_path: Path) -> None:
         check(tmp_path / "nowhere" / "x.toml", "")
 
 
-def test_the_history_keeps_its_order_when_the_clock_is_set_back(tmp_path: Path) -> None:
+def test_settings_history_keeps_its_order_when_the_clock_is_set_back(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     for number, stamp in enumerate(("2030", "2031", "2027"), 1):
         write(path, f"sys_interval = {number}\n", stamp)

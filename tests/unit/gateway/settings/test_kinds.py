@@ -155,7 +155,7 @@ def test_invalid_values_raise_value_error(kind: Kind, value: object) -> None:
         (Expiries(), "", []),
     ],
 )
-def test_text_form_matches_toml(kind: Kind, text: str, value: object) -> None:
+def test_values_given_as_text_parse_to_the_same_value_as_toml(kind: Kind, text: str, value: object) -> None:
     assert kind.from_text(text) == value
 
 
@@ -227,5 +227,5 @@ def test_common_spellings_of_sizes_durations_and_choices_are_accepted() -> None:
 
 
 @pytest.mark.parametrize("text", ["[::1]:1,a:2", '["[::1]:1", "a:2"]', " [::1]:1 , a:2 ,"])
-def test_a_list_on_the_command_line_may_be_written_as_in_the_file(text: str) -> None:
+def test_a_list_on_the_command_line_can_use_the_syntax_of_the_settings_file(text: str) -> None:
     assert Addresses().parse(Addresses().from_text(text)) == [("::1", 1), ("a", 2)]

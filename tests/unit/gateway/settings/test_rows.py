@@ -25,7 +25,7 @@ ROWS: dict[str, list[Row]] = {
 }
 
 
-def test_add_and_remove_rows() -> None:
+def test_adding_and_removing_rows_preserves_the_rest_of_the_file() -> None:
     text = with_rows(PATH, TEXT, ROWS)
     found = tomllib.loads(text)
     assert [row["type"] for row in found["client_type"]] == ["application", "application"]
@@ -39,7 +39,7 @@ def test_add_and_remove_rows() -> None:
     assert "# the first" in left
 
 
-def test_add_to_an_empty_file_and_remove_all() -> None:
+def test_rows_can_be_added_to_an_empty_file_and_all_removed_again() -> None:
     text = with_rows(PATH, "", ROWS)
     assert tomllib.loads(text) == ROWS
     assert tomllib.loads(without_rows(PATH, text, {name: lambda _: True for name in ROWS})) == {}

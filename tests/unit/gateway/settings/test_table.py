@@ -164,7 +164,7 @@ def test_reload_reads_the_sources_again(tmp_path: Path, monkeypatch: pytest.Monk
         again.reload()
 
 
-def test_paths_follow_the_data_folder() -> None:
+def test_default_paths_are_inside_the_data_folder() -> None:
     settings = load(Sources(options=(("data_dir", "/d"),)), {})
     assert (settings.passwords, settings.control_socket) == (Path("/d/passwd"), Path("/d/control.sock"))
     assert load(Sources(sets=("password_file=/p",)), {}).passwords == Path("/p")

@@ -74,7 +74,7 @@ def test_text_settings_reject_newlines_and_oversized_values() -> None:
             Text("x").parse(value)
 
 
-def test_rules_round_trip() -> None:
+def test_uplink_rules_survive_formatting_and_parsing() -> None:
     rows = [
         {"direction": "out", "filter": "a/#"},
         {"direction": "in", "filter": "+/b", "local_prefix": "l/", "remote_prefix": "r/", "qos": 2},
@@ -117,7 +117,7 @@ def test_error_identifies_the_invalid_rule(row: object, message: str) -> None:
     assert str(caught.value).startswith(message)
 
 
-def test_row_error_names_its_path() -> None:
+def test_row_error_names_the_path_of_the_invalid_key() -> None:
     with pytest.raises(RowError, match=r"a\.b = 5: expected an integer from 1 to 2"):
         checked("a.b", Integer(1, 2), 5)
     with pytest.raises(RowError, match=r"u\.rules\[1\]\.filter = null"):

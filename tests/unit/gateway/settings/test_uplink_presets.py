@@ -50,6 +50,6 @@ def test_aws_preset_enforces_its_topic_limits(topic: str, allowed: bool) -> None
 
 
 @pytest.mark.parametrize(("port", "alpn"), [(443, ("x-amzn-mqtt-ca",)), (8883, ())])
-def test_aws_gets_its_alpn_on_port_443(monkeypatch: pytest.MonkeyPatch, port: int, alpn: tuple[str, ...]) -> None:
+def test_aws_preset_sets_alpn_on_port_443(monkeypatch: pytest.MonkeyPatch, port: int, alpn: tuple[str, ...]) -> None:
     monkeypatch.setattr(connect, "client_context", lambda *_, **options: options["alpn"])
     assert connect.tls_context(parsed(ROW | {"preset": "aws-iot"}, ""), Remote("mqtts", "h", port, "")) == alpn

@@ -9,7 +9,7 @@ from gateway.status.drop_reasons import DROP_REASONS, drop_reason
 DOCS = Path(__file__).parents[4] / "docs"
 
 
-def test_every_constant_is_in_the_table():
+def test_every_drop_reason_constant_is_in_the_table():
     constants = {value for name, value in vars(drop_reasons).items() if name.isupper() and isinstance(value, str)}
     assert constants == set(DROP_REASONS)
     assert all(reason.description for reason in DROP_REASONS.values())

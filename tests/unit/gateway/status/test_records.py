@@ -68,7 +68,7 @@ def test_node_records_have_the_fields_of_their_dataclass(source, record):
     assert {field.name for field in dataclasses.fields(source)} == record.__required_keys__
 
 
-def test_every_metric_reads_a_declared_key():
+def test_every_metric_reads_a_key_declared_in_the_status_records():
     tables = [
         (Status, metrics.GAUGES, 2),
         (SessionRow, metrics.SESSION_GAUGES, 2),

@@ -67,7 +67,7 @@ def test_new_format_is_not_written_before_the_format_switch(opened: Open, path: 
     assert store.read(*range(1, 102)) == rows(range(1, 102)) and min_reader_of(path) == COMPRESSED
 
 
-def test_a_read_only_store_opens_schema_3(opened: Open, path: Path) -> None:
+def test_a_read_only_store_opens_a_database_of_schema_3(opened: Open, path: Path) -> None:
     store = opened()
     commit(store, readings(1), retained(2, range(5)))
     store.close()
@@ -76,7 +76,7 @@ def test_a_read_only_store_opens_schema_3(opened: Open, path: Path) -> None:
         assert len(frozen.open().retained) == 5 and frozen.read_now([1]) == rows(range(1, 2))
 
 
-def test_small_commits_share_a_dictionary_that_is_deleted_with_them(store: Opened, path: Path) -> None:
+def test_small_commits_share_a_compression_dictionary_that_is_deleted_with_them(store: Opened, path: Path) -> None:
     batches = [readings(id) for id in IDS]
     commit(store, *batches)
     assert batches[-1].stored < batches[0].stored < len(batches[0].records) / 3
@@ -100,7 +100,7 @@ def test_segment_ids_can_be_reused_after_a_restart(store: Opened, opened: Open) 
     assert again.read(*range(1, 121)) == rows(range(1, 11)) + rows(range(11, 121), 2)
 
 
-def test_every_way_of_reading_the_store_returns_compressed_messages(store: Opened, path: Path, tmp_path: Path) -> None:
+def test_every_way_of_reading_the_store_handles_compressed_messages(store: Opened, path: Path, tmp_path: Path) -> None:
     commit(store, *map(readings, IDS), retained(0, range(5)))
     online_copy._copy_rows(path, tmp_path / "copy", lambda done, total: None)
     for database in (path, tmp_path / "copy"):
@@ -121,7 +121,7 @@ def test_corrupt_byte_is_repaired_and_wider_damage_loses_only_its_row(store: Ope
     assert again.store.stats().damaged == 3
 
 
-def test_a_lost_dictionary_is_reported_as_damage(store: Opened, opened: Open, path: Path) -> None:
+def test_a_lost_compression_dictionary_is_reported_as_damage(store: Opened, opened: Open, path: Path) -> None:
     commit(store, *map(readings, IDS))
     store.close()
     query(path, "DELETE FROM dictionary WHERE id = 81")
@@ -155,7 +155,7 @@ def queue_of(store: Opened, snapshot: Snapshot) -> tuple[int, int]:
 
 
 @pytest.mark.parametrize(("cursor", "ahead", "used"), [(0, [], [1, 21, 61]), (50, [], [1, 61]), (0, [130], [1, 21])])
-def test_spans_load_the_same_queue_as_their_rows(
+def test_queue_loaded_from_row_summaries_equals_the_queue_loaded_from_rows(
     store: Opened, opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch, cursor: int, ahead: list[int], used: list
 ) -> None:
     monkeypatch.setattr(committer, "_SPAN_ROWS", 90)
@@ -175,7 +175,9 @@ def test_spans_load_the_same_queue_as_their_rows(
     assert queue_of(again, again.snapshot) == fast and fast[0] == 198 - cursor - len(ahead)
 
 
-def test_a_retained_log_overrides_the_table_until_it_is_applied(store: Opened, opened: Open, path: Path) -> None:
+def test_retained_log_overrides_the_retained_table_until_it_is_merged_into_it(
+    store: Opened, opened: Open, path: Path
+) -> None:
     commit(store, retained(0, range(100)))
     store.close()
     latest, batches = retained(0, range(100)).retained, []

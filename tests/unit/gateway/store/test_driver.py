@@ -173,7 +173,7 @@ async def test_damaged_database_stops_the_broker(tmp_path: Path) -> None:
     await rig.close()
 
 
-async def test_flash_wear_pacing_does_not_widen_the_qos_0_loss_window(tmp_path: Path) -> None:
+async def test_commit_pacing_for_flash_wear_does_not_extend_the_qos_0_loss_window(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     client = persistent_client(rig, "kept")
     await rig.until(lambda: client.connected)

@@ -54,7 +54,7 @@ def test_slow_backup_is_consistent_and_does_not_block_wal_checkpoints(one: Opene
             assert set(copy.execute(f"SELECT * FROM {table}")) == set(source.execute(f"SELECT * FROM {table}"))
 
 
-def test_external_reader_causes_backpressure_until_it_ends(one: Opened, path: Path) -> None:
+def test_external_database_reader_causes_backpressure_until_it_finishes(one: Opened, path: Path) -> None:
     with closing(sqlite3.connect(path)) as other:
         other.execute("BEGIN")
         other.execute("SELECT * FROM meta").fetchall()
@@ -64,14 +64,16 @@ def test_external_reader_causes_backpressure_until_it_ends(one: Opened, path: Pa
     assert churn(one, 300) is None
 
 
-def test_file_shrinks_even_if_the_store_is_never_idle(one: Opened, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_database_file_shrinks_even_if_the_store_is_never_idle(
+    one: Opened, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(writer, "_IDLE_S", 3600)
     batch = Batch(1)
     batch.dead_segments = list(range(1, 101))
     until(lambda: one.commit(batch) is None and path.stat().st_size < 5 * MIB, "it stays large")
 
 
-def test_the_quarantine_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_quarantine_folder_is_limited_in_size_and_file_count(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(quarantine, "BYTES_MAX", 100)
     monkeypatch.setattr(quarantine, "FILES_MAX", 3)
     for number, size in enumerate((1, 1, 1, 1, 60, 60, 500)):

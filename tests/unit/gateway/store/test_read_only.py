@@ -89,7 +89,7 @@ def test_read_only_store_returns_empty_records_for_a_missing_segment(tmp_path: P
     store.close()
 
 
-def test_writable_folder_is_not_read_only(tmp_path: Path) -> None:
+def test_writable_folder_does_not_select_read_only_mode(tmp_path: Path) -> None:
     assert read_only_reason(tmp_path / "data") == ""
     assert (tmp_path / "data").is_dir()
 

@@ -19,7 +19,7 @@ from tests.unit.gateway.store.salvage.test_rebuild import overwrite, pages_of
 Open = Callable[..., Opened]
 
 
-def test_records_are_read_in_the_order_asked_for(opened: Open, path: Path) -> None:
+def test_records_are_returned_in_the_requested_order(opened: Open, path: Path) -> None:
     one, records = opened(), {}
     for number in range(1, 4):
         batch = Batch(number)
@@ -35,7 +35,7 @@ def test_records_are_read_in_the_order_asked_for(opened: Open, path: Path) -> No
     again.close()
 
 
-def test_damaged_segment_reads_as_empty_is_counted_and_affects_no_other(opened: Open, path: Path) -> None:
+def test_damaged_segment_is_read_as_empty_and_counted_and_others_are_intact(opened: Open, path: Path) -> None:
     one = opened()
     for number in (1, 2):
         batch = Batch(number)
@@ -123,7 +123,7 @@ def test_destroyed_dictionary_index_loses_no_message(opened: Open, path: Path, m
     assert opened().read(*IDS) == ROWS
 
 
-def test_a_damaged_current_dictionary_is_stored_again_from_ram(opened: Open, path: Path) -> None:
+def test_damaged_compression_dictionary_is_rewritten_from_ram(opened: Open, path: Path) -> None:
     one = filled(opened)
     [stored] = query(path, "SELECT id, data FROM dictionary ORDER BY id DESC LIMIT 1")
     query(path, "UPDATE dictionary SET data = zeroblob(length(data)) WHERE id = ?", stored[0])

@@ -49,7 +49,7 @@ def disk(monkeypatch: pytest.MonkeyPatch, folder: Path, mib: int) -> None:
         (5000, 737, 737, False),  # a salvage of the present one
     ],
 )
-def test_an_operation_leaves_room_for_messages_and_a_salvage(
+def test_operation_must_leave_disk_space_for_messages_and_a_database_salvage(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, quota: int, peak: int, kept: int, fits: bool
 ) -> None:
     sparse(tmp_path / DATABASE, 100)
@@ -62,7 +62,7 @@ def test_an_operation_leaves_room_for_messages_and_a_salvage(
             room.require(tmp_path, peak * MIB, kept * MIB)
 
 
-def test_old_copies_are_reported_and_deleted_to_make_room_for_messages(
+def test_old_database_copies_are_reported_and_deleted_to_make_room_for_messages(
     opened: Callable[..., Opened], path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     older = sparse(path.with_name(f"{DATABASE}.damaged-2"), 40, age=1)
@@ -85,7 +85,7 @@ def test_salvage_deletes_the_previous_damaged_copy_to_make_room(
     assert "set aside" in opened().snapshot.damage[0] and not first.exists()
 
 
-def test_start_deletes_leftovers_of_killed_operations(opened: Callable[..., Opened], path: Path) -> None:
+def test_startup_deletes_leftover_files_of_killed_operations(opened: Callable[..., Opened], path: Path) -> None:
     folder = path.parent
     folder.mkdir()
     left = ["backup-download-x/backup.part", "backup/b.part", "backup/b.database", "passwd.restoring"]
@@ -96,7 +96,7 @@ def test_start_deletes_leftovers_of_killed_operations(opened: Callable[..., Open
     assert found == {DATABASE, f"{DATABASE}.spare", "forebay.lock", "backup", "backup/b", "notes.part"}
 
 
-def test_a_running_backup_keeps_its_files(data: Path) -> None:
+def test_cleanup_keeps_the_files_of_a_running_backup(data: Path) -> None:
     take(data, {}, data / "b", "", "", lambda *_: space.remove_unfinished(data))
     assert [one.name for one in data.glob("b*")] == ["b"]
 

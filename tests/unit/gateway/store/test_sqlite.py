@@ -53,7 +53,7 @@ def test_every_table_is_loaded_after_a_restart(opened: Open) -> None:
     assert snapshot.damage == []
 
 
-def test_a_batch_deletes_before_it_inserts(opened: Open) -> None:
+def test_batch_applies_its_deletes_before_its_inserts(opened: Open) -> None:
     one = opened()
     assert one.commit(full_batch()) is None
     batch = Batch(2)

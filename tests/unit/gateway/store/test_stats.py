@@ -6,7 +6,7 @@ from pathlib import Path
 from gateway.store.stats import CommitTimes, WriteMeter
 
 
-def test_percentiles_are_the_bounds_of_their_buckets() -> None:
+def test_percentiles_are_reported_as_histogram_bucket_bounds() -> None:
     times = CommitTimes()
     assert times.percentile(50) == 0.0
     for _ in range(90):

@@ -62,7 +62,7 @@ store.close()
 """
 
 
-def test_a_write_that_fails_applies_nothing_and_the_next_works(opened: Open, path: Path) -> None:
+def test_failed_write_changes_nothing_and_the_next_write_succeeds(opened: Open, path: Path) -> None:
     subprocess.run([sys.executable, "-c", FULL, str(path)], check=True, cwd=Path(__file__).parents[4], timeout=60)
     snapshot = opened().snapshot
     assert [segment for segment, _, _ in snapshot.segments] == [1, 3, 4]
@@ -71,7 +71,7 @@ def test_a_write_that_fails_applies_nothing_and_the_next_works(opened: Open, pat
 
 
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
-def test_deleted_database_file_fails_commits(opened: Open, path: Path, how: str) -> None:
+def test_commits_fail_if_the_database_file_is_deleted(opened: Open, path: Path, how: str) -> None:
     store = opened()
     assert store.commit(full_batch(1)) is None
     if how == "deleted":
@@ -84,7 +84,7 @@ def test_deleted_database_file_fails_commits(opened: Open, path: Path, how: str)
 
 
 @needs_root
-def test_forced_read_only_disk_fails_commits(opened: Open, path: Path) -> None:
+def test_commits_fail_if_the_disk_is_forced_read_only(opened: Open, path: Path) -> None:
     """The disk turns read-only during and between commits, while open files stay writable."""
     opened().close()
     folder = path.parent
@@ -118,7 +118,7 @@ def test_forced_read_only_disk_fails_commits(opened: Open, path: Path) -> None:
     writer.close()
 
 
-def test_below_the_free_space_floor_only_messages_are_refused(opened: Open) -> None:
+def test_below_the_minimum_free_space_only_message_writes_are_refused(opened: Open) -> None:
     one = opened(min_free_bytes=1 << 60)
     batch = Batch(1)
     batch.segment_id = batch.segment_last = 1
@@ -141,7 +141,7 @@ def test_batch_that_cannot_be_serialized_returns_an_error(opened: Open) -> None:
     assert one.commit(full_batch(2)) is None
 
 
-def test_a_drained_file_shrinks_and_the_log_stays_small(opened: Open, path: Path) -> None:
+def test_drained_database_file_shrinks_and_the_wal_stays_small(opened: Open, path: Path) -> None:
     one = opened()
     for number in range(1, 33):
         batch = Batch(number)
@@ -195,7 +195,7 @@ def test_writer_thread_runs_callbacks(opened: Open) -> None:
     assert store.commit(full_batch(1)) is None
 
 
-def test_compaction_frees_pages_and_is_measured_before_it_is_reported(opened: Callable[..., Opened]) -> None:
+def test_compaction_frees_pages_and_used_bytes_are_current_when_it_completes(opened: Callable[..., Opened]) -> None:
     one = opened(durability="os")
     for number in range(1, 101):
         batch = Batch(number)

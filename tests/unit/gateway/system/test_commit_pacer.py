@@ -50,7 +50,7 @@ def test_new_card_starts_with_a_write_allowance_that_refills_over_time(card: Car
     assert gateway.commit(8192, DAY_MS // 2) == 0
 
 
-def test_interval_is_the_time_needed_to_refill_the_allowance_for_one_commit(card: Card) -> None:
+def test_commit_interval_is_the_time_to_refill_the_write_allowance_for_a_commit(card: Card) -> None:
     gateway = Gateway(card, {})
     gateway.pacer.configure(None, 1000, 0)
     assert gateway.commit(8192) == pytest.approx(8192 / gateway.allowance.per_s * 1000, abs=1)
@@ -64,14 +64,14 @@ def test_card_lasts_ten_years_even_if_every_allowed_burst_is_used(card: Card) ->
     assert card.written + gateway.allowance.reserve == pytest.approx(PI.lifetime_bytes, abs=25 * GB)
 
 
-def test_allowance_saved_while_idle_is_capped(card: Card) -> None:
+def test_write_allowance_saved_while_idle_is_capped(card: Card) -> None:
     gateway = Gateway(card, {})
     gateway.commit(0, LIFE_MS // 2)
     assert gateway.allowance.balance == PI.lifetime_bytes / 20
 
 
 @pytest.mark.parametrize("reboot", [False, True])
-def test_crashes_and_clock_jumps_do_not_refill_the_allowance(card: Card, reboot: bool) -> None:
+def test_crashes_and_clock_jumps_do_not_refill_the_write_allowance(card: Card, reboot: bool) -> None:
     meta: dict[str, int | str] = {}
     gateway = Gateway(card, meta)
     start = gateway.allowance.balance
@@ -87,7 +87,7 @@ def test_crashes_and_clock_jumps_do_not_refill_the_allowance(card: Card, reboot:
     assert gateway.allowance.balance < start - 190 * 5_000_000
 
 
-def test_spent_allowance_persists_unless_the_card_is_replaced(card: Card, tmp_path: Path) -> None:
+def test_spent_write_allowance_persists_unless_the_card_is_replaced(card: Card, tmp_path: Path) -> None:
     meta: dict[str, int | str] = {}
     Gateway(card, meta).commit(50 * GB)
     assert Gateway(card, meta).pacer.interval_ms == 100
@@ -95,7 +95,7 @@ def test_spent_allowance_persists_unless_the_card_is_replaced(card: Card, tmp_pa
 
 
 @pytest.mark.parametrize("fixed_ms", [0, 30])
-def test_fixed_interval_applies_regardless_of_the_allowance(card: Card, fixed_ms: int) -> None:
+def test_fixed_commit_interval_applies_regardless_of_the_write_allowance(card: Card, fixed_ms: int) -> None:
     gateway = Gateway(card, {})
     gateway.pacer.configure(fixed_ms, 100, AUTO_ALLOWANCE)
     assert [gateway.commit(GB), gateway.commit(50 * GB)] == [fixed_ms, fixed_ms]
@@ -109,13 +109,13 @@ def test_only_a_repeatedly_delayed_publisher_is_reported_as_limited() -> None:
     assert pacer.report(LIMITED_MS)["limited"] == []
 
 
-def test_allowance_scales_with_flash_type_and_configured_endurance() -> None:
+def test_write_allowance_scales_with_flash_type_and_configured_endurance() -> None:
     assert board("pi-5", 0, "sd").lifetime_bytes == PI.lifetime_bytes < board("pi-5", 0, "nvme").lifetime_bytes
     assert board("pi-4", 0, "emmc") == PI
     assert board("pi-5", 2 * PI.endurance_bytes, "sd").lifetime_bytes == 2 * PI.lifetime_bytes
 
 
-def test_reserve_allowance_is_used_only_during_an_outage(card: Card) -> None:
+def test_reserve_write_allowance_is_used_only_during_an_outage(card: Card) -> None:
     meta: dict[str, int | str] = {}
     gateway = Gateway(card, meta)
     assert [gateway.commit(100 * GB) for _ in range(3)] == [100] * 3
@@ -128,7 +128,7 @@ def test_reserve_allowance_is_used_only_during_an_outage(card: Card) -> None:
     assert gateway.commit(8 * GB, outage=True) == 100
 
 
-def test_the_reserve_refills_under_steady_traffic(card: Card) -> None:
+def test_reserve_write_allowance_refills_under_steady_traffic(card: Card) -> None:
     gateway = Gateway(card, {})
     gateway.commit(0, outage=True)
     assert gateway.commit(80 * GB, outage=True) == 100
@@ -138,13 +138,13 @@ def test_the_reserve_refills_under_steady_traffic(card: Card) -> None:
     assert gateway.allowance.reserve == PI.lifetime_bytes / 100
 
 
-def test_overspent_allowance_recovers_within_a_day(card: Card) -> None:
+def test_overspent_write_allowance_recovers_within_a_day(card: Card) -> None:
     gateway = Gateway(card, {})
     assert gateway.commit(1000 * GB) == 100
     assert gateway.commit(8192, DAY_MS + 60_000) == 0
 
 
-def test_pacing_is_announced_once_with_the_expected_life(card: Card) -> None:
+def test_commit_pacing_is_announced_once_with_the_expected_card_life(card: Card) -> None:
     gateway = Gateway(card, {})
     pacer = gateway.pacer
     assert pacer.take_notice(gateway.now) == ""

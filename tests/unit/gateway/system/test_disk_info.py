@@ -21,14 +21,14 @@ def block(folder: Path, name: str, **files: str) -> Disk:
     return Disk(folder / name)
 
 
-def test_a_device_tree_names_the_board(tmp_path: Path) -> None:
+def test_board_is_identified_from_the_device_tree(tmp_path: Path) -> None:
     base = "sys__firmware__devicetree__base__"
     put(tmp_path, **{base + "compatible": "raspberrypi,4-model-b\0brcm,bcm2711\0", base + "model": "Raspberry Pi 4\0"})
     assert compatible(tmp_path) == ["raspberrypi,4-model-b", "brcm,bcm2711"]
     assert model(tmp_path) == "Raspberry Pi 4"
 
 
-def test_firmware_names_the_model_without_a_device_tree(tmp_path: Path) -> None:
+def test_model_is_read_from_dmi_if_there_is_no_device_tree(tmp_path: Path) -> None:
     dmi = "sys__class__dmi__id__"
     put(tmp_path, **{dmi + "sys_vendor": "Acme\n", dmi + "product_name": "Box PC 7\n"})
     assert compatible(tmp_path) == []
@@ -67,7 +67,7 @@ def test_write_counters_and_wear_are_read_from_sysfs(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "used"), [("0x00 0x00", -1), ("0x01 0x01", 10), ("0x0b 0x01", 100), ("nonsense", -1), ("", -1)]
 )
-def test_life_time_values_are_parsed_including_unreported_ones(tmp_path: Path, text: str, used: int) -> None:
+def test_emmc_life_time_values_are_parsed_including_unreported_ones(tmp_path: Path, text: str, used: int) -> None:
     assert block(tmp_path, "mmcblk0", device__life_time=text).life_used_percent() == used
 
 

@@ -39,7 +39,7 @@ def card(tmp_path: Path) -> Card:
     return Card(tmp_path)
 
 
-def test_bytes_are_counted_from_the_first_start(card: Card) -> None:
+def test_written_bytes_are_counted_from_the_first_start_of_the_gateway(card: Card) -> None:
     card.write(5 * GB)  # before there was a gateway
     wear = card.wear()
     wear.restore({}, "boot-1", 1000)
@@ -67,7 +67,7 @@ def test_totals_persist_across_restarts_and_reboots(card: Card) -> None:
     assert wear.report(4000)["total_bytes"] == pytest.approx(3 * GB, abs=512)
 
 
-def test_a_failed_read_of_the_counter_adds_nothing(card: Card) -> None:
+def test_failed_read_of_the_write_counter_leaves_the_total_unchanged(card: Card) -> None:
     card.write(5 * GB)
     wear = card.wear()
     wear.restore({}, "boot", 0)
@@ -91,7 +91,7 @@ def test_replaced_card_resets_the_totals(card: Card) -> None:
 
 
 @pytest.mark.parametrize("wrong", [{"wear.days": "x"}, {"wear.total_bytes": "much"}, {"wear.day_ms": "soon"}])
-def test_invalid_rows_reset_the_totals(card: Card, wrong: dict[str, str]) -> None:
+def test_invalid_stored_wear_data_resets_the_totals(card: Card, wrong: dict[str, str]) -> None:
     wear = card.wear()
     wear.restore({}, "boot", 0)
     card.write(GB)
@@ -191,7 +191,7 @@ def test_smart_data_is_used_only_for_ssds(tmp_path: Path) -> None:
     assert smart_used_percent(smart) == -1
 
 
-def test_process_writes_are_counted_without_a_disk(tmp_path: Path) -> None:
+def test_process_writes_are_counted_if_no_disk_is_identified(tmp_path: Path) -> None:
     io = tmp_path / "io"
     io.write_text("wchar: 9\nwrite_bytes: 100\n")
     wear = Wear(None, None, io=io)

@@ -37,7 +37,7 @@ def environ(manager: socket.socket, **more: str) -> dict[str, str]:
     return {"NOTIFY_SOCKET": manager.getsockname(), **more}
 
 
-def test_each_state_is_one_datagram(manager: socket.socket, heard: Heard) -> None:
+def test_each_state_notification_is_sent_as_one_datagram(manager: socket.socket, heard: Heard) -> None:
     systemd = heard(environ(manager))
     systemd.ready("listening on 127.0.0.1:1883")
     assert manager.recv(4096) == b"READY=1\nSTATUS=listening on 127.0.0.1:1883"
@@ -66,7 +66,7 @@ def test_notifications_do_nothing_without_a_service_manager() -> None:
     assert systemd.handed.left() == []
 
 
-def test_unresponsive_manager_does_not_block(manager: socket.socket, heard: Heard) -> None:
+def test_unresponsive_service_manager_does_not_block_notifications(manager: socket.socket, heard: Heard) -> None:
     systemd = heard(environ(manager))
     for _ in range(10_000):
         systemd.tell("STATUS=" + "x" * 1000)
@@ -74,7 +74,7 @@ def test_unresponsive_manager_does_not_block(manager: socket.socket, heard: Hear
     systemd.tell("STATUS=gone")
 
 
-def test_children_inherit_no_systemd_variables(manager: socket.socket, heard: Heard) -> None:
+def test_child_processes_inherit_no_systemd_variables(manager: socket.socket, heard: Heard) -> None:
     told = environ(manager, WATCHDOG_USEC="9", WATCHDOG_PID="1", LISTEN_PID="1", LISTEN_FDS="1", LISTEN_FDNAMES="a")
     told["PATH"] = "/bin"
     heard(told)
@@ -91,11 +91,11 @@ def test_children_inherit_no_systemd_variables(manager: socket.socket, heard: He
         ({}, 0),
     ],
 )
-def test_the_watchdog_is_fed_three_times_as_often_as_asked(told: dict[str, str], beat_s: float) -> None:
+def test_watchdog_is_notified_three_times_per_watchdog_interval(told: dict[str, str], beat_s: float) -> None:
     assert Systemd(told).beat_s == beat_s
 
 
-async def test_watchdog_is_not_fed_if_the_thread_hangs(manager: socket.socket, heard: Heard) -> None:
+async def test_watchdog_is_not_notified_if_the_monitored_thread_hangs(manager: socket.socket, heard: Heard) -> None:
     systemd = heard(environ(manager, WATCHDOG_USEC="30000"))
     asked: list[Callable[[], None]] = []
     systemd.beat(asked.append)
@@ -165,7 +165,7 @@ def test_inherited_descriptors_are_found_by_name() -> None:
         assert found == f"{ports} [1, 0, 1]\nFalse False True\n"
 
 
-def test_descriptors_of_another_process_are_left_alone() -> None:
+def test_descriptors_meant_for_another_process_are_ignored() -> None:
     with listening() as first, listening() as second, open(os.devnull) as third:
         found = taken(first.fileno(), second.fileno(), third.fileno(), who="another")
         assert found.splitlines()[0] == "[] [0, 0, 0]"

@@ -51,7 +51,7 @@ def test_invalid_folder_raises_os_error(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_root_creates_files_for_the_folders_owner(tmp_path: Path) -> None:
+def test_files_created_by_root_belong_to_the_owner_of_the_folder(tmp_path: Path) -> None:
     folder = tmp_path / "data"
     folder.mkdir()
     os.chown(folder, 5883, 5884)

@@ -23,7 +23,7 @@ def test_file_system_turning_read_only_fails_the_write(tmp_path: Path) -> None:
         give_back(tmp_path)
 
 
-def test_writable_file_system_passes(tmp_path: Path) -> None:
+def test_writable_file_system_passes_the_sync_check(tmp_path: Path) -> None:
     with synced(tmp_path):
         (tmp_path / "a").touch()
     assert (tmp_path / "a").exists()

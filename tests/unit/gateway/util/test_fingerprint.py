@@ -6,7 +6,7 @@ import trustme
 from gateway.util.fingerprint import fingerprint
 
 
-def test_the_fingerprint_is_the_one_that_openssl_prints() -> None:
+def test_certificate_fingerprint_matches_the_openssl_output() -> None:
     pem = trustme.CA().cert_pem.bytes().decode()
     command = ["openssl", "x509", "-noout", "-fingerprint", "-sha256"]
     printed = subprocess.run(command, input=pem, capture_output=True, text=True, check=True).stdout

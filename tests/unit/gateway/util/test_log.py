@@ -5,7 +5,7 @@ import logging
 from gateway.util.log import NOISE_KINDS, NOISE_LINES, NOISE_WINDOW_MS, RECENT_CHARS_MAX, RECENT_LINES, Log, LogHandler
 
 
-def test_a_line_carries_its_level() -> None:
+def test_log_line_starts_with_its_level() -> None:
     stream = io.StringIO()
     log = Log(stream)
     log.info("one")
@@ -14,7 +14,7 @@ def test_a_line_carries_its_level() -> None:
     assert stream.getvalue() == "INFO one\nWARNING two\nERROR three\n"
 
 
-def test_lines_below_the_level_are_left_out() -> None:
+def test_lines_below_the_log_level_are_omitted() -> None:
     stream = io.StringIO()
     log = Log(stream, "warning")
     log.info("one")
@@ -23,13 +23,13 @@ def test_lines_below_the_level_are_left_out() -> None:
     assert stream.getvalue() == "WARNING three\n"
 
 
-def test_a_peer_cannot_forge_a_line() -> None:
+def test_peer_cannot_inject_a_log_line() -> None:
     stream = io.StringIO()
     Log(stream).info("client x\nERROR disk gone\x1b[2J")
     assert stream.getvalue() == "INFO client x?ERROR disk gone?[2J\n"
 
 
-def test_flood_ends_with_a_suppressed_count() -> None:
+def test_log_flood_ends_with_a_count_of_the_suppressed_lines() -> None:
     stream = io.StringIO()
     time_ms = 5
     log = Log(stream, clock=lambda: time_ms)
@@ -59,7 +59,7 @@ def test_new_message_kinds_do_not_bypass_the_rate_limit() -> None:
     assert "of other kinds: " in stream.getvalue()
 
 
-def test_logging_records_are_forwarded() -> None:
+def test_records_of_the_python_logging_module_are_forwarded() -> None:
     stream = io.StringIO()
     logger = logging.getLogger("test.log")
     logger.propagate = False

@@ -72,7 +72,7 @@ def request(**more: object) -> Request:
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1:8080", "localhost", "localhost:8080", "[::1]:8080"])
-def test_browser_on_this_machine_is_local(host: str) -> None:
+def test_browser_on_the_same_machine_counts_as_local(host: str) -> None:
     assert is_local(request(headers={"host": host}))
 
 
@@ -90,7 +90,7 @@ def test_browser_on_this_machine_is_local(host: str) -> None:
         {"headers": {"host": ""}},
     ],
 )
-def test_other_browsers_are_remote(more: dict[str, object]) -> None:
+def test_browsers_on_other_machines_count_as_remote(more: dict[str, object]) -> None:
     assert not is_local(request(**more))
 
 
@@ -114,7 +114,7 @@ async def test_a_login_is_remembered_by_its_cookie(rig: Rig) -> None:
     assert rig.access.admits(request(**FAR), back)
 
 
-async def test_all_login_failures_look_the_same(rig: Rig) -> None:
+async def test_all_login_failures_give_the_same_result(rig: Rig) -> None:
     for user in ("historian", "plc", "nobody"):
         rig.passwords.add(user, b"right")
     for user, password in (
@@ -159,7 +159,7 @@ def test_password_change_invalidates_existing_logins(rig: Rig) -> None:
     assert rig.access.visitor(request(headers=headers)).user == ""
 
 
-def test_losing_the_role_ends_the_login(rig: Rig) -> None:
+def test_user_whose_role_is_removed_is_logged_out(rig: Rig) -> None:
     far = request(headers=rig.cookie(Visitor("ann", "s", True)), **FAR)
     assert rig.access.admits(far, rig.access.visitor(far))
     rig.give("")
@@ -223,7 +223,7 @@ async def test_metrics_need_full_read_permission(rig: Rig, user: str, reads: boo
 
 
 @pytest.mark.parametrize("scraper", ["ann", "historian"])
-async def test_a_scrape_does_not_reset_the_count_of_wrong_passwords(rig: Rig, scraper: str) -> None:
+async def test_metrics_scrape_does_not_reset_the_count_of_wrong_passwords(rig: Rig, scraper: str) -> None:
     rig.passwords.add(scraper, b"right")
     for _ in range(FAILURES_MAX):
         assert await rig.access.basic(request(headers=basic(scraper, "right"), **FAR))

@@ -118,7 +118,7 @@ async def test_malformed_requests_return_400(tmp_path: Path, body: bytes) -> Non
         assert rig.asked == []
 
 
-async def test_web_ui_session_cannot_use_the_control_api(tmp_path: Path) -> None:
+async def test_control_api_refuses_a_get_request_with_405(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         assert (await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"}, method="GET")).status == 405
 

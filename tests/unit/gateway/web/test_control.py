@@ -24,7 +24,7 @@ class Answering:
         return command.get("echo")
 
 
-async def test_responses_reach_their_callers(tmp_path: Path) -> None:
+async def test_concurrent_responses_are_matched_to_their_requests(tmp_path: Path) -> None:
     server = await ControlServer.start(tmp_path / "s", Answering())
     control = Control(tmp_path / "s")
     answers = await asyncio.gather(*(control.ask({"cmd": "x", "echo": number}) for number in range(50)))

@@ -29,7 +29,7 @@ async def test_every_setting_shows_its_active_value(tmp_path: Path) -> None:
     assert "default 32" in said.text
 
 
-async def test_a_change_is_shown_before_it_is_made(tmp_path: Path) -> None:
+async def test_settings_change_is_shown_for_review_before_it_is_saved(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         review = await rig.post("/settings/review", form={NAME: "50", "set.mqtt.upgrade_qos": "false"})
         assert review.status == 200
@@ -64,7 +64,7 @@ async def test_broker_refusal_is_shown(tmp_path: Path) -> None:
         )
 
 
-async def test_a_wrong_value_changes_nothing_and_is_kept_in_its_field(tmp_path: Path) -> None:
+async def test_invalid_value_is_not_saved_and_stays_in_its_form_field(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         for value in ("many", "0", "5\nlisten = []", '"5', "", "[" * 2000):
             said = await rig.post("/settings/review", form={NAME: value})
@@ -75,7 +75,7 @@ async def test_a_wrong_value_changes_nothing_and_is_kept_in_its_field(tmp_path: 
         assert rig.config.read_text() == FILE
 
 
-async def test_no_change_is_reported(tmp_path: Path) -> None:
+async def test_unchanged_form_reports_that_nothing_was_changed(tmp_path: Path) -> None:
     async with Rig(tmp_path, config=FILE) as rig:
         assert "Nothing was changed." in (await rig.post("/settings/review", form={NAME: "40"})).text
 

@@ -36,12 +36,12 @@ async def test_repeated_wrong_passwords_are_rate_limited(tmp_path: Path) -> None
     assert int(answers[-1].headers["retry-after"]) > 1
 
 
-async def test_metrics_open_setting_allows_access_without_login(tmp_path: Path) -> None:
+async def test_metrics_need_no_login_if_the_metrics_open_setting_is_on(tmp_path: Path) -> None:
     async with Rig(tmp_path, "http.metrics_open=true") as rig:
         assert (await rig.get("/metrics", **FAR)).status == 200
 
 
-async def test_session_gauges_follow_the_setting(tmp_path: Path) -> None:
+async def test_session_gauges_are_omitted_if_session_metrics_is_0(tmp_path: Path) -> None:
     async with Rig(tmp_path, "http.session_metrics=0") as rig:
         assert 'client_id="' not in (await rig.get("/metrics")).text
 

@@ -34,7 +34,7 @@ def test_event_is_encoded_as_data_lines_and_cannot_inject_fields() -> None:
     )
 
 
-async def test_a_page_gets_its_view_at_once_and_again_when_it_changed(tmp_path: Path) -> None:
+async def test_page_receives_its_view_at_once_and_again_after_each_change(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         stream = await opened(rig)
         assert (await after(stream)).startswith("event: state\n")
@@ -60,7 +60,7 @@ async def test_idle_stream_sends_keep_alives(tmp_path: Path, monkeypatch: Any) -
         await stream.aclose()
 
 
-async def test_revoked_visitor_is_notified(tmp_path: Path) -> None:
+async def test_event_stream_sends_bye_to_a_visitor_without_access(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         stream = await opened(rig, **FAR)
         assert await after(stream) == "event: bye\ndata: \n\n"
@@ -69,7 +69,7 @@ async def test_revoked_visitor_is_notified(tmp_path: Path) -> None:
         assert rig.site.poll.viewers == 0
 
 
-async def test_unknown_view_and_too_many_pages_are_refused(tmp_path: Path) -> None:
+async def test_unknown_view_and_too_many_event_streams_are_refused(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         assert (await rig.get("/live?view=nothing")).status == 404
         for _ in range(module.STREAMS_MAX):

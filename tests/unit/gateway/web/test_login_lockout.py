@@ -36,7 +36,7 @@ def test_address_is_locked_out_after_failures(guesses: LoginLockout, clock: Cloc
     guesses.check("10.0.0.5")
 
 
-def test_success_resets_the_count(guesses: LoginLockout) -> None:
+def test_successful_login_resets_the_failure_count(guesses: LoginLockout) -> None:
     for _ in range(3):
         for _ in range(FAILURES_MAX - 1):
             guesses.wrong("10.0.0.5")

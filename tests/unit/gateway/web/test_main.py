@@ -19,7 +19,7 @@ def start(*sets: str) -> "subprocess.Popen[str]":
     return subprocess.Popen(line, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment)
 
 
-def test_exits_when_its_standard_input_closes(tmp_path: Path) -> None:
+def test_web_process_exits_when_its_standard_input_closes(tmp_path: Path) -> None:
     port = free_port()
     with start(f"data_dir={tmp_path}", f"http.listen=127.0.0.1:{port}") as process:
         assert process.stdin is not None
@@ -28,7 +28,7 @@ def test_exits_when_its_standard_input_closes(tmp_path: Path) -> None:
         assert process.wait(60) == 0
 
 
-def test_bad_settings_exit_2_and_bad_files_1(tmp_path: Path) -> None:
+def test_bad_settings_give_exit_code_2_and_bad_files_give_exit_code_1(tmp_path: Path) -> None:
     for sets, status, told in (
         (("http.listen=nowhere",), 2, "http.listen"),
         ((f"data_dir={tmp_path / 'none'}", "http.listen=127.0.0.1:0"), 1, "web.key"),

@@ -40,7 +40,7 @@ def test_counters_count_from_the_start_of_the_broker() -> None:
     assert found["forebay_sparkplug_sequence_gaps_total"] == 3
 
 
-def test_times_are_seconds_and_sizes_bytes() -> None:
+def test_times_are_reported_in_seconds_and_sizes_in_bytes() -> None:
     found = made()
     assert found["forebay_queue_oldest_seconds"] == 72.0
     assert found["forebay_store_used_bytes"] == 250_000
@@ -158,7 +158,7 @@ def test_every_expression_of_the_dashboard_names_metrics_that_exist() -> None:
         assert set(names) <= found, expression
 
 
-def test_the_dashboard_fits_on_its_grid() -> None:
+def test_dashboard_panels_fit_the_grid_without_overlap() -> None:
     dashboard = json.loads((ROOT / "docs" / "grafana.json").read_text())
     taken: set[tuple[int, int]] = set()
     for panel in dashboard["panels"]:

@@ -20,7 +20,7 @@ async def logged_in(rig: Rig) -> None:
     assert (said.status, said.headers["location"]) == (303, "/log")
 
 
-async def test_a_login_opens_every_page_until_the_logout(tmp_path: Path) -> None:
+async def test_login_grants_access_to_every_page_until_logout(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         await logged_in(rig)
         page = await rig.get("/", **FAR)

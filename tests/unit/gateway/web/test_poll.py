@@ -46,7 +46,9 @@ async def test_many_viewers_share_one_poll(tmp_path: Path, quick: None) -> None:
     await part(control, server)
 
 
-async def test_polls_rarely_without_viewers(tmp_path: Path, quick: None, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_broker_is_polled_rarely_if_there_are_no_viewers(
+    tmp_path: Path, quick: None, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(module, "IDLE_S", 3600.0)
     server = await ControlServer.start(tmp_path / "s", Broker())
     control = Control(tmp_path / "s")

@@ -77,7 +77,9 @@ async def test_http_and_https_are_served_together(tmp_path: Path) -> None:
         assert f"https://127.0.0.1:{secure}/" in running.text.getvalue()
 
 
-async def test_a_renewed_certificate_serves_the_next_handshake(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_renewed_certificate_is_used_for_the_next_tls_handshake(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(serving, "CERTIFICATE_S", 0.02)
     first = certify(tmp_path, "127.0.0.1")
     port = free_port()
@@ -151,7 +153,9 @@ async def test_a_free_address_is_served_while_another_is_in_use(tmp_path: Path) 
             assert await answer(Page(port)) == "up"
 
 
-async def test_a_stalled_handshake_or_second_request_is_closed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_connection_is_closed_if_its_handshake_or_second_request_stalls(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(serving, "HEAD_S", 0.5)
     certify(tmp_path, "127.0.0.1")
     plain, secure = free_port(), free_port()

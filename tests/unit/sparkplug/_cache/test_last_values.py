@@ -46,7 +46,7 @@ class Feed:
         return {key: value.string_value or value.int_value for key, value in zip(found.keys, found.values, strict=True)}
 
 
-def test_the_last_value_wins_whatever_the_device_clock_says() -> None:
+def test_last_received_value_is_cached_regardless_of_its_timestamp() -> None:
     feed = Feed()
     feed.take("NDATA", "metrics {alias: 1 timestamp: 9000000000000 int_value: 2}")
     feed.take("NDATA", "metrics {alias: 1 timestamp: 5 int_value: 3}")
@@ -61,7 +61,7 @@ def test_missing_timestamp_defaults_to_payload_time_or_arrival_time() -> None:
     assert feed.current().timestamp == 777
 
 
-def test_historical_and_late_values_leave_the_cache_alone() -> None:
+def test_historical_and_late_values_do_not_change_the_cache() -> None:
     feed = Feed()
     late = feed.take("NDATA", "metrics {alias: 1 int_value: 2}", late=True)
     assert late.kind is Kind.HISTORY
@@ -96,7 +96,7 @@ def test_nested_templates_keep_their_other_members_and_gain_datatypes() -> None:
     assert feed.current().template_value == expected.template_value
 
 
-def test_unknown_fields_survive_and_do_not_accumulate() -> None:
+def test_unknown_protobuf_fields_are_preserved_and_do_not_accumulate() -> None:
     born = Pb.Metric(name="level", alias=1, datatype=3, int_value=1).SerializeToString() + number(40, 1) + number(41, 1)
     feed = Feed(chunk(2, born) + chunk(9, b"vendor"))
     update = Pb.Metric(alias=1, int_value=2, properties=Pb.PropertySet()).SerializeToString() + number(41, 2)
@@ -125,7 +125,7 @@ def test_only_metrics_not_defined_by_a_birth_are_omitted() -> None:
     assert "damaged" in feed.take("NDATA", b"\xff").fault
 
 
-def test_late_data_of_an_earlier_birth_is_translated_by_name() -> None:
+def test_late_data_of_an_earlier_birth_is_mapped_to_current_aliases_by_name() -> None:
     feed = Feed('timestamp: 100 metrics {name: "a" alias: 1 datatype: 3} metrics {name: "gone" alias: 2 datatype: 3}')
     feed.take(
         "NBIRTH", 'timestamp: 200 metrics {name: "b" alias: 1 datatype: 3} metrics {name: "a" alias: 2 datatype: 3}'
@@ -137,7 +137,7 @@ def test_late_data_of_an_earlier_birth_is_translated_by_name() -> None:
     assert taken.fault == "the birth does not define metric 'gone'"
 
 
-def test_the_death_of_another_session_is_ignored() -> None:
+def test_ndeath_of_another_session_is_ignored() -> None:
     feed = Feed('metrics {name: "bdSeq" datatype: 4 long_value: 3}')
     assert feed.take("NDEATH", 'metrics {name: "bdSeq" long_value: 2}').kind is Kind.NOTHING
     assert feed.take("NDEATH", 'metrics {name: "bdSeq" long_value: 3}').kind is Kind.DEATH

@@ -37,7 +37,7 @@ def test_empty_arrays_round_trip(datatype: DataType) -> None:
     assert unpack(pack([], datatype), datatype) == []
 
 
-def test_the_last_string_may_lack_its_nul() -> None:
+def test_last_string_of_an_array_is_accepted_without_its_nul_terminator() -> None:
     assert unpack(b"a\0b", DataType.StringArray) == ["a", "b"]
 
 

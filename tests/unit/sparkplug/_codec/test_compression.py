@@ -37,7 +37,7 @@ def test_uncompressed_payloads_are_unchanged() -> None:
     ],
     ids=["invalid", "truncated", "bomb", "nested", "no payload"],
 )
-def test_a_bad_body_is_refused(body: bytes, why: str) -> None:
+def test_invalid_compressed_body_is_refused(body: bytes, why: str) -> None:
     with pytest.raises(PayloadError, match=why):
         read(wrapped(body))
 

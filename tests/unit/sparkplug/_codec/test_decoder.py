@@ -83,7 +83,7 @@ def _varint(number: int) -> bytes:
     return bytes([*found, number])
 
 
-def test_zeros_are_values_and_nulls_are_not() -> None:
+def test_zero_decodes_as_a_value_and_null_as_no_value() -> None:
     assert decoded(datatype=3, int_value=0).value == 0
     assert decoded(datatype=11, boolean_value=False).value is False
     assert decoded(datatype=12, string_value="").value == ""

@@ -105,7 +105,7 @@ def test_metric_without_a_value_is_encoded_as_null() -> None:
     assert (metric.value, metric.is_null) == (None, True)
 
 
-def test_a_cell_without_a_value_is_a_null() -> None:
+def test_dataset_cell_without_a_value_round_trips_as_null() -> None:
     metric = dataset(["a", "b"], [3, 12], [[None, "x"], [1, None]])
     assert decode(encode(Payload(metrics=[metric]))).metrics == [metric]
 

@@ -63,7 +63,7 @@ def test_births_bring_node_and_device_online_with_their_values() -> None:
     assert (seen.view.bd_seq, seen.view.wants_rebirth, seen.view.armed) == (0, False, False)
 
 
-def test_data_is_named_by_the_aliases_of_the_birth() -> None:
+def test_data_aliases_are_resolved_to_the_metric_names_of_the_birth() -> None:
     seen = alive()
     (told,) = seen.get(data(T0 + 2, 2, -5))
     assert isinstance(told, Data)
@@ -154,7 +154,7 @@ def test_out_of_order_messages_are_reported_in_sequence_order() -> None:
     assert not seen.view.wants_rebirth
 
 
-def test_open_gap_is_reported_and_needs_a_rebirth() -> None:
+def test_unfilled_sequence_gap_is_reported_and_triggers_a_rebirth_request() -> None:
     seen = alive()
     seen.get(data(T0 + 5, 5, 5))
     assert seen.view.armed
@@ -191,7 +191,7 @@ def test_duplicate_is_dropped_but_another_payload_with_the_same_seq_is_not() -> 
     assert seen.view.wants_rebirth
 
 
-def test_data_from_before_the_birth_is_history_with_its_old_names() -> None:
+def test_data_older_than_the_birth_is_history_and_uses_the_previous_names() -> None:
     seen = Seen(
         nbirth(T0, bd_seq=0, metrics=[metric("old", 1), metric("speed", 2)]),
         ndeath(0),
@@ -210,7 +210,7 @@ def test_data_from_before_the_birth_is_history_with_its_old_names() -> None:
     assert seen.value() == 12
 
 
-def test_data_before_the_birth_waits_for_it() -> None:
+def test_data_that_arrives_before_its_birth_is_buffered_until_the_birth() -> None:
     seen = Seen()
     assert seen.get(data(T0 + 2, 1, 5)) == []
     assert seen.wait(1999) == []
@@ -227,7 +227,7 @@ def test_missing_birth_triggers_a_rebirth_request() -> None:
     assert seen.view.wants_rebirth
 
 
-def test_data_of_the_last_session_that_comes_before_the_new_birth_is_history() -> None:
+def test_data_of_the_previous_session_before_the_new_birth_counts_as_history() -> None:
     seen = Seen(nbirth(T0, bd_seq=0), ndeath(0))
     seen.get(data(T0 + 400, 30, 5))
     seen.get(nbirth(T0 + 500, bd_seq=1))
@@ -264,7 +264,7 @@ def test_an_older_birth_never_replaces_a_newer_one() -> None:
     assert (seen.view.bd_seq, seen.value()) == (5, 10)
 
 
-def test_birth_with_a_dead_bdseq_is_accepted_after_a_rebirth_request() -> None:
+def test_birth_reusing_the_bdseq_of_an_ndeath_needs_a_rebirth_request_first() -> None:
     seen = Seen(nbirth(T0, bd_seq=0), ndeath(0))
     assert "death" in refused(seen.get(nbirth(T0 + 10, bd_seq=0)))
     assert seen.view.wants_rebirth
@@ -304,7 +304,7 @@ def test_birth_with_an_older_timestamp_is_accepted_after_a_rebirth_request() -> 
     assert seen.view.online
 
 
-def test_a_rebirth_makes_devices_stale_until_they_are_born_again() -> None:
+def test_node_rebirth_marks_devices_offline_until_their_next_dbirth() -> None:
     seen = alive()
     told = seen.get(nbirth(T0 + 10))
     assert told[0] == Offline(ID, DEVICE, T0)
@@ -353,7 +353,7 @@ def test_data_without_a_seq_is_processed_in_arrival_order() -> None:
     assert seen.values(late=False) == [5, 6]
 
 
-def test_a_payload_that_cannot_be_read_raises_for_the_host_to_report() -> None:
+def test_undecodable_payload_raises_payload_error_and_the_node_stays_online() -> None:
     seen = alive()
     for type in ("NBIRTH", "NDEATH", "NDATA"):
         with pytest.raises(PayloadError):
@@ -361,7 +361,7 @@ def test_a_payload_that_cannot_be_read_raises_for_the_host_to_report() -> None:
     assert seen.view.online
 
 
-def test_a_waiting_message_that_cannot_be_read_does_not_stop_the_others() -> None:
+def test_undecodable_buffered_message_does_not_block_the_other_messages() -> None:
     seen = Seen()
     seen.get((topic("NDATA"), b"\xff"))
     seen.get(data(T0 + 2, 1, 5))
@@ -385,7 +385,7 @@ def test_lost_link_makes_the_node_unknown_until_its_next_birth() -> None:
     assert seen.view.online
 
 
-def test_a_template_keeps_the_members_that_data_leaves_out() -> None:
+def test_template_members_omitted_from_a_data_message_keep_their_values() -> None:
     whole = Template(None, [metric("x"), metric("y")], [], "T")
     seen = Seen(nbirth(metrics=[Metric("t", 1, T0, DataType.Template, whole)]))
     part = Metric(None, 1, T0 + 1, DataType.Template, Template(None, [metric("y", value=8)], [], "T"))

@@ -85,7 +85,7 @@ def test_live_first_sends_current_births_and_live_values_ahead_of_history() -> N
     assert rig.host.last == rig.source.latest
 
 
-def test_history_of_a_changed_birth_goes_first_and_blocks_commands() -> None:
+def test_history_of_an_older_birth_is_sent_first_and_blocks_commands() -> None:
     rig = Rig().after_delivery()
     rig.source.data()
     rig.source.layout["plc"] = {"b": 2, "a": 3}
@@ -118,7 +118,7 @@ def test_dead_device_gets_a_dbirth_for_its_history_and_the_node_stays_online() -
     assert rig.catch_up() == ["NBIRTH", "dbirth", "ddata", "ddata", "DDEATH"]
 
 
-def test_a_node_that_was_lost_without_a_death_returns_with_its_next_value() -> None:
+def test_node_lost_without_an_ndeath_comes_back_online_with_its_next_value() -> None:
     rig = Rig().after_delivery()
     rig.node.source_lost(T0)
     assert not rig.node.wanted
@@ -128,7 +128,7 @@ def test_a_node_that_was_lost_without_a_death_returns_with_its_next_value() -> N
     assert (rig.host.live, rig.node.needs_birth) == (rig.source.latest, True)
 
 
-def test_the_first_messages_of_a_new_node_wait_for_its_session_and_stay_live() -> None:
+def test_first_messages_of_a_new_node_wait_for_its_session_and_are_sent_as_live() -> None:
     rig = Rig(live_first=False)
     rig.replay.expecting = True
     rig.source = Source("m", rig.source.publish, lambda: T0)
@@ -141,7 +141,7 @@ def test_the_first_messages_of_a_new_node_wait_for_its_session_and_stay_live() -
     assert [(one.seq, one.metrics[0].is_historical) for one in sent] == [(0, False), (1, False), (2, False)]
 
 
-def test_rewinds_caused_by_rebirth_requests_are_limited() -> None:
+def test_number_of_backlog_resends_caused_by_rebirth_requests_is_limited() -> None:
     rig = Rig().after_delivery()
     rig.node.start(1, T0)
     rig.source.data()
@@ -158,7 +158,7 @@ def test_rewinds_caused_by_rebirth_requests_are_limited() -> None:
     assert rig.node.unrepeated == 3
 
 
-def test_rebirth_requests_with_nothing_to_resend_do_not_count_as_rewinds() -> None:
+def test_rebirth_requests_with_nothing_to_resend_do_not_count_toward_the_limit() -> None:
     rig = Rig().after_delivery()
     rig.node.start(1, T0)
     for _ in range(REWINDS_MAX):
@@ -169,7 +169,7 @@ def test_rebirth_requests_with_nothing_to_resend_do_not_count_as_rewinds() -> No
     assert (rig.catch_up(), rig.node.unrepeated) == (["NBIRTH", "DBIRTH", "ddata"], 0)
 
 
-def test_history_that_raises_does_not_block_the_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_history_message_that_raises_an_error_does_not_block_later_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     rig = Rig().after_delivery()
     rig.source.data(times=2)
     rig.node.start(1, T0)
@@ -181,7 +181,7 @@ def test_history_that_raises_does_not_block_the_rest(monkeypatch: pytest.MonkeyP
     assert [record.offset for record, _ in rig.replay.failed] == [3]
 
 
-def test_sessions_shorter_than_the_replay_window_make_progress() -> None:
+def test_replay_advances_even_if_sessions_are_shorter_than_the_replay_window() -> None:
     rig = Rig()
     rig.source.data(times=5)
     for session in range(3):
@@ -240,7 +240,7 @@ def test_data_after_an_unreadable_birth_does_not_get_the_old_names() -> None:
     assert rig.host.live == rig.source.latest
 
 
-def test_a_birth_that_the_stream_missed_does_not_rename_earlier_history() -> None:
+def test_birth_missing_from_the_stored_stream_does_not_rename_earlier_history() -> None:
     rig = Rig().after_delivery()
     rig.source.data(times=2)
     made, missed = set(rig.source.made), []
@@ -285,7 +285,7 @@ def test_any_number_of_births_survives_rewinds_and_restarts() -> None:
     assert rig.host.got == set(rig.source.made)
 
 
-def test_a_birth_that_was_evicted_before_it_was_reread_is_not_replaced_by_an_older_one() -> None:
+def test_evicted_birth_is_not_replaced_by_an_older_one_when_rereading() -> None:
     for stored in (False, True):
         rig = Rig().after_delivery()
         for change in range(20):
@@ -310,7 +310,7 @@ def test_source_lost_without_a_death_is_replayed_as_an_offline_period() -> None:
     assert rig.host.last == rig.source.latest
 
 
-def test_ndata_probes_reveal_a_missed_backlog_end_of_a_dead_node() -> None:
+def test_ndata_probes_follow_the_backlog_of_an_offline_node_before_it_finishes() -> None:
     rig = Rig().after_delivery()
     rig.source.data(times=3)
     rig.source.death(None)
@@ -324,7 +324,7 @@ def test_ndata_probes_reveal_a_missed_backlog_end_of_a_dead_node() -> None:
     assert rig.node.finished
 
 
-def test_payload_timestamps_are_kept_on_request() -> None:
+def test_original_payload_timestamps_are_kept_if_configured() -> None:
     rig = Rig(live_first=False)
     rig.source.data(times=2)
     rig.replay.configure(False, 10_000, keep_timestamps=True)
@@ -345,7 +345,7 @@ def test_next_server_command_is_not_forwarded_to_the_source_node() -> None:
 @pytest.mark.parametrize(
     ("origin", "alias", "doubts"), [(Origin.UNSURE, 3, 1), (Origin.UNSURE, 2, 0), (Origin.EARLIER, 3, 0)]
 )
-def test_changed_aliases_flag_the_earlier_unverified_backlog_as_doubtful(origin, alias, doubts):
+def test_alias_change_reports_earlier_unverified_backlog_as_possibly_misnamed(origin, alias, doubts):
     rig = Rig()
     store = rig.source.publish
     rig.source.publish = lambda *message: rig.log.append(Record(len(rig.log) + 1, *message, T0, True, origin, 2))

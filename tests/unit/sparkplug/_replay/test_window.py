@@ -1,7 +1,7 @@
 from sparkplug._replay.window import ReplayWindow
 
 
-def test_offset_is_safe_once_the_host_is_seen_a_window_after_the_ack() -> None:
+def test_offset_is_safe_if_the_host_is_seen_one_replay_window_after_its_ack() -> None:
     window = ReplayWindow(10_000)
     window.confirmed(5, 1000)
     window.confirmed(9, 3000)
@@ -22,7 +22,7 @@ def test_losing_the_host_discards_pending_confirmations() -> None:
     assert window.host_seen(99_000) == 0
 
 
-def test_a_window_of_zero_needs_only_the_confirmation() -> None:
+def test_replay_window_of_zero_makes_an_offset_safe_once_it_is_confirmed() -> None:
     window = ReplayWindow(0)
     window.confirmed(5, 1001)
     assert window.host_seen(1001) == 5

@@ -17,7 +17,7 @@ def name_at(found: BirthHistory, at: int | None) -> str | None:
     return None if source is None else source.by_alias[1].name
 
 
-def test_alias_is_resolved_by_the_birth_of_its_time() -> None:
+def test_alias_is_resolved_by_the_birth_that_was_current_at_its_timestamp() -> None:
     found = epochs((10, "a", True), (20, "b", True))
     assert [name_at(found, at) for at in (9, 10, 19, 20, 99, None)] == [None, "a", "a", "b", "b", "b"]
     assert found.then("d", None) is None

@@ -51,7 +51,7 @@ def test_births_complete_without_a_session_but_values_wait_for_one() -> None:
     assert rig.advance() == ["DDATA a"]
 
 
-def test_device_with_a_pending_death_is_sent_first() -> None:
+def test_queued_data_of_a_device_with_a_pending_death_is_sent_first() -> None:
     rig = Rig(rate=1)
     rig.born()
     for name, key in (("a", 1), ("b", 2)):

@@ -56,7 +56,7 @@ def pump(*members: Pb.Metric) -> Pb.Metric:
 
 
 @pytest.mark.parametrize("current", [reborn, replayed])
-def test_all_sources_share_one_limit(current, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_sources_share_one_size_limit_for_cached_last_values(current, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(last_values, "TOTAL_BYTES_MAX", 5000)
     messages = []
     for node, size in enumerate([10] + [1000] * 30):
@@ -75,7 +75,7 @@ def test_data_cannot_add_properties_without_limit(current) -> None:
 
 
 @pytest.mark.parametrize("current", [reborn, replayed])
-def test_null_template_instance_keeps_its_members_and_data_adds_none(current) -> None:
+def test_null_template_instance_keeps_its_members_and_data_cannot_add_members(current) -> None:
     a, b, c = (M(name=name, datatype=3, int_value=1) for name in "abc")
     data = [M(name="pump", is_null=True), pump(M(name="b", int_value=2), c)]
     (metric,) = current([message("NBIRTH", pump(a, b)), *(message("NDATA", one) for one in data)])
@@ -89,7 +89,7 @@ def test_vendor_quality_is_reset_by_the_next_value() -> None:
     assert reborn(messages)[0].properties == level(unit=1, Quality=192).properties
 
 
-def test_a_member_of_another_datatype_does_not_prevent_the_birth() -> None:
+def test_template_member_with_a_wrong_datatype_does_not_prevent_the_birth() -> None:
     born, wrong = M(name="a", datatype=3, int_value=1), M(name="a", datatype=12, string_value="x")
     (metric,) = reborn([message("NBIRTH", pump(born)), message("NDATA", pump(wrong))])
     assert (metric.name, metric.is_null) == ("pump", True)

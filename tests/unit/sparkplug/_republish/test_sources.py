@@ -6,7 +6,7 @@ from sparkplug.model import PropertySet, PropertyValue
 from tests.support.sparkplug.messages import metric
 
 
-def test_birth_shape_ignores_values_and_order() -> None:
+def test_birth_comparison_ignores_metric_values_and_order() -> None:
     a, b = metric("a"), metric("b")
     unit = PropertySet({"unit": PropertyValue(DataType.String, "mm")})
     assert shape([a, b]) == shape([replace(b, value=7, timestamp=9), replace(a, alias=4)])

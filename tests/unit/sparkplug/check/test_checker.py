@@ -125,7 +125,7 @@ class Plant:
         return self.checker.findings()
 
 
-def test_own_state_machines_conform() -> None:
+def test_built_in_edge_node_host_and_aware_server_pass_the_checker() -> None:
     findings = Plant().findings()
     assert [(one.id, one.evidence) for one in findings if one.outcome is Outcome.FAIL] == []
     must = [one for one in findings if one.level == "MUST"]
@@ -145,7 +145,7 @@ def births() -> list[Published]:
 
 
 @given(st.data())
-def test_no_payload_stops_the_checker(draw: st.DataObject) -> None:
+def test_corrupted_payloads_do_not_crash_the_checker(draw: st.DataObject) -> None:
     (birth,) = births()
     payload = bytearray(birth.message.payload)
     for _ in range(draw.draw(st.integers(1, 4))):

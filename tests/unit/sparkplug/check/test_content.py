@@ -130,7 +130,7 @@ def test_undecodable_payload_fails_only_in_a_published_command() -> None:
     assert failed(seen) == set()
 
 
-def test_invalid_utf8_names_do_not_stop_the_checker() -> None:
+def test_invalid_utf8_names_do_not_crash_the_checker() -> None:
     broken = nbirth(metrics=[Metric("x", None, T0, 3, 1)])
     message = broken[0], broken[1].replace(b"\x0a\x01x", b"\x0a\x01\xff")
     assert message != broken

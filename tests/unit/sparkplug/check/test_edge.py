@@ -70,7 +70,7 @@ def test_invalid_edge_node_connect_fails_its_requirements(change: dict[str, obje
     assert ids <= failed([connected(**change)])  # type: ignore[arg-type]
 
 
-def test_bd_seq_grows_with_each_connect() -> None:
+def test_bdseq_must_increase_by_one_with_each_connect() -> None:
     ids = {f"{WILL}-payload-bdSeq", "topics-nbirth-bdseq-increment"}
     assert failed([connected(254), left(), connected(255), left(), connected(0)]) == set()
     assert failed([connected(1), left(), connected(1)]) == ids
@@ -255,7 +255,7 @@ def test_connecting_to_two_servers_at_once_fails() -> None:
     assert failed([connected(), left(), other]) == set()
 
 
-def test_late_observer_judges_only_what_it_saw() -> None:
+def test_checker_that_joins_late_judges_only_the_traffic_it_observed() -> None:
     """A subscriber sees no CONNECT and may miss the birth."""
     assert failed([published(data(T0, 77, 5)), published(data(T0, 78, 6))]) == set()
     found = judged([published(nbirth(T0)), published(dbirth(T0, 1)), published(data(T0, 2, 5))])

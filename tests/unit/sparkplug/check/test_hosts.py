@@ -166,7 +166,7 @@ def test_host_handling_of_out_of_order_messages_is_checked() -> None:
     assert f"{REORDER}-start" in in_order[Outcome.NOT_EXERCISED]
 
 
-def test_host_handles_deaths() -> None:
+def test_host_must_mark_node_and_devices_offline_and_stale_after_an_ndeath() -> None:
     gone = [reads(nbirth()), reads(dbirth(T0, 1)), reads(ndeath(), T0 + 9)]
     device, node = Marked("h", T0 + 9, ID, "d", T0 + 9, True), Marked("h", T0 + 9, ID, None, T0 + 9, True)
     assert failed(online(*gone, device, node)) == set()

@@ -8,7 +8,7 @@ def finding(verdicts: Verdicts, id: str) -> Finding:
     return found
 
 
-def test_one_fault_fails_a_requirement_however_often_it_was_met() -> None:
+def test_one_violation_fails_a_requirement_however_often_it_was_met() -> None:
     verdicts = Verdicts()
     assert finding(verdicts, "topic-structure").outcome is Outcome.NOT_EXERCISED
     verdicts.met("topic-structure")

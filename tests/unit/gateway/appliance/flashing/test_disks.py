@@ -62,7 +62,7 @@ def test_system_disk_is_always_refused(forced: bool) -> None:
     refuse(hidden, GIB, forced, "root=PARTUUID=8a1b-02")
 
 
-def test_mounted_and_fixed_disks_need_force() -> None:
+def test_flashing_a_mounted_or_fixed_disk_requires_the_force_option() -> None:
     mounted = one(*LAPTOP["blockdevices"], name="sdb")
     assert refused(mounted) == "/dev/sdb: in use, mounted at /media/me/CARD; unmount it, or use --force sdb"
     fixed = one(*LAPTOP["blockdevices"], name="sda")

@@ -33,7 +33,7 @@ PACKINGS = ["plain", "xz", "gz", pytest.param("zst", marks=zstd_here)]
 
 
 @pytest.mark.parametrize("packing", PACKINGS)
-def test_decompression_round_trip(tmp_path: Path, packing: str) -> None:
+def test_decompressed_image_equals_the_original(tmp_path: Path, packing: str) -> None:
     path = packed(tmp_path, packing)
     with Unpacked(path) as source:
         assert source.image_bytes == (len(DATA) if packing in ("plain", "zst") else None)

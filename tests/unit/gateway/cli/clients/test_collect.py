@@ -116,7 +116,7 @@ async def test_lag_and_ingest_ids_are_reported(broker: Broker, tmp_path: Path) -
     assert all(["forebay-qos", "1"] in row["properties"]["user"] for row in rows)
 
 
-async def test_waits_for_the_broker_to_start(tmp_path: Path) -> None:
+async def test_collect_waits_for_the_broker_to_start(tmp_path: Path) -> None:
     port = free_port()
     process = started("t/#", "-o", tmp_path / "m.db", "-p", port, "--progress", 0)
     broker = Broker(tmp_path / "data", port=port)
@@ -155,7 +155,7 @@ def test_warns_if_the_broker_does_not_keep_the_session(forebay: Forebay, tmp_pat
         assert code == 0 and err.startswith("forebay: the broker has no session for this client")
 
 
-def test_usage_errors_give_one_line_and_exit_code_2(forebay: Forebay, tmp_path: Path) -> None:
+def test_usage_errors_give_a_one_line_error_and_exit_code_2(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "m.jsonl").write_text("no json\n")
     for arguments, text in (
         (["-o", "m.txt"], "m.txt: expected a name that ends in .db"),

@@ -51,7 +51,7 @@ def test_check_prints_the_subscriptions(forebay: Forebay) -> None:
          "con_g:app: no handlers are registered"),
     ],
 )  # fmt: skip
-def test_start_errors_give_one_line(forebay: Forebay, name: str, text: str, target: str, line: str) -> None:
+def test_startup_failures_give_a_one_line_error(forebay: Forebay, name: str, text: str, target: str, line: str) -> None:
     program(name, text)
     result = forebay("consume", target)
     assert (result.code, result.out) == (2, "")
@@ -78,7 +78,7 @@ def started(broker: Broker, path: Path, *options: str) -> "subprocess.Popen[str]
     )  # fmt: skip
 
 
-def test_runs_until_signalled(broker: Broker, tmp_path: Path) -> None:
+def test_consumer_runs_until_it_receives_a_signal(broker: Broker, tmp_path: Path) -> None:
     name = tmp_path.name
     with started(broker, tmp_path, "--log", "json", "--json") as process:
         assert process.stdout is not None
@@ -108,7 +108,7 @@ def wait_for_reader(broker: Broker, name: str) -> None:
             time.sleep(0.02)
 
 
-def test_a_failure_is_exit_code_1_and_one_line(broker: Broker, tmp_path: Path) -> None:
+def test_handler_failure_gives_exit_code_1_and_a_one_line_error(broker: Broker, tmp_path: Path) -> None:
     with started(broker, tmp_path) as process:
         with Wire.connect(broker.port, "pub") as wire:
             wait_for_reader(broker, tmp_path.name)

@@ -46,7 +46,7 @@ def test_verbose_sub_prints_topic_and_payload(forebay: Forebay, broker: Broker) 
     assert forebay(*collector(broker, 1), "-v").out == "t/ä grün\n"
 
 
-def test_messages_as_json_can_be_published_again(forebay: Forebay, broker: Broker) -> None:
+def test_messages_printed_as_json_can_be_published_again(forebay: Forebay, broker: Broker) -> None:
     forebay(*collector(broker, 0))
     forebay("pub", "t/ä", "grün", "-p", str(broker.port))
     out = forebay(*collector(broker, 1), "--json").out
@@ -98,7 +98,9 @@ def test_unreachable_broker_gives_a_one_line_error(forebay: Forebay) -> None:
         (("sub", "t", "--persistent", "--id", "a", "--expiry", "soon"), '--expiry "soon": expected seconds'),
     ],
 )
-def test_bad_usage_gives_one_line_and_exit_code_2(forebay: Forebay, arguments: tuple[str, ...], expected: str) -> None:
+def test_bad_usage_gives_a_one_line_error_and_exit_code_2(
+    forebay: Forebay, arguments: tuple[str, ...], expected: str
+) -> None:
     code, out, err = forebay(*arguments)
     assert (code, out) == (2, "")
     assert expected in err
@@ -125,7 +127,7 @@ def test_message_that_could_not_be_printed_stays_queued(forebay: Forebay, broker
     assert forebay(*collector(broker, 1)).out == "x\n"
 
 
-def test_non_mqtt_server_gives_one_line_and_exit_code_3(forebay: Forebay) -> None:
+def test_non_mqtt_server_gives_a_one_line_error_and_exit_code_3(forebay: Forebay) -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()

@@ -8,7 +8,7 @@ from gateway.cli.common.mqtt_options import password_of, tls_with
 from gateway.cli.common.options import UsageError
 
 
-def test_a_password_needs_a_user(tmp_path: Path) -> None:
+def test_password_file_option_requires_the_user_option(tmp_path: Path) -> None:
     (tmp_path / "secret").write_text("right\n")
     assert password_of("anna", tmp_path / "secret") == b"right"
     assert password_of(None, None) is None

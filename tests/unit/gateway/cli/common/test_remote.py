@@ -159,7 +159,7 @@ def test_unreachable_gateway_gives_exit_code_3(far: Far, forebay: Forebay) -> No
         (("--ca", "none"), "expected --url"),
     ],
 )
-def test_bad_usage_gives_one_line(forebay: Forebay, tmp_path: Path, words: tuple[str, ...], said: str) -> None:
+def test_bad_usage_gives_a_one_line_error(forebay: Forebay, tmp_path: Path, words: tuple[str, ...], said: str) -> None:
     kept(tmp_path / "empty", "")
     kept(tmp_path / "good", "forebay-x")
     kept(tmp_path / "open", "forebay-x")

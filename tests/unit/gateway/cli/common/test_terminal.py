@@ -64,7 +64,7 @@ def test_ctrl_c_at_a_prompt_aborts_the_command(monkeypatch: pytest.MonkeyPatch) 
         confirm("Go on?")
 
 
-def test_prompt_without_input_names_the_option(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_prompt_without_stdin_fails_and_suggests_the_yes_option(monkeypatch: pytest.MonkeyPatch) -> None:
     with open(os.devnull, encoding="utf-8") as nobody:
         for stdin in (nobody, None):
             monkeypatch.setattr(sys, "stdin", stdin)

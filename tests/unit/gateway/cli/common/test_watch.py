@@ -24,7 +24,7 @@ def watched(broker: Broker, *words: str) -> tuple[list[str], int]:
 
 
 @pytest.mark.parametrize("words", [("status", "--watch", "0.1"), ("sessions", "watch", "--every", "0.1")])
-def test_repeats_until_interrupted(tmp_path: Path, words: tuple[str, ...]) -> None:
+def test_watch_repeats_the_command_until_interrupted(tmp_path: Path, words: tuple[str, ...]) -> None:
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "someone"):
         lines, code = watched(broker, *words, "--json")
         assert code == 0

@@ -7,7 +7,7 @@ from gateway.settings.table import TABLE
 from tests.support.process.command import Forebay
 
 
-def test_file_from_init_passes_check_and_matches_show(forebay: Forebay, tmp_path: Path) -> None:
+def test_file_from_config_init_passes_config_check_and_matches_config_show(forebay: Forebay, tmp_path: Path) -> None:
     assert forebay("config", "init") == (0, "forebay.toml: written\n", "")
     path = tmp_path / "forebay.toml"
     commented = path.read_text()
@@ -31,7 +31,7 @@ def test_init_does_not_overwrite_a_file(forebay: Forebay, tmp_path: Path) -> Non
     )
 
 
-def test_check_names_the_error(forebay: Forebay, tmp_path: Path) -> None:
+def test_config_check_names_the_invalid_setting(forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "f.toml").write_text('[store]\nmax_bytes = "x"\n')
     code, out, err = forebay("config", "check", "--config", "f.toml")
     assert (code, out) == (2, "")

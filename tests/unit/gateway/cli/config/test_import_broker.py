@@ -155,7 +155,7 @@ def test_unconverted_keys_are_reported_without_secrets(forebay: Forebay, tmp_pat
         ("emqx", "mqtt {", 'line 1: end of file: expected "}"'),
     ],
 )
-def test_bad_input_gives_one_line_and_exit_code_2(
+def test_bad_input_gives_a_one_line_error_and_exit_code_2(
     forebay: Forebay, tmp_path: Path, broker: str, text: str, line: str
 ) -> None:
     (tmp_path / "bad").write_text(text)

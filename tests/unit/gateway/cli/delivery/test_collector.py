@@ -71,7 +71,7 @@ def test_json_output_has_the_password_and_configuration_lines(forebay: Forebay, 
         (("remove", "h"), 2, "no such collector"),
     ],
 )
-def test_invalid_input_gives_one_line_and_changes_nothing(
+def test_invalid_input_gives_a_one_line_error_and_changes_nothing(
     forebay: Forebay, tmp_path: Path, file: Path, arguments: tuple[str, ...], code: int, words: str
 ) -> None:
     result = forebay("collector", *arguments, "-c", str(file))
@@ -96,7 +96,7 @@ def test_existing_user_name_is_refused(forebay: Forebay, tmp_path: Path, file: P
     assert file.read_text() == START
 
 
-def test_earlier_overriding_rule_is_reported(forebay: Forebay, file: Path) -> None:
+def test_earlier_client_type_rule_that_overrides_the_collector_is_reported(forebay: Forebay, file: Path) -> None:
     file.write_text(START + '[[client_type]]\nclient_id = "*"\ntype = "device"\n')
     result = forebay("collector", "add", "other", "h", "-t", "#", "-c", str(file))
     assert result.code == 0
@@ -120,7 +120,9 @@ def test_running_broker_admits_the_collector_at_once(forebay: Forebay, tmp_path:
     ("topic", "decoded"),
     [("spBv1.0/#", "uns/#"), ("spBv1.0/Plant/#", "uns/Plant/#"), ("spBv1.0/+/DDATA/n/d", "uns/+/n/d/#")],
 )
-def test_decoded_topics_replace_the_sparkplug_ones(forebay: Forebay, file: Path, topic: str, decoded: str) -> None:
+def test_decoded_option_replaces_sparkplug_topics_with_decoded_topics(
+    forebay: Forebay, file: Path, topic: str, decoded: str
+) -> None:
     assert "--decoded" in forebay("collector", "add", "telegraf", "raw", "-t", topic, "-c", str(file)).err
     assert forebay("collector", "add", "telegraf", "t", "-t", topic, "--decoded", "-c", str(file)).code == 0
     found = tomllib.loads(file.read_text())
@@ -146,7 +148,7 @@ def test_ignition_becomes_the_primary_host(forebay: Forebay, file: Path, topic: 
     assert not tomllib.loads(file.read_text()).get("primary_host")
 
 
-def test_ignition_without_a_sparkplug_topic_may_publish_nothing(forebay: Forebay, file: Path) -> None:
+def test_ignition_collector_without_a_sparkplug_topic_has_no_write_permission(forebay: Forebay, file: Path) -> None:
     assert forebay("collector", "add", "ignition", "ign", "-t", "#", "--stand-in", "-c", str(file)).code == 2
     assert forebay("collector", "add", "ignition", "ign", "-t", "#", "-c", str(file)).code == 0
     assert "primary_host" not in file.read_text()

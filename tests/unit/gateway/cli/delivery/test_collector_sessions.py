@@ -47,7 +47,9 @@ def receive(wire: Wire, count: int) -> list[int]:
 
 
 @pytest.mark.parametrize(("pattern", "client_id"), [("hist", "hist"), ("*-4f2a*", "factry-4f2a-1")])
-def test_messages_wait_for_the_first_connection(forebay: Forebay, broker: Broker, pattern: str, client_id: str) -> None:
+def test_messages_are_queued_before_the_collector_first_connects(
+    forebay: Forebay, broker: Broker, pattern: str, client_id: str
+) -> None:
     login = add(forebay, broker, "factry", "hist", "--client-id", pattern)
     publish(broker, range(10))
     broker.kill9()

@@ -57,7 +57,7 @@ def test_unknown_queue_gives_a_one_line_error(forebay: Forebay, broker: Broker) 
     assert "nobody: no session or group" in err and err.count("\n") == 1
 
 
-def test_drop_asks_first_reports_the_count_and_refuses_connected_clients(forebay: Forebay, broker: Broker) -> None:
+def test_drop_asks_for_confirmation_prints_a_count_and_refuses_online_clients(forebay: Forebay, broker: Broker) -> None:
     data = ("--data-dir", str(broker.data_dir))
     assert forebay("queue", "drop", "s", "--yes", *data).code == 3, "no gateway runs"
     with broker:
@@ -72,7 +72,7 @@ def test_drop_asks_first_reports_the_count_and_refuses_connected_clients(forebay
             assert code == 1 and "s is connected" in err and err.count("\n") == 1
 
 
-def test_replay_publishes_what_was_exported(forebay: Forebay, broker: Broker, tmp_path: Path) -> None:
+def test_replay_publishes_exported_messages(forebay: Forebay, broker: Broker, tmp_path: Path) -> None:
     data, file = ("--data-dir", str(broker.data_dir)), tmp_path / "waiting.jsonl"
     forebay("queue", "export", "s", str(file), *data)
     with broker, Wire.connect(broker.port, "again", 5) as wire:

@@ -43,7 +43,7 @@ def test_short_flash_life_and_a_quota_above_the_default_are_warnings(forebay: Fo
     assert json.loads(forebay(*load, "--json").out)["warnings"] == []
 
 
-def test_the_default_sparkplug_payload_is_that_of_the_benchmark(forebay: Forebay) -> None:
+def test_default_sparkplug_payload_size_matches_the_benchmark(forebay: Forebay) -> None:
     told = json.loads(forebay("size", "--rate", "500", "--sparkplug", "--board", "pi-4", "--json").out)
     assert told["disk_per_message"] == pytest.approx(235, rel=0.1)
 
@@ -52,7 +52,7 @@ def test_the_default_sparkplug_payload_is_that_of_the_benchmark(forebay: Forebay
     ("product", "options", "prompt"),
     [("telegraf", (), False), ("telegraf", ("--no-batching",), True), ("ignition", (), True)],
 )
-def test_batching_follows_the_declared_collectors(
+def test_batching_assumption_depends_on_the_declared_collectors(
     forebay: Forebay, tmp_path: Path, product: str, options: tuple[str, ...], prompt: bool
 ) -> None:
     file = tmp_path / "forebay.toml"
@@ -96,7 +96,7 @@ def test_settings_are_written_to_the_file(forebay: Forebay, tmp_path: Path) -> N
         (("--rate", "1", "--write"), "--config"),
     ],
 )
-def test_wrong_usage_gives_one_line(forebay: Forebay, arguments: tuple[str, ...], words: str) -> None:
+def test_wrong_usage_gives_a_one_line_error(forebay: Forebay, arguments: tuple[str, ...], words: str) -> None:
     result = forebay("size", *arguments)
     assert result.code == 2
     assert words in result.err and result.err.count("\n") == 1

@@ -21,7 +21,7 @@ def test_bundle_is_created_from_a_build(forebay: Forebay, tmp_path: Path) -> Non
     assert (holds.version, holds.schema) == (__version__, SCHEMA)
 
 
-def test_bad_input_gives_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_bad_input_gives_a_one_line_error(forebay: Forebay, tmp_path: Path) -> None:
     for board, wanted, said in (("x86-64", 1, "squashfs: not found"), ("none", 2, "--board none: expected one of")):
         code, _, err = forebay("image", "bundle", "--board", board, "--out", str(tmp_path / "out"), "--tree", TREE)
         assert code == wanted and said in err and err.count("\n") == 1

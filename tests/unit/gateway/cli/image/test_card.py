@@ -60,7 +60,7 @@ def test_card_file_is_checked_without_being_changed(card: Path) -> None:
         assert is_card(card) is expected
 
 
-def test_config_check_warns_of_a_valid_but_unusable_card(forebay: Forebay, card: Path) -> None:
+def test_config_check_warns_of_a_valid_but_unusable_card_file(forebay: Forebay, card: Path) -> None:
     text = '[network]\ninterface = "eth0"\nallow = ["mqtt"]\n[[collector]]\nname = "t"\nproduct = "telegraf"\n'
     card.write_text(f'{text}password = "12345678"\ntopics = ["spBv1.0/#"]\n')
     code, _, error = forebay("config", "check", "--config", str(card))
@@ -76,18 +76,18 @@ def test_config_check_explains_an_erased_password(forebay: Forebay, card: Path) 
     assert code == 2 and "valid only on a gateway that has already read it" in error
 
 
-def test_the_documented_card_is_valid(card: Path) -> None:
+def test_card_file_in_the_documentation_is_valid(card: Path) -> None:
     page = (SHIPPED.parents[2] / "docs/how-to/plant-network.md").read_text()
     card.write_text(page.partition("```toml")[2].partition("```")[0].replace("at least 8 characters", "my own secret"))
     assert problems(card) == warnings(card) == []
 
 
-def test_a_webhook_file_is_erased_from_the_card() -> None:
+def test_webhook_file_on_the_card_is_treated_as_a_secret() -> None:
     file = CardFile("hook.txt", b"https://chat.example/secret")
     assert file.is_secret("alarms.webhook_file") and not file.is_secret("alarms.webhook_ca")
 
 
-def test_config_check_reads_a_card_on_windows(card: Path) -> None:
+def test_config_check_reads_a_card_file_on_windows(card: Path) -> None:
     command = [
         sys.executable,
         Path(__file__).parents[4] / "support/process/not_linux.py",
@@ -102,7 +102,9 @@ def test_config_check_reads_a_card_on_windows(card: Path) -> None:
 
 @needs_tools
 @pytest.mark.parametrize("table", ["gpt", "dos"])
-def test_flash_writes_the_card_and_its_files(forebay: Forebay, tmp_path: Path, card: Path, table: str) -> None:
+def test_flash_writes_the_card_file_and_its_companion_files(
+    forebay: Forebay, tmp_path: Path, card: Path, table: str
+) -> None:
     source, disk = str(image(tmp_path / "image", table)), tmp_path / "disk"
     result = forebay("image", "flash", source, str(disk), "--card", str(card), "--hostname", "line-4")
     assert result.code == 0 and "forebay login line-4.local" in result.out, result.err
@@ -114,7 +116,7 @@ def test_flash_writes_the_card_and_its_files(forebay: Forebay, tmp_path: Path, c
 
 
 @needs_tools
-def test_nothing_is_flashed_with_an_invalid_card(forebay: Forebay, tmp_path: Path, card: Path) -> None:
+def test_nothing_is_flashed_with_an_invalid_card_file(forebay: Forebay, tmp_path: Path, card: Path) -> None:
     flash = ("image", "flash", str(image(tmp_path / "image", "gpt")), str(tmp_path / "disk"))
     (tmp_path / "tls/plant.crt").unlink()
     for options, cause in ((("--card", str(card)), "no such file on the card"), (("--hostname", "a b"), "hyphens")):

@@ -165,7 +165,7 @@ def test_flashing_a_disk_onto_itself_is_refused(forebay: Forebay, image: Path, t
     assert found == (1, "", f"forebay: {device}: the image itself is on it\n")
 
 
-def test_bad_input_gives_one_line(forebay: Forebay, image: Path, tmp_path: Path) -> None:
+def test_bad_input_gives_a_one_line_error(forebay: Forebay, image: Path, tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(image)
     before = image.read_bytes()
     for arguments, code, said in (

@@ -36,14 +36,14 @@ def test_findings_are_reported_as_text_json_and_exit_code(forebay: Forebay, tmp_
             }  # fmt: skip
 
 
-def test_a_warning_alone_is_exit_code_1(forebay: Forebay, tmp_path: Path) -> None:
+def test_warning_without_errors_gives_exit_code_1(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data", {"durability": "os"}):
         code, out, _ = forebay("doctor", "--data-dir", str(tmp_path / "data"))
         assert code == 1
         assert "durability_os" in out
 
 
-def test_wrong_options_and_no_broker_give_one_line(forebay: Forebay, tmp_path: Path) -> None:
+def test_wrong_options_or_a_missing_broker_give_a_one_line_error(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     code, out, err = forebay("doctor", *data, "--outage", "soon")
     assert (code, out) == (2, "")

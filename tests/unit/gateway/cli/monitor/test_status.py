@@ -38,7 +38,7 @@ def test_queued_and_dropped_messages_are_shown(forebay: Forebay, tmp_path: Path)
         assert late.rstrip().endswith((" in 10 min", " in 9 min"))
 
 
-def test_engine_outage_and_its_backlog_are_shown(forebay: Forebay, tmp_path: Path) -> None:
+def test_external_log_engine_outage_and_its_backlog_are_shown(forebay: Forebay, tmp_path: Path) -> None:
     pytest.importorskip("nats")
     address = f"nats://127.0.0.1:{free_port()}"
     settings = {"application_log.engine": "nats", "application_log.nats.servers": address}

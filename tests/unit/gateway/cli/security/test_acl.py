@@ -56,11 +56,11 @@ def test_rules_are_added_listed_and_removed(forebay: Forebay, tmp_path: Path) ->
         (("check", "read", "$share/g"), "$share/g: expected a topic filter"),
     ],
 )
-def test_invalid_rule_gives_one_line(forebay: Forebay, arguments: tuple[str, ...], error: str) -> None:
+def test_invalid_rule_gives_a_one_line_error(forebay: Forebay, arguments: tuple[str, ...], error: str) -> None:
     assert forebay("acl", *arguments) == (2, "", f"forebay: {error}\n")
 
 
-def test_check_says_which_rule_decides(forebay: Forebay) -> None:
+def test_acl_check_names_the_deciding_rule(forebay: Forebay) -> None:
     def check(*arguments: str) -> tuple[int, str]:
         code, out, _ = forebay("acl", "check", *arguments)
         return code, out.strip()

@@ -88,7 +88,7 @@ async def test_wrong_qos_retain_flag_and_seq_fail_the_check(broker: Broker) -> N
     assert {"payloads-nbirth-qos", "payloads-nbirth-retain", "payloads-ndata-seq-inc"} <= found.ids("fail")
 
 
-async def test_text_output_shows_failures_with_evidence(broker: Broker) -> None:
+async def test_text_output_shows_failed_requirements_with_their_evidence(broker: Broker) -> None:
     at = now()
     found = await checked(broker, [*births(at), data(at, 7, 5)])
     assert found.code == 1
@@ -106,7 +106,7 @@ async def test_unchanged_value_is_reported_but_does_not_fail(broker: Broker) -> 
     assert "NOT EXERCISED MUST   tck-id-message-flow-edge-node-ncmd-subscribe" in found.out
 
 
-def test_silent_node_fails(broker: Broker, forebay: Forebay) -> None:
+def test_check_fails_for_a_node_that_publishes_nothing(broker: Broker, forebay: Forebay) -> None:
     done = forebay("sparkplug", "check", "g/e", "--duration", "0.2", "--port", str(broker.port))
     assert done.code == 1
     assert done.out.startswith("g/e: 0 messages")

@@ -13,7 +13,7 @@ from tests.unit.sparkplug.vectors import CASES, EDGE, Case
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case.name for case in CASES])
-def test_json_output_matches_the_vector(forebay: Forebay, case: Case) -> None:
+def test_json_output_matches_the_test_vector(forebay: Forebay, case: Case) -> None:
     Path("file").write_bytes(case.reference)
     done = forebay("sparkplug", "decode", "file", "--json")
     assert (done.code, done.err) == (0, "")
@@ -45,7 +45,7 @@ def test_text_output_lists_the_metrics(forebay: Forebay) -> None:
     assert forebay("sparkplug", "decode", "file").out == "no seq, 0 metrics, no time\n"
 
 
-def test_a_birth_gives_names_and_datatypes(forebay: Forebay) -> None:
+def test_birth_option_supplies_metric_names_and_datatypes_for_decoding(forebay: Forebay) -> None:
     birth = [Metric("a", 0, 1, DataType.Int8, -1), Metric("b", None, 1, DataType.Float, 1.5)]
     Path("birth").write_bytes(encode(Payload(1, birth, 0)))
     data = [Metric(None, 0, 2, DataType.Int8, -2), Metric("b", None, 2, DataType.Float, 2.5)]
@@ -62,12 +62,12 @@ def test_a_birth_gives_names_and_datatypes(forebay: Forebay) -> None:
     }
 
 
-def test_anomalies_are_reported(forebay: Forebay) -> None:
+def test_payload_anomalies_are_reported_on_stderr(forebay: Forebay) -> None:
     Path("file").write_bytes(EDGE["int64_in_int"])
     assert forebay("sparkplug", "decode", "file").err == "forebay: file: metric 'v': Int64 in int_value\n"
 
 
-def test_undecodable_payload_gives_one_line(forebay: Forebay) -> None:
+def test_undecodable_payload_gives_a_one_line_error(forebay: Forebay) -> None:
     Path("file").write_bytes(EDGE["truncated"])
     Path("utf").write_bytes(EDGE["bad_utf8_string"])
     Path("hex").write_text("0g")

@@ -121,7 +121,7 @@ def test_device_that_ignores_the_upgrade_keeps_its_guarantee_level(
     assert out.splitlines()[2].startswith("g/e: stays at ingest: data arrives at QoS 0")
 
 
-def test_nothing_is_written_without_confirmation(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
+def test_upgrade_command_is_not_sent_without_confirmation(forebay: Forebay, edge: Wire, data_dir: Path) -> None:
     assert forebay("sparkplug", "upgrade", "g/e", "--data-dir", str(data_dir), stdin=b"n\n").code == 1
     edge.expect_nothing()
 

@@ -40,7 +40,7 @@ def test_nodes_are_listed_and_a_rebirth_is_requested(forebay: Forebay, tmp_path:
         assert "not connected" in err
 
 
-def test_disabled_bridge_is_reported(forebay: Forebay, tmp_path: Path) -> None:
+def test_disabled_sparkplug_bridge_is_reported(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data", {"bridge.enabled": False}):
         code, out, err = forebay("sparkplug", "nodes", "--data-dir", str(tmp_path / "data"))
     assert (code, out) == (1, "")

@@ -47,7 +47,7 @@ def data(broker: Broker) -> tuple[str, str]:
         ),
     ],
 )
-def test_bad_arguments_give_one_line(
+def test_bad_arguments_give_a_one_line_error(
     forebay: Forebay, data: tuple[str, str], arguments: tuple[str, ...], said: str
 ) -> None:
     code, out, err = forebay("sparkplug", "probe", *arguments, *data)
@@ -56,7 +56,9 @@ def test_bad_arguments_give_one_line(
     assert err.count("\n") == 1
 
 
-def test_existing_profile_is_detected_before_probing(forebay: Forebay, data: tuple[str, str], tmp_path: Path) -> None:
+def test_probe_refuses_to_overwrite_an_existing_profile_file(
+    forebay: Forebay, data: tuple[str, str], tmp_path: Path
+) -> None:
     (tmp_path / "plant-press.toml").touch()
     code, _, err = forebay("sparkplug", "probe", "plant/press", *data)
     assert (code, err) == (2, "forebay: plant-press.toml: already exists; use --force to overwrite\n")
@@ -73,7 +75,7 @@ def test_unknown_node_gives_a_one_line_error(forebay: Forebay, data: tuple[str, 
     assert err.count("\n") == 1
 
 
-def test_nothing_happens_without_confirmation(
+def test_probe_does_nothing_without_confirmation(
     forebay: Forebay, broker: Broker, data: tuple[str, str], tmp_path: Path
 ) -> None:
     with Wire.connect(broker.port, "press-1", will=WILL) as press:
@@ -96,7 +98,7 @@ def test_unanswered_confirmation_prompt_stops_the_probe(
         press.ping()
 
 
-def test_device_that_does_not_reconnect_is_unknown_and_gets_no_profile(
+def test_device_that_does_not_reconnect_gets_an_unknown_verdict_and_no_profile(
     forebay: Forebay, broker: Broker, data: tuple[str, str], tmp_path: Path
 ) -> None:
     with Wire.connect(broker.port, "press-1", will=WILL) as press:

@@ -49,7 +49,7 @@ def test_invalid_custom_profile_is_reported_and_skipped(forebay: Forebay, tmp_pa
     assert err == f'forebay: {path}: title: "": expected text of at least 1 character: ignored\n'
 
 
-def test_show_prints_the_file(forebay: Forebay) -> None:
+def test_show_prints_the_profile_file(forebay: Forebay) -> None:
     code, out, _ = forebay("profile", "show", "emqx-neuron")
     assert code == 0
     assert tomllib.loads(out)["identity"]["vendor"] == "EMQ"

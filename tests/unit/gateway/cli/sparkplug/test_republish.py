@@ -20,14 +20,16 @@ from tests.support.sparkplug.messages import T0, data
         (["Out/a", "--to-password-file", "x"], "--to-password-file: expected --to-user too"),
     ],
 )
-def test_bad_arguments_are_named_in_one_line(forebay: Forebay, tmp_path: Path, arguments: list[str], said: str) -> None:
+def test_bad_arguments_are_named_in_a_one_line_error(
+    forebay: Forebay, tmp_path: Path, arguments: list[str], said: str
+) -> None:
     result = forebay("sparkplug", "republish", *arguments, "--to", "localhost", "--state", str(tmp_path / "s"))
     assert result.code == 2
     assert said in result.err
     assert result.err.count("\n") == 1
 
 
-def test_invalid_state_file_is_named(forebay: Forebay, tmp_path: Path) -> None:
+def test_error_names_an_invalid_state_file(forebay: Forebay, tmp_path: Path) -> None:
     path = tmp_path / "s"
     for text in ("{", '{"version": 1, "bd_seq": 1, "births": [{"topic": "x", "birth": "", "current": 1, "alive": 1}]}'):
         path.write_text(text)
@@ -49,7 +51,7 @@ def test_unreachable_destination_exits_with_3_and_a_summary(forebay: Forebay, tm
     assert json.loads((tmp_path / "s").read_text())["bd_seq"] == 0
 
 
-def test_exits_after_its_time_limit(forebay: Forebay, tmp_path: Path) -> None:
+def test_republish_exits_after_its_time_limit(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "here") as here, Broker(tmp_path / "there") as there:
         result = forebay(
             "sparkplug", "republish", "Out/a", "--to", "127.0.0.1", "--to-port", str(there.port), "--port",
@@ -83,7 +85,7 @@ def test_the_next_address_of_an_uplink_is_tried(forebay: Forebay, tmp_path: Path
         assert json.loads(result.out)["sessions"] == 1, result.err
 
 
-def test_the_broker_of_an_uplink_is_the_destination(forebay: Forebay, tmp_path: Path) -> None:
+def test_remote_broker_of_an_uplink_can_be_the_republish_destination(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "here") as here, Broker(tmp_path / "there") as there:
         options = uplink(tmp_path, f"mqtt://127.0.0.1:{there.port}")
         result = forebay(
@@ -113,7 +115,7 @@ def test_unusable_destination_uplink_is_a_usage_error(
     assert result.err.count("\n") == 1
 
 
-def test_a_refusal_is_printed_with_its_reason(forebay: Forebay, tmp_path: Path) -> None:
+def test_refused_message_is_printed_with_the_reason(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "here") as here, Wire.connect(here.port, "node") as wire:
         options = ["--to", "127.0.0.1", "--to-port", str(here.port), "--port", str(here.port)]
         options += ["--source", "g", "--state", str(tmp_path / "s"), "--duration", "1"]

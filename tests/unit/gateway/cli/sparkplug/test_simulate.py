@@ -141,7 +141,7 @@ async def test_will_of_a_killed_node_is_published(broker: Broker) -> None:
     assert watcher.seen[-1][1].metrics[0].value == births[0].metrics[0].value
 
 
-async def test_offline_changes_are_sent_later(broker: Broker) -> None:
+async def test_values_changed_while_offline_are_sent_after_reconnecting(broker: Broker) -> None:
     watcher = await watching(broker.port)
     simulation = Simulation(broker.port, "--devices", "0", "--metrics", "1", "--rate", "20", "--count", "30")
     await watcher.until("NDATA/node-1", 3)

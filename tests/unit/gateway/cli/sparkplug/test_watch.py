@@ -13,7 +13,7 @@ from tests.support.sparkplug.memory_plant import TOPIC
 from tests.support.sparkplug.spb_bytes import data, metric, nbirth
 
 
-def test_values_have_the_names_of_the_birth(forebay: Forebay, tmp_path: Path) -> None:
+def test_watch_shows_values_with_the_metric_names_from_the_birth(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "edge", 4) as edge:
         edge.publish_done(TOPIC.format("NBIRTH"), nbirth(3, 0, 5, metric("speed", 1, 1)), qos=1)
         stop = threading.Event()

@@ -9,7 +9,7 @@ from gateway.system.boards import names
 from tests.support.process.command import Forebay
 
 
-def test_detects_this_machine(forebay: Forebay) -> None:
+def test_board_command_detects_this_machine(forebay: Forebay) -> None:
     told = json.loads(forebay("board", "--json").out)
     assert told["found"] in {*names(), "none"}
     assert told["board"] == told["found"]

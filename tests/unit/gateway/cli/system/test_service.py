@@ -21,7 +21,7 @@ needs_tools = pytest.mark.skipif(
 @pytest.mark.parametrize(
     "words", [("install",), ("uninstall",), ("status",), ("status", "--json"), ("install", "--dry-run")]
 )
-def test_missing_systemd_gives_one_line(forebay: Forebay, words: tuple[str, ...]) -> None:
+def test_missing_systemd_gives_a_one_line_error(forebay: Forebay, words: tuple[str, ...]) -> None:
     code, out, err = forebay("service", *words)
     assert (code, out) == (1, "")
     assert err.startswith("forebay: systemd is not running")
@@ -76,7 +76,7 @@ def test_install_is_idempotent_and_reports_its_steps(forebay: Forebay, environme
 
 
 @needs_tools
-def test_bad_settings_are_named_and_nothing_is_written(forebay: Forebay, environment: Path) -> None:
+def test_install_reports_invalid_settings_and_writes_nothing(forebay: Forebay, environment: Path) -> None:
     config = environment / "etc/forebay.toml"
     config.write_text("listen = 5\n")
     code, _, err = forebay("service", "install", "--root", str(environment), "-c", "/etc/forebay.toml")

@@ -131,7 +131,7 @@ def test_invalid_updates_are_refused_before_anything_is_written(forebay: Forebay
     assert "not an appliance" in refused(forebay, tmp_path, "status")
 
 
-def test_update_that_changes_the_data_format_needs_no_rollback_option(
+def test_data_format_change_requires_the_option_that_disables_rollback(
     forebay: Forebay, root: Path, tmp_path: Path
 ) -> None:
     raises = bundle(tmp_path / "r.raucb", tmp_path / "keys", Version("2.0.0", SCHEMA + 1, SCHEMA + 1))

@@ -41,11 +41,11 @@ def rights(*rules: Rule, username: str = "u", client_id: str = "c") -> Rights:
         ("$SYS/#", "#", False),
     ],
 )
-def test_covers_detects_whether_one_filter_includes_another(outer: str, inner: str, covered: bool) -> None:
+def test_covers_function_detects_whether_one_filter_includes_another(outer: str, inner: str, covered: bool) -> None:
     assert covers(outer, inner) is covered
 
 
-def test_covers_and_overlap_agree_with_topic_matching() -> None:
+def test_covers_and_overlap_functions_agree_with_topic_matching() -> None:
     levels = ["a", "b", "$s"]
     topics = ["/".join(made) for n in (1, 2, 3) for made in itertools.product(levels, repeat=n)]
     parts = ["a", "b", "+", "$s"]
@@ -247,7 +247,7 @@ def test_denied_topics_are_filtered_from_a_subscription() -> None:
 
 
 @pytest.mark.parametrize(("version", "reason"), [(4, 5), (5, 0x87)])
-def test_a_will_that_may_not_be_published_is_refused_at_connect(version: int, reason: int) -> None:
+def test_will_on_a_denied_topic_is_refused_at_connect(version: int, reason: int) -> None:
     b = guarded()
 
     client = Client(b.open(), version)
@@ -304,7 +304,7 @@ def test_acl_applies_while_the_client_is_offline() -> None:
     assert [got.payload for got in connect(b, "c", username="anna").take_all()] == [b"2"]
 
 
-def test_the_session_of_another_user_is_not_taken_over() -> None:
+def test_client_cannot_take_over_the_session_of_another_user() -> None:
 
     b = guarded()
     mine = connect(b, "c", username="anna")
@@ -317,7 +317,7 @@ def test_the_session_of_another_user_is_not_taken_over() -> None:
     assert connect(b, "c", username="anna").connack.session_present
 
 
-def test_reassigned_session_keeps_only_subscriptions_its_new_user_may_have() -> None:
+def test_reassigned_session_keeps_only_subscriptions_allowed_for_its_new_user() -> None:
     b = broker()
     before = connect(b, "c")
     before.subscribe("open/#", "closed/#", qos=1)
@@ -336,7 +336,7 @@ def test_acl_checks_are_skipped_if_there_are_no_rules() -> None:
     assert session_of(b, "c").rights is None
 
 
-def test_replay_count_matches_the_readable_messages() -> None:
+def test_replayed_message_count_includes_only_readable_topics() -> None:
     """A collector that starts at the earliest message does not get topics that it may not read."""
 
     rule = ClientRule("late", "", True, earliest=1)

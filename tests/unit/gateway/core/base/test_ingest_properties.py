@@ -12,7 +12,7 @@ from gateway.mqtt.properties import decode_properties
 
 
 @pytest.mark.parametrize(("qos", "late", "exact"), list(itertools.product((0, 1, 2), (0, 1), (False, True))))
-def test_envelope_contains_every_ingest_property(qos: int, late: int, exact: bool) -> None:
+def test_ingest_user_properties_include_every_ingest_field(qos: int, late: int, exact: bool) -> None:
     tail = tail_of(qos, late, exact)
     assert 0 <= tail < TAILS
     made = envelope(2**40 + 7, 1_700_000_000_123, tail)

@@ -16,11 +16,11 @@ from gateway.core.base.name_patterns import is_plain, matches
         ("", "*", True),
     ],
 )
-def test_only_stars_and_question_marks_are_special(text: str, pattern: str, fits: bool) -> None:
+def test_only_stars_and_question_marks_are_wildcards_in_name_patterns(text: str, pattern: str, fits: bool) -> None:
     assert matches(text, pattern) is fits
 
 
-def test_patterns_without_wildcards_are_recognized_as_literal() -> None:
+def test_name_patterns_without_wildcards_are_recognized_as_literal() -> None:
     assert is_plain("plc-[1]")
     assert not is_plain("plc-*")
     assert not is_plain("plc-?")

@@ -32,7 +32,7 @@ def test_all_per_client_and_shared_limits_are_enforced() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_no_window_ever_gets_more_than_twice_its_count(seed: int) -> None:
+def test_no_time_window_passes_more_than_twice_the_rate_limit(seed: int) -> None:
     """The limit is a full bucket plus the refill in that time."""
     chance = random.Random(seed)
     count, seconds = chance.randint(1, 50), chance.randint(1, 20)

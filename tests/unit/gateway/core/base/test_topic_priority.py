@@ -32,7 +32,7 @@ def test_different_priority_tables_have_different_text_forms() -> None:
     assert len(texts) == 6
 
 
-def test_cache_is_bounded() -> None:
+def test_priority_lookup_cache_is_bounded() -> None:
     table = Priorities([("t/+", 3)], False)
     for n in range(CACHE_MAX + 10):
         assert table.of(f"t/{n}".encode()) == 3

@@ -38,7 +38,7 @@ def test_filters_overlap_when_a_topic_matches_both(first: str, second: str) -> N
         assert not overlap(first, second)
 
 
-def test_looping_rules_are_named() -> None:
+def test_rules_that_form_a_routing_loop_are_reported() -> None:
     assert looping([Rule(BOTH, "a/#")]) == "both a/#"
     assert looping([Rule(OUT, "a/#"), Rule(IN, "a/b")]) == "out a/# and in a/b"
     assert looping([Rule(OUT, "a/#", "", "up/"), Rule(IN, "a/#", "down/", "")]) == ""

@@ -31,7 +31,7 @@ def test_paused_client_gets_ping_responses_and_its_keep_alive_still_expires():
     assert status(b)["drops"] == {"backpressure": 1} and status(b)["parked"] == 0
 
 
-def test_paused_sparkplug_data_is_kept_when_its_connection_ends():
+def test_sparkplug_data_under_backpressure_is_kept_when_its_connection_ends():
     b = full()
     node = connect(b, "node", clean=True)
     for number in range(105, 110):
@@ -40,7 +40,7 @@ def test_paused_sparkplug_data_is_kept_when_its_connection_ends():
     assert collect(b, "host") == list(range(110))
 
 
-def test_overflow_of_the_pause_buffer_is_dropped_and_the_client_disconnected():
+def test_backpressure_buffer_overflow_drops_messages_and_disconnects_the_client():
     b = full()
     b.limits.waiting_bytes_max = 100_000
     client = connect(b, "p", clean=True, keep_alive=10)

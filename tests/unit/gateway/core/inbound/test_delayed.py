@@ -222,7 +222,7 @@ def test_delayed_message_ids_are_not_reused_after_a_crash() -> None:
     assert got(b) == [b"1", b"2"]
 
 
-def test_publication_and_removal_are_one_commit() -> None:
+def test_due_message_is_published_and_removed_from_storage_in_one_commit() -> None:
     b = broker()
     away(b)
     connect(b, "p").put("$delayed/5/t/a", b"x")
@@ -260,7 +260,7 @@ def test_retain_flag_takes_effect_when_the_message_is_due() -> None:
     assert "t" not in b.store.retained
 
 
-def test_expiry_runs_during_the_delay() -> None:
+def test_message_expiry_counts_down_during_the_delay() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -274,7 +274,7 @@ def test_expiry_runs_during_the_delay() -> None:
     assert drops(b) == {"expired": 1}
 
 
-def test_default_expiry_runs_from_publication() -> None:
+def test_default_expiry_starts_when_the_delayed_message_is_published() -> None:
     b = broker(message_expiry_s=10)
     away(b)
     connect(b, "p").put("$delayed/60/t/a", b"x")
@@ -312,7 +312,7 @@ def test_delayed_sparkplug_message_is_not_attributed_to_the_node() -> None:
     assert got(b) == [b"x"]
 
 
-def test_message_count_is_limited() -> None:
+def test_number_of_delayed_messages_is_limited() -> None:
     b = broker(delayed_messages_max=2)
     publisher = connect(b, "p")
     for _ in range(2):
@@ -325,7 +325,7 @@ def test_message_count_is_limited() -> None:
     assert publisher.put("$delayed/5/t", b"x").reason == 0
 
 
-def test_byte_size_is_limited() -> None:
+def test_total_size_of_delayed_messages_is_limited() -> None:
     b = broker(delayed_bytes_max=1000)
     publisher = connect(b, "p")
     assert publisher.put("$delayed/5/t", b"x" * 800).reason == 0
@@ -442,7 +442,7 @@ def test_delayed_message_stays_stored_if_it_is_due_while_the_disk_is_full(crash:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-def test_refused_message_is_not_published_later(version: int) -> None:
+def test_refused_delayed_message_is_not_published_later(version: int) -> None:
     b = broker(error_hold_ms=5_000)
     away(b)
     publisher = connect(b, "p", version)
@@ -462,7 +462,7 @@ def test_refused_message_is_not_published_later(version: int) -> None:
     assert waiting(b) == {"messages": 0, "bytes": 0, "next_ms": None}
 
 
-def test_publishers_wait_at_the_quota() -> None:
+def test_delayed_publish_waits_while_the_disk_quota_is_reached() -> None:
     b = broker(store_bytes_max=1_000_000)
     publisher = connect(b, "p")
     pretend_usage(b, 2_000_000)
@@ -482,7 +482,7 @@ def test_connack_announces_delayed_publish() -> None:
     assert "user_property" not in connect(b, "old", 4).connack.props
 
 
-def test_announcement_is_omitted_for_a_small_packet_limit() -> None:
+def test_delayed_publish_announcement_is_omitted_for_a_small_packet_size_limit() -> None:
     """The CONNACK must respect the client's Maximum Packet Size [MQTT-3.2.2-20]."""
     b = broker()
     size = len(connect(b, "whole").connack.raw)

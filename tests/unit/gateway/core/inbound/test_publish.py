@@ -54,7 +54,7 @@ def test_paused_client_does_not_time_out() -> None:
 
 
 @pytest.mark.parametrize("end", ["drain", "leave"])
-def test_full_memory_queue_pauses_publishers_until_it_drains_or_is_removed(end: str) -> None:
+def test_full_memory_queue_pauses_publishers_until_it_drains_or_is_deleted(end: str) -> None:
     b = broker(mqueue_policy=PUSH_BACK, max_mqueue_len=1, out_high_bytes=20)
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -155,7 +155,7 @@ def test_qos_0_message_is_queued_once_for_each_offline_session() -> None:
     assert not core.log.segments
 
 
-def test_upgraded_messages_are_kept_for_durable_sessions() -> None:
+def test_messages_with_upgraded_qos_are_persisted_for_durable_sessions() -> None:
     b = broker(upgrade_qos=True)
     connect(b, "s").subscribe("t", qos=0)
     connect(b, "s").drop()
@@ -164,7 +164,7 @@ def test_upgraded_messages_are_kept_for_durable_sessions() -> None:
     assert connect(b, "s").take().qos == 1
 
 
-def test_clients_cannot_publish_to_sys() -> None:
+def test_clients_cannot_publish_to_sys_topics() -> None:
     b = broker()
     publisher = connect(b, "p")
     assert publisher.put("$SYS/x", b"", 1).reason == 0x87
@@ -187,7 +187,7 @@ def test_qos_0_is_delivered_but_not_retained_on_a_full_disk() -> None:
     assert core_of(b).ledger.drops(0) == {"disk": 1}, "clearing needs no room"
 
 
-def test_retained_messages_wait_for_the_disk_at_qos_0_too() -> None:
+def test_retained_qos_0_publishes_also_get_backpressure_from_the_disk() -> None:
     b = broker(pending_bytes_max=1_000)
     publisher = connect(b, "p", clean=True)
     b.hold()

@@ -41,7 +41,7 @@ def test_acknowledgements_are_sent_only_from_the_completed_head_of_the_queue() -
     assert c.unacked == 0
 
 
-def test_reason_code_is_sent() -> None:
+def test_puback_carries_its_reason_code() -> None:
     core = Core(Limits(), 0, 1)
     c = Channel(None, "", 100, 0)
     c.version = 5

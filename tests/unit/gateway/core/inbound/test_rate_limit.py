@@ -30,7 +30,7 @@ def test_excess_messages_wait_and_none_is_lost(version: int, qos: int) -> None:
     assert core_of(b).log_lines == ["w: publish rate limit exceeded: throttled"]
 
 
-def test_others_continue_and_paused_client_does_not_time_out() -> None:
+def test_rate_limited_client_does_not_time_out_or_block_other_clients() -> None:
     b = limited(client_rate=[(1, 60)])
     writer = connect(b, "w", keep_alive=1)
     for n in range(3):
@@ -88,7 +88,7 @@ def test_disconnect_while_paused_leaves_no_state() -> None:
     assert len(again.drain()) == 12
 
 
-def test_message_waiting_for_disk_is_counted_once() -> None:
+def test_message_waiting_for_the_disk_is_counted_as_received_only_once() -> None:
     b = limited(pending_bytes_max=1)
     reader = connect(b, "r")
     reader.subscribe("t", qos=1)

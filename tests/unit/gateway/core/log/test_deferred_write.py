@@ -158,7 +158,7 @@ def test_dropping_an_oversized_deferred_message_acknowledges_the_publisher(broke
 # The slow flag
 
 
-def test_one_missed_window_marks_a_session_slow(broker: MemoryBroker) -> None:
+def test_one_missed_deferral_window_marks_a_session_as_slow(broker: MemoryBroker) -> None:
     """A slow subscriber's messages are committed at once, until it has been prompt often enough in a row."""
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
@@ -338,7 +338,7 @@ def test_qos_1_upgraded_to_2_is_not_deferred(broker: MemoryBroker) -> None:
 
 
 @pytest.mark.parametrize("broker", [{"store.commit_window_ms": 0}], indirect=True)
-def test_window_of_0_disables_deferral(broker: MemoryBroker) -> None:
+def test_deferral_window_of_0_disables_deferred_writes(broker: MemoryBroker) -> None:
     receiver(broker)
     assert straight_to_the_commit(broker, publisher(broker))
 

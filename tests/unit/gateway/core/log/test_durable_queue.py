@@ -29,7 +29,7 @@ def test_requeued_message_keeps_its_position() -> None:
     assert not b.held
 
 
-def test_acknowledgement_ahead_of_a_requeued_message_is_stored_separately() -> None:
+def test_acknowledgement_that_overtakes_a_requeued_message_is_stored_separately() -> None:
     """The acknowledgement must be stored separately, since the cursor stays at the older message."""
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
@@ -47,7 +47,7 @@ def test_acknowledgement_ahead_of_a_requeued_message_is_stored_separately() -> N
     assert b.lowest(3) == 1
 
 
-def test_message_requeued_to_an_unloaded_queue_is_reread() -> None:
+def test_message_requeued_to_a_queue_not_in_memory_is_reread_from_disk() -> None:
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     d = entry(5)

@@ -13,7 +13,7 @@ from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fi
 from tests.support.core.memory import entries
 
 
-def test_a_target_set_is_written_once_however_many_messages_it_has() -> None:
+def test_set_of_target_sessions_is_written_once_for_all_its_messages() -> None:
     b = broker()
     for name in ("one", "two"):
         connect(b, name).subscribe("t/#", qos=1)
@@ -31,7 +31,7 @@ def test_a_target_set_is_written_once_however_many_messages_it_has() -> None:
     assert [e.message.topic for e in entries(batch.records)] == [b"t/a", b"t/b", b"t/a", b"t/c"]
 
 
-def test_failed_commit_is_retried_without_its_messages_which_follow_later() -> None:
+def test_messages_of_a_failed_commit_are_left_out_of_its_retry_and_stored_later() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -77,7 +77,7 @@ def test_message_acknowledged_before_its_commit_is_not_written() -> None:
     assert backlog_of(b, "s").count == 0
 
 
-def test_state_row_records_acknowledgements() -> None:
+def test_stored_queue_state_records_acknowledgements() -> None:
     b = broker()
     client = connect(b, "s")
     client.subscribe("t", qos=1)
@@ -98,7 +98,7 @@ def test_packed_target_includes_its_session_id() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_consecutive_targets_with_the_same_options_are_packed_as_one_run(seed: int) -> None:
+def test_consecutive_target_sessions_with_equal_options_are_encoded_as_one_run(seed: int) -> None:
     chance = random.Random(seed)
     sids = chance.sample(range(1, 400), chance.choice([2, 50, 300]))
     made = [
@@ -111,7 +111,7 @@ def test_consecutive_targets_with_the_same_options_are_packed_as_one_run(seed: i
     assert found == wanted
 
 
-def test_many_consecutive_subscribers_pack_almost_as_small_as_one() -> None:
+def test_many_consecutive_subscribers_encode_almost_as_compactly_as_one() -> None:
     readers = [Target(Session(sid, str(sid)), None, 1, False, False, None) for sid in range(200, 250)]
     assert len(pack_targets(readers)) == len(pack_targets(readers[:1])) + 1
 

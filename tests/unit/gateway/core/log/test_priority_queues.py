@@ -29,7 +29,7 @@ def test_no_priority_queues_without_priorities() -> None:
     assert session_of(b, "s").ranks is None
 
 
-def test_each_priority_queue_has_its_own_session_id_and_cursor() -> None:
+def test_each_priority_queue_has_its_own_internal_session_id_and_cursor() -> None:
     b = broker(mqueue_priorities=TABLE)
     b.crash()  # with these limits
     away(b, ("high", 2), ("low", 1), ("none", 3))
@@ -129,7 +129,7 @@ def test_reload_reorders_the_memory_queue() -> None:
     assert got == ["first", "high", "high", "low", "low", "none", "none"]
 
 
-def test_qos_0_on_disk_flows_past_a_full_window_and_keeps_its_order() -> None:
+def test_stored_qos_0_messages_bypass_a_full_inflight_window_and_keep_order() -> None:
     b = broker(mqueue_store_qos0_persistent=True)
     b.crash()
     client = connect(b, "s", receive_maximum=1)
@@ -144,7 +144,7 @@ def test_qos_0_on_disk_flows_past_a_full_window_and_keeps_its_order() -> None:
     assert [one.qos for one in got].count(1) == 1
 
 
-def test_priority_queue_drops_count_for_the_session() -> None:
+def test_priority_queue_drops_are_counted_for_their_session() -> None:
     b = broker(mqueue_priorities=TABLE, max_mqueue_len=1)
     b.crash()
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)
@@ -163,7 +163,7 @@ def test_priority_queue_of_a_missing_session_is_ignored() -> None:
     assert restored(core_of(b), 77 + 3 * LANE) is None
 
 
-def test_replayed_messages_are_not_overtaken() -> None:
+def test_replayed_messages_keep_their_order_across_priority_queues() -> None:
     """A message from before the table stays in the first queue; later ones go to their priority's queue."""
     b = broker(client_types=[ClientRule("app*", "", True, 1)], mqueue_priorities=[("t", 9)], sys_interval_ms=0)
     b.crash()

@@ -30,7 +30,7 @@ def test_retained_messages_are_refused_beyond_their_quota_share(limits):
     assert client.put("r/new", b"x" * 1100, 1, retain=True).reason < 0x80
 
 
-def test_retained_messages_above_the_quota_all_load_and_do_not_block_the_log():
+def test_retained_messages_over_the_quota_still_load_and_do_not_block_the_log():
     b = broker()
     offline(b, "collector", "t")
     client = connect(b, "p")
@@ -67,7 +67,7 @@ def test_sessions_and_subscriptions_are_refused_beyond_their_quota_share():
     connect(b, "n" * 900)
 
 
-def test_retained_messages_are_queued_lazily_and_survive_a_crash():
+def test_retained_deliveries_to_an_offline_session_are_lazy_and_survive_a_crash():
     b = broker()
     client = connect(b, "p")
     for number in range(700):

@@ -44,7 +44,7 @@ def test_slow_client_keeps_at_most_one_window_of_messages_in_ram() -> None:
     assert [int(client.take().payload) for _ in range(50)] == list(range(50))
 
 
-def test_uncommitted_tail_is_read_from_ram() -> None:
+def test_uncommitted_end_of_the_log_is_read_from_ram() -> None:
     b = broker(window_messages=2)
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -143,7 +143,7 @@ def test_large_commit_is_read_in_slices() -> None:
     assert not queue.parts
 
 
-def test_client_that_disconnects_within_a_stored_batch_gets_the_rest_later() -> None:
+def test_client_that_disconnects_midway_through_a_batch_gets_the_rest_later() -> None:
     b = broker(receive_maximum=10_000)
     one_commit(b, 1_000)
     got: list[bytes] = []
@@ -164,7 +164,7 @@ def test_window_of_one_message_still_delivers_everything_in_order() -> None:
     assert [client.take().payload for _ in range(51)] == [b"first", *(b"%d" % n for n in range(50))]
 
 
-def test_slice_size_is_also_limited_in_bytes() -> None:
+def test_read_ahead_slice_is_also_limited_in_bytes() -> None:
     b = broker(receive_maximum=10_000, window_bytes=100)
     one_commit(b, 500)
     client = connect(b, "s", receive_maximum=1)
@@ -173,7 +173,7 @@ def test_slice_size_is_also_limited_in_bytes() -> None:
 
 
 @pytest.mark.parametrize("seq", [2, 3, 4])
-def test_inflight_messages_are_skipped_and_can_be_requeued(seq: int) -> None:
+def test_read_ahead_skips_inflight_messages_and_they_can_be_requeued(seq: int) -> None:
     """A shared delivery that is requeued after its batch was read keeps its position."""
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)

@@ -50,7 +50,7 @@ def test_replays_the_log_then_live_messages_in_order() -> None:
     audit_idle(core_of(b), b.store)
 
 
-def test_other_sessions_start_at_the_end() -> None:
+def test_sessions_without_replay_start_at_the_end_of_the_log() -> None:
     b = rig()
     away(b, "device")
     fill(b, "t", 5)
@@ -124,7 +124,7 @@ def test_replay_continues_correctly_after_a_crash(when: str) -> None:
     assert backlog_of(b, "app").history is None
 
 
-def test_replayed_qos_2_keeps_its_id_over_a_crash() -> None:
+def test_replayed_qos_2_message_keeps_its_packet_id_across_a_crash() -> None:
     b = rig()
     client = connect(b, "device")
     client.subscribe("t", qos=2)
@@ -212,7 +212,7 @@ def test_full_store_evicts_replayed_messages_too() -> None:
     audit(core, b.store)
 
 
-def test_retained_deliveries_to_others_are_not_replayed() -> None:
+def test_retained_message_copies_for_other_sessions_are_not_replayed() -> None:
     b = rig()
     away(b, "device")
     giver = connect(b, "giver", clean=True, expiry=0)

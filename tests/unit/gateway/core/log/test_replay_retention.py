@@ -54,7 +54,7 @@ def test_acknowledged_messages_are_kept_for_replay() -> None:
     assert b.router.status(b.now)["store"]["kept_bytes"] == core_of(b).log.replayable_bytes  # type: ignore[index]
 
 
-def test_retention_disables_skipped_writes() -> None:
+def test_with_log_retention_promptly_acknowledged_messages_are_still_written() -> None:
     b = rig(log_keep_bytes=1_000_000, commit_window_ms=20)
     device = TimedClient(b, "device")
     giver = TimedClient(b, "giver", persistent=False)

@@ -61,7 +61,9 @@ def test_retained_delete_is_stored_at_once_and_cancels_the_unsaved_value(
     assert not broker.store.retained
 
 
-def test_many_values_take_several_commits_and_a_shutdown_saves_the_rest(broker: MemoryBroker, plc: TimedClient) -> None:
+def test_many_retained_values_are_saved_over_several_commits_and_at_shutdown(
+    broker: MemoryBroker, plc: TimedClient
+) -> None:
     for number in range(30):
         plc.publish(f"t/{number}", bytes(COMMIT_BYTES // 10), retain=True)
     before = len(broker.store.numbers)
@@ -73,7 +75,7 @@ def test_many_values_take_several_commits_and_a_shutdown_saves_the_rest(broker: 
     assert "t/last" in broker.store.retained
 
 
-def test_a_deleted_topic_no_longer_waits_to_be_saved(broker: MemoryBroker, plc: TimedClient) -> None:
+def test_deleting_a_retained_topic_discards_its_unsaved_value(broker: MemoryBroker, plc: TimedClient) -> None:
     plc.publish("t/kept", b"value", retain=True)
     for number in range(20):
         plc.publish(f"t/{number}", b"value", retain=True)

@@ -43,7 +43,7 @@ def test_oldest_messages_above_max_bytes_are_dropped_and_counted() -> None:
     audit(core_of(b), b.store)
 
 
-def test_dropped_messages_leave_the_disk_when_unneeded() -> None:
+def test_dropped_messages_are_deleted_from_disk_once_no_queue_needs_them() -> None:
     b = rig(app_max_bytes=3 * SIZE, store_bytes_max=30_000)  # so that about three commits are one segment
     away(b, "app")
     fill(b, "t", 9)
@@ -56,7 +56,7 @@ def test_dropped_messages_leave_the_disk_when_unneeded() -> None:
     assert numbers(b, "app") == [6, 7, 8]
 
 
-def test_age_counts_from_the_commit() -> None:
+def test_message_age_is_measured_from_the_commit() -> None:
     b = rig(app_max_age_s=60)
     away(b, "app")
     fill(b, "t", 3)
@@ -107,7 +107,7 @@ def test_damaged_segment_does_not_stop_retention() -> None:
     assert core_of(b).ledger.drops(session_of(b, "app").sid) == {"damaged": 1, "retention": 3}
 
 
-def test_retainable_part_of_a_damaged_segment_is_kept() -> None:
+def test_damaged_segment_does_not_affect_messages_within_the_retention_limit() -> None:
     b = rig(app_max_bytes=3 * SIZE)
     away(b, "app")
     away(b, "device")
@@ -126,7 +126,7 @@ def test_retainable_part_of_a_damaged_segment_is_kept() -> None:
     assert backlog_of(b, "app").count == 0
 
 
-def test_retention_does_not_apply_to_devices() -> None:
+def test_retention_does_not_apply_to_device_type_clients() -> None:
     b = rig(app_max_bytes=1, app_max_age_s=1)
     away(b, "device")
     fill(b, "t", 5)

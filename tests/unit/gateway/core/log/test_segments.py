@@ -27,7 +27,7 @@ def taken(b: MemoryBroker, name: str) -> list[int]:
     return got
 
 
-def test_small_commits_become_one_segment_and_leave_the_disk_together() -> None:
+def test_small_commits_merge_into_one_segment_and_are_deleted_together() -> None:
     b = broker(sys_interval_ms=0)
     away(b, "s")
     fill(b, "t", 200)
@@ -103,7 +103,7 @@ def test_messages_of_different_queues_share_a_segment() -> None:
         ({"damaged": True}, False),
     ],
 )
-def test_segments_are_merged_only_if_all_conditions_hold(change: dict[str, int], joins: bool) -> None:
+def test_segments_are_merged_only_if_all_merge_conditions_hold(change: dict[str, int], joins: bool) -> None:
     before, segment = Segment(5), Segment(7)
     before.upto = 6
     before.since = before.time = segment.time = 1000

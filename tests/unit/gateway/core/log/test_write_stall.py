@@ -94,7 +94,7 @@ def test_waiting_messages_are_stored_in_order_once_there_is_room(broker: MemoryB
 
 
 @pytest.mark.parametrize("crash", [False, True])
-def test_an_incoming_qos_2_id_is_not_on_disk_before_its_message(broker: MemoryBroker, crash: bool) -> None:
+def test_incoming_qos_2_packet_id_is_not_stored_before_its_message(broker: MemoryBroker, crash: bool) -> None:
     away(broker, 2)
     publisher = TimedClient(broker, "p")
     broker.hold()
@@ -132,7 +132,7 @@ def test_outgoing_qos_2_delivery_waits_until_its_message_is_stored(broker: Memor
     assert [pid for pid, _, _ in unpack_state(broker.store.cursors[sid]).sent] != []
 
 
-def test_retained_message_also_waits_for_disk_space(broker: MemoryBroker) -> None:
+def test_retained_publish_is_not_acknowledged_until_there_is_disk_space(broker: MemoryBroker) -> None:
     publisher = TimedClient(broker, "p", persistent=False)
     broker.hold()
     publisher.publish("t/a", b"x", retain=True)
@@ -160,7 +160,7 @@ def test_ending_a_session_removes_its_waiting_messages(broker: MemoryBroker) -> 
     assert station.client_id not in broker.router.core.sessions or not broker.router.core.log.segments
 
 
-def test_waiting_messages_are_refused_after_the_hold_time(broker: MemoryBroker) -> None:
+def test_waiting_messages_are_refused_after_the_store_error_timeout(broker: MemoryBroker) -> None:
     broker = MemoryBroker({"store.error_hold_s": "5s"})
     away(broker)
     publisher = TimedClient(broker, "p", persistent=False)
@@ -192,7 +192,7 @@ def dead(broker: MemoryBroker, milliseconds: int) -> None:
 
 
 @pytest.mark.parametrize(("version", "code"), [(5, 0x88), (4, 3)])
-def test_connect_on_a_dead_disk_is_refused_after_the_hold_time(version: int, code: int) -> None:
+def test_connect_on_a_failed_disk_is_refused_after_the_store_error_timeout(version: int, code: int) -> None:
     broker = MemoryBroker({"store.error_hold_s": "2s"})
     broker.holding = True
     first = TimedClient(broker, "first", version)

@@ -53,7 +53,7 @@ def test_history_records_message_expiry_and_the_largest_size() -> None:
     assert 50 < seen.largest < 80
 
 
-def test_takeover_soon_after_connect_counts_as_a_duplicate_id() -> None:
+def test_takeover_soon_after_connect_counts_as_a_duplicate_client_id() -> None:
     b = broker()
     connect(b, "s")
     connect(b, "s")
@@ -100,7 +100,7 @@ def test_history_is_limited_in_clients_and_topic_names() -> None:
     assert module.TAKEOVER_MS == 60_000
 
 
-def test_remembered_names_are_bounded() -> None:
+def test_history_bounds_the_topics_and_filters_recorded_per_client() -> None:
     b = broker()
     client = connect(b, "s", 4, clean=True)
     for number in range(NAMES_MAX + 1):
@@ -117,7 +117,7 @@ def test_remembered_names_are_bounded() -> None:
     assert (long.asked, long.asked_more, long.topics, long.topics_more) == ({}, True, {}, True)
 
 
-def test_many_clients_share_the_history_limit() -> None:
+def test_per_client_limit_on_recorded_names_shrinks_with_more_clients() -> None:
     few = {str(number): ClientHistory("") for number in range(10)}
     many = {str(number): ClientHistory("") for number in range(CLIENTS_MAX)}
     assert (names_each({}), names_each(few)) == (NAMES_MAX, NAMES_MAX)

@@ -18,7 +18,7 @@ def delivery(seq: int) -> Delivery:
 
 
 @given(STEPS)
-def test_behaves_like_a_list(steps: list[tuple[str, int]]) -> None:
+def test_inflight_tracker_behaves_like_a_list(steps: list[tuple[str, int]]) -> None:
     held = QueueInflight()
     model: list[Delivery] = []
     away: list[Delivery] = []
@@ -68,7 +68,7 @@ def test_requeuing_a_delivery_twice_has_no_further_effect() -> None:
 
 
 @pytest.mark.parametrize("leave", ["settle", "give_back"])
-def test_later_acknowledgements_are_released_with_the_first(leave: str) -> None:
+def test_removing_the_first_delivery_also_frees_later_acknowledged_ones(leave: str) -> None:
     held = QueueInflight()
     first, second, third = delivery(1), delivery(2), delivery(3)
     for d in (first, second, third):

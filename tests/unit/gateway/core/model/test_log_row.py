@@ -25,7 +25,7 @@ def test_messages_are_unpacked_with_their_offsets_and_targets() -> None:
     assert all(e.message.segment is segment for e in found)
 
 
-def test_unpacks_incrementally_and_repeatably() -> None:
+def test_row_can_be_unpacked_incrementally_and_repeatedly() -> None:
     part = Part(Segment(7), records())
     second = part.entry(1)
     first = part.entry(0)

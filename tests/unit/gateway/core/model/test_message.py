@@ -2,7 +2,7 @@ from gateway.core.model.message import Message
 from gateway.mqtt.encode import publish_properties
 
 
-def test_middle_returns_the_properties_with_their_length_prefix() -> None:
+def test_message_properties_are_encoded_with_their_length_prefix() -> None:
     assert Message(b"t", b"x", 1, False).middle() == b"\0"
     m = Message(b"t", b"x", 1, False, b"\x01\x01")
     assert m.middle() == publish_properties(b"\x01\x01", -1, 0, None)

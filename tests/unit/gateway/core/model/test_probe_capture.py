@@ -15,7 +15,7 @@ def connect(client_id: str, will: bytes = b"") -> Connect:
     return Connect(4, client_id, True, 30, will=Will(will, b"x", 1, False) if will else None)
 
 
-def test_matches_by_client_id_or_will() -> None:
+def test_probe_watch_matches_a_client_by_id_or_will_topic() -> None:
     w = Watch("press", WILL)
     assert w.fits("press", connect("press"))
     assert w.fits("another", connect("another", WILL))
@@ -59,7 +59,7 @@ def test_events_of_another_connection_are_not_captured() -> None:
     assert w.client is not None
 
 
-def test_unfetched_events_are_bounded() -> None:
+def test_buffer_of_unfetched_events_is_bounded() -> None:
     w, c = Watch("press", WILL), Channel(None, "", 100, 0)
     w.client = c
     half = publish(b"a", b"x" * (BYTES_MAX // 2))

@@ -132,7 +132,7 @@ def test_truncated_records_are_corrupt(data: bytes, unpack: Callable[[bytes], ob
             unpack(data[:end])
 
 
-def test_run_of_targets_expands_to_consecutive_session_ids() -> None:
+def test_run_length_encoded_targets_expand_to_consecutive_session_ids() -> None:
     key = pack_target(126, 1, True, None, 3) + pack_target(7, 0, False, None)
     found = [(t.sid, t.qos, t.retain_as_published, t.identifiers) for t in unpack_targets(key)]
     assert found == [(sid, 1, True, None) for sid in (126, 127, 128, 129)] + [(7, 0, False, None)]

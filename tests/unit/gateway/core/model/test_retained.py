@@ -61,7 +61,7 @@ TOPICS = ["a", "a/b", "a/b/c", "/", "/b", "$SYS/b", "b", "a/", "$SYS", "a/$x"]
         ("a/b/c/+", []),
     ],
 )
-def test_matches_in_insertion_order(filter: str, found: list[str]) -> None:
+def test_retained_messages_are_matched_in_insertion_order(filter: str, found: list[str]) -> None:
     assert topics(holding(*TOPICS), filter) == found
 
 
@@ -130,7 +130,7 @@ def test_repeatedly_updated_topic_does_not_accumulate_deadlines() -> None:
         assert retained.expired(1_000_000 + now) == [f"still/{now * 73 % 100}"]
 
 
-def test_the_longest_topic_needs_no_recursion() -> None:
+def test_longest_possible_topic_is_handled_without_recursion() -> None:
     topic = "/" * 65_535
     retained = holding(topic)
     assert topics(retained, "#") == [topic]

@@ -21,7 +21,7 @@ def test_lowest_returns_the_first_unacknowledged_offset() -> None:
     assert b.lowest(50) == 15
 
 
-def test_everything_beyond_the_window_is_pending() -> None:
+def test_offsets_beyond_the_ram_window_count_as_pending() -> None:
     b = Backlog(1, 10)
     b.live = False
     b.loaded = 12

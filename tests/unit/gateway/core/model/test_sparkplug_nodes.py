@@ -72,7 +72,7 @@ def test_node_state_is_bounded() -> None:
     assert (len(known.by_key), len(known.sources)) == (sparkplug_nodes.NODES_MAX, sparkplug_nodes.NODES_MAX + 1)
 
 
-def test_tap_returns_the_messages_after_a_given_number() -> None:
+def test_node_message_buffer_returns_the_messages_after_a_given_number() -> None:
     tap = Tap()
     for number in range(5):
         tap.note(sparkplug_nodes.NDATA, "", bytes([number]))
@@ -84,7 +84,7 @@ def test_tap_returns_the_messages_after_a_given_number() -> None:
     assert tap.after(4) is None
 
 
-def test_tap_buffer_is_bounded_and_reports_missed_messages() -> None:
+def test_node_message_buffer_is_bounded_and_reports_missed_messages() -> None:
     tap = Tap()
     for _ in range(TAP_MESSAGES_MAX + 10):
         tap.note(sparkplug_nodes.DDATA, "d", b"x")
@@ -124,7 +124,7 @@ def test_only_silent_nodes_are_evicted_at_the_limit() -> None:
     assert known.source_of("spBv1.0/g/NDATA/e4") is not sources[4]
 
 
-def test_full_table_is_not_rescanned_each_time() -> None:
+def test_full_node_table_is_not_rescanned_for_every_new_node() -> None:
     known = Nodes()
     for number in range(sparkplug_nodes.NODES_MAX):
         made(known, number).node.born = True

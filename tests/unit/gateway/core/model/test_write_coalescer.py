@@ -39,7 +39,7 @@ def test_write_between_the_flush_request_and_the_flush_is_included_in_it() -> No
     assert f.run(300) == [c]
 
 
-def test_count_of_zero_flushes_every_write() -> None:
+def test_buffered_message_count_of_zero_flushes_every_write() -> None:
     f, c = cache(), client(0)
     assert [f.wrote(c, 0), f.wrote(c, 0)] == [True, True]
 

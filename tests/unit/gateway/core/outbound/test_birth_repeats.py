@@ -48,7 +48,7 @@ def test_backlog_starts_with_its_own_births_even_if_newer_ones_exist(version: in
     assert payloads(connect(b, "collector", version=version)) == [*old, data(2, 1), *new, data(2, 2)]
 
 
-def test_new_collector_gets_the_births_once_marked_as_repeated() -> None:
+def test_new_collector_gets_the_births_once_and_they_are_marked_as_repeated() -> None:
     b = broker()
     edge, births = born(b, "x")
     late = collector(b)
@@ -81,7 +81,7 @@ def test_unsubscribed_or_denied_births_are_not_repeated(why: str) -> None:
     assert payloads(late) == [data(2)]
 
 
-def test_superseded_births_use_bounded_ram_and_the_queue_head_keeps_its_births() -> None:
+def test_old_births_use_bounded_ram_and_the_oldest_queued_data_keeps_its_births() -> None:
     b = broker()
     first = collector(b)
     edge, births = born(b, "x")

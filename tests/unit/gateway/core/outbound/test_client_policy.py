@@ -60,7 +60,7 @@ def test_client_rule_overrides_the_default() -> None:
     assert (s.max_bytes, s.drain_rate) == (0, 9)
 
 
-def test_reload_changes_the_policy() -> None:
+def test_reload_applies_changed_client_type_rules() -> None:
     b = broker(client_types=[ClientRule("s", "", True)], app_max_bytes=1)
     connect(b, "s").drop()
     connect(b, "device")

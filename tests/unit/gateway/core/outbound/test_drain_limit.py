@@ -45,7 +45,7 @@ def test_throttled_client_is_rescheduled() -> None:
     assert not throttled(core, s, at)
 
 
-def test_removed_rate_needs_no_timer() -> None:
+def test_client_is_not_throttled_once_its_drain_limit_is_removed() -> None:
     core, s = rig(1)
     drained(core, s, 0)
     s.drain_limit = None

@@ -66,7 +66,7 @@ def test_next_message_is_sent_when_the_rate_limit_allows_it() -> None:
     assert client.take() == [b"2"]
 
 
-def test_reload_without_a_rate_releases_the_backlog() -> None:
+def test_reload_that_removes_the_rate_limit_sends_the_rest_of_the_backlog() -> None:
     b = rig(1)
     fill(b, "t", 9)
     client = TimedClient(b, "app")

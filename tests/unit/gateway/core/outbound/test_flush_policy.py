@@ -144,7 +144,7 @@ def test_full_inflight_window_triggers_a_flush() -> None:
         assert c.take() == [b"3"]
 
 
-def test_cache_evicts_the_least_recently_used_and_logs_it(path: Path) -> None:
+def test_flush_cache_evicts_the_least_recently_used_client_and_logs_it(path: Path) -> None:
     settings, qos, persistent = path
     b = broker({**settings, "mqtt.buffered-delivery.session-cache-max-size": 2})
     takers = [taker(b, f"c{i}", qos, filter=f"t/{i}", persistent=persistent) for i in range(3)]
@@ -158,7 +158,7 @@ def test_cache_evicts_the_least_recently_used_and_logs_it(path: Path) -> None:
     assert b.router.take_log() == ["Client session was evicted due to cache size limit: 2"]
 
 
-def test_expiry_of_an_entry_flushes(path: Path) -> None:
+def test_expiry_of_a_flush_cache_entry_flushes_its_client(path: Path) -> None:
     settings, qos, persistent = path
     times = {"session-cache-expiration-ms": 40, "idle-session-flush-timeout-ms": 60_000}
     b = broker({**settings, **{f"mqtt.buffered-delivery.{name}": ms for name, ms in times.items()}})
@@ -206,7 +206,7 @@ def test_reconnect_leaves_no_stale_cache_entry(path: Path) -> None:
 
 
 @pytest.mark.parametrize("count", [0, 1])
-def test_count_of_zero_or_one_disables_buffering(count: int) -> None:
+def test_buffered_message_count_of_zero_or_one_disables_buffering(count: int) -> None:
     b = broker({**DIRECT, "mqtt.buffered-msg-count": count})
     c, giver = taker(b, "c", 0, persistent=False), TimedClient(b, "p", persistent=False)
     publish(giver, 1)
@@ -236,7 +236,7 @@ def test_messages_in_one_loop_iteration_are_counted_individually(path: Path) -> 
 # At once
 
 
-def test_no_flush_cache_is_used_if_both_paths_flush_every_write() -> None:
+def test_no_flush_cache_is_used_if_direct_and_device_paths_flush_every_write() -> None:
     assert flush_cache(Limits()) is None
     for persistent in (False, True):
         b = broker({})
@@ -281,7 +281,7 @@ def application(b: MemoryBroker, queued: int, qos: int = 1, **options: Any) -> T
     return TimedClient(b, "app", **options)
 
 
-def test_end_of_a_batch_flushes_regardless_of_count_and_idle_time() -> None:
+def test_end_of_a_batch_is_flushed_regardless_of_message_count_and_idle_time() -> None:
     quiet = {"mqtt.buffered-delivery.idle-session-flush-timeout-ms": 60_000}
     for count in (0, 1, 7, 50, 1000):
         key = "mqtt.persistent-session.app.persisted-messages.buffered-msg-count"
@@ -368,7 +368,7 @@ def test_pubrels_and_publishes_of_a_batch_share_a_write() -> None:
 # Types
 
 
-def test_application_without_a_persistent_session_uses_the_direct_path() -> None:
+def test_non_persistent_application_client_uses_the_direct_path() -> None:
     b = broker({**APPLICATIONS, **DIRECT})
     for persistent, shown in ((False, "direct"), (True, "application")):
         c = taker(b, "app", 0, persistent=persistent, clean=True)

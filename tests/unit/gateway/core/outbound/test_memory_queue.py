@@ -48,7 +48,7 @@ def test_shared_memory_limit_drops_from_the_longest_queues() -> None:
     assert core_of(b).waiting == 0
 
 
-def test_byte_limit_spans_all_priorities_and_drops_own_then_lowest_priority() -> None:
+def test_byte_limit_drops_from_the_same_priority_first_and_then_from_the_lowest() -> None:
     b = broker(mqueue_priorities=[("high", 9)], max_mqueue_bytes=3000)
     b.crash()
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=1)

@@ -32,7 +32,7 @@ def subscribed(core: Core, qos: int) -> tuple[Session, Channel]:
     return s, c
 
 
-def test_qos_1_fills_the_window_and_half_of_the_queue(core: Core) -> None:
+def test_retained_qos_1_delivery_fills_the_inflight_window_and_half_the_queue(core: Core) -> None:
     s, _ = subscribed(core, 1)
     retained_delivery.pump_retained(core, s, 0)
     assert len(s.inflight) == 3 and len(s.queue.qos12) == 5
@@ -42,7 +42,7 @@ def test_qos_1_fills_the_window_and_half_of_the_queue(core: Core) -> None:
     assert s.matched == 13
 
 
-def test_qos_0_stops_when_the_connection_is_congested(core: Core) -> None:
+def test_retained_qos_0_delivery_pauses_when_the_connection_is_congested(core: Core) -> None:
     core.limits.out_high_bytes = 1000
     s, c = subscribed(core, 0)
     retained_delivery.pump_retained(core, s, 0)

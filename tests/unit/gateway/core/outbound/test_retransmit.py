@@ -44,7 +44,7 @@ def test_no_retransmission_for_mqtt_5_or_by_default(version: int, interval: int)
     client.expect_nothing()
 
 
-def test_no_retransmission_while_the_first_copy_is_unread() -> None:
+def test_no_retransmission_while_the_client_has_not_read_the_first_transmission() -> None:
     b = broker(retry_ms=2000)
     client = connect(b, "s", 4)
     client.subscribe("t", qos=1)
@@ -60,7 +60,7 @@ def test_no_retransmission_while_the_first_copy_is_unread() -> None:
     client.expect("PUBLISH", dup=True)
 
 
-def test_new_connection_resets_the_timer() -> None:
+def test_new_connection_resets_the_retransmission_timer() -> None:
     b = broker(retry_ms=5000)
     client = connect(b, "s", 4)
     client.subscribe("t", qos=1)
@@ -106,7 +106,7 @@ def test_incoming_qos_2_id_is_released_if_its_pubrel_times_out(clean: bool) -> N
     assert session_of(b, "p").awaiting_since == {}
 
 
-def test_restored_ids_get_the_full_timeout() -> None:
+def test_restored_qos_2_packet_ids_get_the_full_pubrel_timeout() -> None:
     b = broker(await_rel_ms=5000)
     client = connect(b, "p")
     client.publish("t", b"x", 2, pid=7)
@@ -120,7 +120,7 @@ def test_restored_ids_get_the_full_timeout() -> None:
     assert awaiting(core_of(b), client) == []
 
 
-def test_incoming_id_is_kept_by_default() -> None:
+def test_incoming_qos_2_packet_id_does_not_time_out_by_default() -> None:
     b = broker()
     client = connect(b, "p")
     client.publish("t", b"x", 2, pid=7)

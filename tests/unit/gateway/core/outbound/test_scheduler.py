@@ -72,7 +72,7 @@ def test_inflight_order_is_kept_after_a_crash() -> None:
 
 @pytest.mark.parametrize("ranked", [False, True])
 @pytest.mark.parametrize("qos", [0, 1])
-def test_free_slots_bound_delivery_between_the_watermarks(ranked: bool, qos: int) -> None:
+def test_between_the_watermarks_delivery_is_limited_to_freed_inflight_slots(ranked: bool, qos: int) -> None:
     """Nothing is sent above the high watermark. Below half of it everything is; between, only for freed slots."""
     b = broker(out_high_bytes=1000, max_inflight=4, mqueue_priorities=[("t", 3)] if ranked else [])
     b.crash()

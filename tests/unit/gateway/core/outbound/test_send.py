@@ -29,7 +29,7 @@ def aliased(client: Client, count: int) -> list[str]:
     return found
 
 
-def test_alias_is_defined_before_use() -> None:
+def test_topic_alias_is_defined_before_use() -> None:
     """This also holds if the packet size was computed first."""
     b = broker()
     client = connect(b, "s", topic_alias_maximum=2, maximum_packet_size=100)

@@ -81,7 +81,7 @@ def test_hash_topic_skips_a_full_member_and_keeps_each_topic_in_order() -> None:
     assert rest == [number for number in range(80) if topics[number] not in mine]
 
 
-def test_hash_topic_reads_past_a_stuck_members_messages() -> None:
+def test_hash_topic_strategy_reads_past_the_messages_for_a_stuck_member() -> None:
     b, members = rig(HASH_TOPIC, 2, receive_maximum=2)
     for member in members:
         member.drop()
@@ -94,7 +94,7 @@ def test_hash_topic_reads_past_a_stuck_members_messages() -> None:
     assert got[-1] > 880
 
 
-def test_sticky_uses_one_member_until_it_disconnects() -> None:
+def test_sticky_strategy_uses_one_member_until_it_disconnects() -> None:
     b, (one, two) = rig(STICKY, 2)
     publish(b, ["t/a", "t/b", "t/c"])
     assert numbers(one) == [0, 1, 2]
@@ -106,7 +106,7 @@ def test_sticky_uses_one_member_until_it_disconnects() -> None:
     assert numbers(two) == [0]
 
 
-def test_sticky_waits_for_its_member_if_the_window_is_full() -> None:
+def test_sticky_strategy_waits_if_the_inflight_window_of_its_member_is_full() -> None:
     b, (one, two) = rig(STICKY, 2, receive_maximum=2)
     publish(b, ["t/a"] * 5)
     two.expect_nothing()
@@ -115,7 +115,7 @@ def test_sticky_waits_for_its_member_if_the_window_is_full() -> None:
 
 @pytest.mark.parametrize("strategy", [HASH_TOPIC, STICKY])
 @pytest.mark.parametrize("way", ["drop", "end", "unsubscribe", "reload"])
-def test_departing_members_messages_go_to_another_at_once(strategy: int, way: str) -> None:
+def test_messages_of_a_departing_member_go_to_another_member_at_once(strategy: int, way: str) -> None:
     """No acknowledgement or new message is needed to trigger the reassignment."""
     b, (one, two) = rig(strategy, 2, receive_maximum=2)
     publish(b, [f"t/{number % 8}" for number in range(40)])
@@ -139,7 +139,7 @@ def test_departing_members_messages_go_to_another_at_once(strategy: int, way: st
 
 
 @pytest.mark.parametrize("strategy", [HASH_TOPIC, STICKY])
-def test_messages_are_reassigned_from_a_full_ended_session(strategy: int) -> None:
+def test_messages_for_a_member_with_a_full_window_are_reassigned_when_it_ends(strategy: int) -> None:
     b, (one, two) = rig(strategy, 2, receive_maximum=2)
     one.subscribe("own", qos=1)
     fill(b, "own", 2)

@@ -17,7 +17,7 @@ def books(b: MemoryBroker) -> None:
             ), row
 
 
-def test_ended_members_deliveries_go_to_another_in_order() -> None:
+def test_deliveries_of_an_ended_member_go_to_another_member_in_order() -> None:
     b = broker()
     one = connect(b, "one", receive_maximum=2)
     one.subscribe(SHARE, qos=1)

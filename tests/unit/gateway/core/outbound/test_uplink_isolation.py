@@ -66,7 +66,7 @@ def test_many_poison_messages_are_all_dead_lettered(how: Verdict, bad: range) ->
 
 
 @pytest.mark.parametrize("how", [("nack", 0x87), ("nack", 0x95)], ids=str)
-def test_last_message_is_dead_lettered_based_on_its_reason_code(how: Verdict) -> None:
+def test_last_queued_message_is_dead_lettered_based_on_the_refusal_reason_code(how: Verdict) -> None:
     made = login()
     made.beat_topic, made.status_topic = "beat", "status"
     remote = rejecting(backlog(3), {2}, how, made=made)
@@ -120,7 +120,7 @@ def test_last_queued_messages_are_kept_unless_proven_to_be_poison(
 
 @pytest.mark.parametrize("how", KINDS, ids=str)
 @pytest.mark.parametrize("count", [5, 100])
-def test_no_message_is_lost_if_the_remote_rejects_everything(how: Verdict, count: int) -> None:
+def test_no_message_is_lost_if_the_remote_broker_rejects_everything(how: Verdict, count: int) -> None:
     b = backlog(count)
     remote = rejecting(b, range(2, count), how)
     remote.run(120)
@@ -148,7 +148,7 @@ def test_random_failures_cause_no_dead_letters(how: Verdict, share: float, seed:
 
 
 @pytest.mark.parametrize("how", [IGNORE, ("nack", 0x97), ("disconnect", 0x96)], ids=str)
-def test_the_rate_backs_off_when_the_remote_throttles(how: Verdict) -> None:
+def test_send_rate_is_reduced_when_the_remote_broker_throttles(how: Verdict) -> None:
     b = backlog(1000)
     times: list[int] = []
 
@@ -192,7 +192,7 @@ def test_rejected_status_or_heartbeat_causes_no_dead_letters(culprit: str, count
     assert (remote.numbers(), row(remote.b)["dead_letters"]) == (list(range(count)), 0)
 
 
-def test_known_remote_limits_are_enforced_before_sending() -> None:
+def test_known_limits_of_the_remote_broker_are_enforced_before_sending() -> None:
     b = backlog(0, max_payload=10, max_qos=1, topic_limits=TopicLimits(3, 12))
     publisher = connect(b, "p")
     for topic, size in (("t/a/b/c", 1), ("t/" + "x" * 11, 1), ("t/big", 11), ("t/a/b", 10)):
@@ -204,13 +204,13 @@ def test_known_remote_limits_are_enforced_before_sending() -> None:
 
 
 @pytest.mark.parametrize(("count", "dead"), [(3, 3), (50, 0)])
-def test_a_dead_letter_topic_gets_a_few_refused_messages_but_no_backlog(count: int, dead: int) -> None:
+def test_a_few_refused_messages_are_dead_lettered_but_not_a_whole_backlog(count: int, dead: int) -> None:
     remote = rejecting(backlog(count, dead_topic="dead"), range(count), ("nack", 0x87))
     remote.run(30)
     assert (row(remote.b)["dead_letters"], row(remote.b)["refused"]) == (dead, {"0x87": count})
 
 
-def test_isolated_large_message_may_take_longer_than_the_keep_alive() -> None:
+def test_isolated_large_message_gets_more_time_than_the_keep_alive() -> None:
     b = backlog(0)
     connect(b, "p").put("t", bytes(100_000), 1)
     lasted = []
@@ -225,7 +225,7 @@ def test_isolated_large_message_may_take_longer_than_the_keep_alive() -> None:
     assert lasted[2] > 100
 
 
-def test_a_close_that_follows_a_refusal_does_not_block_the_last_message() -> None:
+def test_disconnect_after_a_refusal_does_not_block_the_last_message() -> None:
     """mosquitto refuses an oversized message, and closes the connection while the next one is in flight."""
     refused_on = set()
 
@@ -272,7 +272,7 @@ def test_link_cut_during_poison_message_isolation_keeps_the_order(how: Verdict, 
 
 
 @pytest.mark.parametrize("how", [CLOSE, IGNORE], ids=str)
-def test_later_accepted_messages_prove_a_message_poison_but_heartbeats_do_not(how: Verdict) -> None:
+def test_poison_is_confirmed_by_later_accepted_messages_but_not_by_heartbeats(how: Verdict) -> None:
     made = login()
     made.beat_topic = "beat"
     remote = rejecting(backlog(3), {2}, how, made=made)

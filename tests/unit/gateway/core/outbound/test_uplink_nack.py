@@ -24,7 +24,7 @@ def pause(b, peer: Peer, ms: int) -> list[Publish]:  # type: ignore[no-untyped-d
 
 @pytest.mark.parametrize("code", [0x80, 0x83, 0x91, 0x97])
 @pytest.mark.parametrize("qos", [1, 2])
-def test_a_temporary_refusal_is_retried_without_holding_up_the_others(code: int, qos: int) -> None:
+def test_temporarily_refused_message_is_retried_without_delaying_other_messages(code: int, qos: int) -> None:
     up = uplink(Rule(OUT, "t", qos=2))
     up.window = 3
     b = gateway(up)

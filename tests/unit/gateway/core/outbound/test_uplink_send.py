@@ -31,7 +31,7 @@ def test_publish_has_the_mapped_topic_payload_and_loop_marker() -> None:
     ]
 
 
-def test_qos_is_capped_by_the_rule_and_by_the_remote() -> None:
+def test_qos_is_capped_by_the_rule_and_by_the_remote_broker() -> None:
     for qos, most, got in ((2, 2, [0, 1, 2]), (1, 2, [0, 1, 1]), (0, 2, [0, 0, 0]), (2, 1, [0, 1, 1])):
         allowed = {"maximum_qos": most} if most < 2 else {}
         b, peer = connected(Rule(OUT, "t", qos=qos), **allowed)
@@ -56,14 +56,14 @@ def test_publisher_properties_and_remaining_expiry_are_forwarded() -> None:
     assert peer.take().expiry == 60
 
 
-def test_mqtt_311_remote_gets_the_message_without_properties() -> None:
+def test_mqtt_311_remote_broker_gets_the_message_without_properties() -> None:
     b, peer = connected(Rule(OUT, "t", "", "r/"), version=4)
     connect(b, "p").put("t", b"x", 1, content_type="text", user_property=("k", "v"))
     p = peer.expect(Publish)
     assert (p.topic, p.payload, p.props) == (b"r/t", b"x", b"")
 
 
-def test_retain_flag_is_forwarded_if_uplink_and_remote_allow_it() -> None:
+def test_retain_flag_is_forwarded_if_the_uplink_and_remote_broker_allow_it() -> None:
     for own, allowed, kept in ((True, {}, True), (True, {"retain_available": 0}, False), (False, {}, False)):
         up = uplink(Rule(OUT, "t"))
         up.retain = own
@@ -88,7 +88,7 @@ def test_existing_retained_messages_are_sent_once() -> None:
         b.router.uplinks.configure([uplink(Rule(OUT, "t"))], "g1", 8, b.now)
 
 
-def test_message_one_byte_over_the_remote_limit_is_dropped() -> None:
+def test_message_one_byte_over_the_size_limit_of_the_remote_broker_is_dropped() -> None:
     for version, props in ((5, len(MARK) + 1), (4, 0)):
         frame = 2 + 2 + 3 + 2 + props  # header, topic, id, properties
         up = uplink(Rule(OUT, "t", "", "r/"))

@@ -33,7 +33,7 @@ def test_block_policy_never_evicts():
     assert len(send(b, "t", range(5), wait_ms=2000)) == 5
 
 
-def test_non_collectors_are_evicted_first_and_small_queues_never():
+def test_eviction_takes_non_collector_queues_first_and_spares_small_queues():
     b = small(collectors=["hist*"])
     for name in ("alarms", "historian", "laptop"):
         offline(b, name, name)
@@ -48,7 +48,7 @@ def test_non_collectors_are_evicted_first_and_small_queues_never():
     assert collect(b, "alarms") == list(range(5))
 
 
-def test_log_and_status_name_the_session_and_the_time_left():
+def test_log_and_status_name_the_session_to_evict_and_the_time_left():
     b = small()
     offline(b, "laptop", "#")
     for number in range(60):
@@ -62,7 +62,7 @@ def test_log_and_status_name_the_session_and_the_time_left():
 
 
 @pytest.mark.parametrize("policy", ["drop_oldest", "block"])
-def test_session_with_few_messages_does_not_pin_the_log(policy):
+def test_session_with_few_messages_does_not_keep_log_space_from_being_freed(policy):
     b = small(when_full=policy)
     offline(b, "alarms", "alarm")
     offline(b, "historian", "plant")
@@ -81,7 +81,7 @@ def test_session_with_few_messages_does_not_pin_the_log(policy):
 
 
 @pytest.mark.parametrize("connected", [True, False])
-def test_unacknowledged_deliveries_do_not_pin_a_full_store(connected):
+def test_unacknowledged_deliveries_do_not_block_eviction_from_a_full_store(connected):
     b = small()
     stalled = connect(b, "stalled")
     stalled.subscribe("t", qos=1)
@@ -119,7 +119,7 @@ def test_full_store_accepts_deletes_and_due_delayed_messages():
     assert status(b)["store"]["full"] and numbers(display) == [7]
 
 
-def test_tiny_queues_do_not_shrink_the_fair_share():
+def test_tiny_queues_do_not_shrink_the_quota_share_of_other_queues():
     b = small(collectors=["historian"])
     offline(b, "historian", "t")
     offline(b, "alarms", "alarm")

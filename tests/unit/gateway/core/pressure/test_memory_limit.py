@@ -39,7 +39,7 @@ def test_clients_that_hold_the_same_message_are_not_disconnected():
     assert [numbers(client) for client in clients] == [[1]] * 20
 
 
-def test_unresponsive_clients_pin_no_log_rows_in_ram_under_pressure():
+def test_unresponsive_clients_hold_no_log_rows_in_ram_under_memory_pressure():
     b = broker(waiting_bytes_max=MIB, max_inflight=1)
     names = [f"panel{n}" for n in range(10)]
     for name in names:

@@ -47,7 +47,7 @@ def test_wills_and_delayed_messages_follow_the_current_acl(change: str, expiry: 
     assert (topics, core_of(b).ledger.drops(0)) == ((["will", "later"], {}) if change == "none" else ([], {"acl": 2}))
 
 
-def test_message_without_a_stored_publisher_needs_a_rule_allowing_some_user() -> None:
+def test_message_with_an_unknown_publisher_needs_an_acl_rule_allowing_some_user() -> None:
     core = core_of(broker(acl=Acl([Rule(True, WRITE, "a/%u/#", "anna"), Rule(False, WRITE, "a/+/no")], [], {})))
     assert [may_publish_now(core, "gone", None, topic) for topic in ("a/anna/x", "a/anna/no", "b")] == [
         True,
@@ -91,7 +91,7 @@ def test_removed_certificate_user_and_reserved_client_id_are_refused() -> None:
 
 @pytest.mark.parametrize("proof", [UNRECORDED, UNVERIFIED, PASSWORD, CERTIFICATE])
 @pytest.mark.parametrize("length", [1, 127, 128, 65_535])
-def test_stored_user_is_a_plain_field_for_older_versions(proof: int, length: int) -> None:
+def test_stored_user_name_stays_readable_by_older_versions(proof: int, length: int) -> None:
     state = SessionState()
     state.user, state.proof = "u" * length, proof
     again = unpack_state(pack_state(state))
@@ -116,7 +116,7 @@ def test_shared_subscription_cannot_reach_denied_certificates(filter: str) -> No
     assert connect(b, "c").subscribe(f"$share/g/{filter}", other, qos=1) == [0x87, 1]
 
 
-def test_new_member_drains_a_suspended_group() -> None:
+def test_new_member_drains_a_group_whose_other_members_are_denied_by_the_acl() -> None:
     b = broker()
     first = connect(b, "first", username="anna")
     first.subscribe("$share/g/t", qos=1)
@@ -133,7 +133,7 @@ def test_new_member_drains_a_suspended_group() -> None:
 
 
 @pytest.mark.parametrize("filter", ["t", "$share/g/t"])
-def test_failing_puback_is_counted_and_logged(filter: str) -> None:
+def test_puback_with_an_error_code_is_counted_and_logged(filter: str) -> None:
     b = broker()
     client = connect(b, "c")
     client.subscribe(filter, qos=1)
@@ -144,7 +144,7 @@ def test_failing_puback_is_counted_and_logged(filter: str) -> None:
     assert "subscriber 'c' refused a message on 't'" in core_of(b).log_lines[-1]
 
 
-def test_will_obeys_the_level_limit_and_the_default_expiry() -> None:
+def test_will_obeys_the_topic_level_limit_and_the_default_expiry() -> None:
     b = broker(max_topic_levels=2, message_expiry_s=5)
     client = Client(b.open(), 5)
     client.send_connect("c", will=("a/b/c", b"w", 1, False))

@@ -34,7 +34,7 @@ def test_overlapping_subscriptions_are_one_target() -> None:
     assert not t.plain
 
 
-def test_no_local_only_when_every_subscription_asks_for_it() -> None:
+def test_no_local_applies_only_if_every_matching_subscription_sets_it() -> None:
     core = core_with(Subscription(1, "a/#", 1, True, False, 0, 0), Subscription(1, "a/b", 1, True, False, 0, 0))
     assert build(core, b"a/b", "a/b").no_local
 
@@ -64,7 +64,7 @@ def test_route_is_cached_until_a_subscription_changes() -> None:
     assert resolve(core, c, b"a") is not route
 
 
-def test_the_caches_of_all_connections_share_one_limit():
+def test_route_caches_of_all_connections_share_one_size_limit():
     core = core_with()
     core.limits.waiting_bytes_max = 1
     clients = [Channel(None, "", 100, 0) for _ in range(10)]

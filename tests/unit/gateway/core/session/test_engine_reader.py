@@ -5,7 +5,7 @@ from tests.support.core.core_rig import backlog_of, connect, session_of
 from tests.support.core.engine_rig import application, bring, port_of, taken, with_engine
 
 
-def test_captured_topics_come_only_from_the_engine() -> None:
+def test_topics_stored_in_the_engine_are_delivered_only_from_the_engine() -> None:
     broker = with_engine()
     client = application(broker, filter="#")
     publisher = connect(broker, "p", clean=True, expiry=0)
@@ -67,7 +67,7 @@ def test_disconnect_discards_priority_queues_too() -> None:
     assert (session.queue.prioritized, session.queue.bytes, session.matched) == (0, 0, 4)
 
 
-def test_qos_is_at_most_1_and_unwanted_messages_are_acknowledged() -> None:
+def test_qos_is_at_most_1_and_unsubscribed_messages_are_acknowledged() -> None:
     broker = with_engine()
     client = connect(broker, "app-1")
     assert client.subscribe("plant/x", qos=2) == [1]
@@ -104,7 +104,7 @@ def test_local_backlog_precedes_engine_messages() -> None:
     assert port_of(broker).room("app-1", 10) == 10
 
 
-def test_device_reads_from_the_local_log() -> None:
+def test_device_type_client_reads_from_the_local_log() -> None:
     broker = with_engine(up=False)
     device = connect(broker, "device")
     device.subscribe("plant/#", qos=1)
@@ -135,7 +135,7 @@ def test_shared_subscription_is_served_locally() -> None:
     assert [one.payload for one in taken(broker)] == [b"1"]
 
 
-def test_few_large_messages_are_fetched_at_a_time() -> None:
+def test_large_messages_reduce_the_number_fetched_from_the_engine() -> None:
     broker = with_engine({"mqtt.max_inflight": 1})
     application(broker)
     large = [Arrived(n, b"plant/x", bytes(400_000), 1, False, b"", 0) for n in range(1, 5)]

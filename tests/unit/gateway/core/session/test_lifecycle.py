@@ -84,7 +84,7 @@ def test_ending_a_non_persistent_session_counts_each_dropped_message_once() -> N
     assert core_of(b).ledger.drops(0) == {"session_end": 3}
 
 
-def test_takeover_moves_inflight_messages() -> None:
+def test_session_takeover_moves_inflight_messages_to_the_new_connection() -> None:
     b = broker()
     old = connect(b, "s", receive_maximum=5)
     old.subscribe("t", qos=1)
@@ -98,7 +98,7 @@ def test_takeover_moves_inflight_messages() -> None:
     assert session_of(b, "s").inflight.used == 0
 
 
-def test_assigned_ids_are_announced_and_unique() -> None:
+def test_assigned_client_ids_are_unique_and_returned_in_connack() -> None:
     b = broker()
     names = {connect(b, "", clean=True).connack.props["assigned_client_identifier"] for _ in range(20)}
     assert len(names) == 20

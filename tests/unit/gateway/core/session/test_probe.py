@@ -108,7 +108,7 @@ def test_refused_client_gets_no_connack_and_others_are_unaffected(broker: Memory
     assert kinds(w) == [CONNECTED]
 
 
-def test_unwatch_undoes_all_actions(broker: MemoryBroker) -> None:
+def test_ending_a_probe_undoes_all_its_actions(broker: MemoryBroker) -> None:
     press = TimedClient(broker, "press")
     w = watch(broker)
     c = w.client

@@ -7,7 +7,7 @@ from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fi
 from tests.support.mqtt import wire_format
 
 
-def test_suback_waits_for_the_disk_and_retained_messages_follow_it() -> None:
+def test_suback_waits_for_the_commit_and_precedes_the_retained_messages() -> None:
     b = broker()
     connect(b, "p").put("t", b"kept", 1, retain=True)
     client = connect(b, "s")

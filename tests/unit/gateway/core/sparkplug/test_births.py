@@ -26,7 +26,7 @@ def stored(b: MemoryBroker) -> list[str]:
     return [key.split(" ", 2)[2] for key in sorted(b.store.bridge)]
 
 
-def test_a_birth_is_shown_as_a_retained_certificate_and_is_itself_not_retained() -> None:
+def test_birth_is_published_as_a_retained_certificate_but_is_not_retained() -> None:
     """[tck-id-conformance-mqtt-aware-nbirth-mqtt-topic, -retain, dbirth-mqtt-topic, -retain]"""
     b = broker()
     client = edge(b)
@@ -117,7 +117,7 @@ def test_old_birth_is_kept_while_queued_data_refers_to_it() -> None:
     assert stored(b) == [NBIRTH]
 
 
-def test_with_nothing_queued_only_the_last_birth_stays() -> None:
+def test_only_the_last_birth_is_kept_if_no_message_is_queued() -> None:
     b = broker()
     client = edge(b)
     for number in range(5):
@@ -141,7 +141,7 @@ def test_ingest_ids_after_a_restart_are_above_those_of_stored_births() -> None:
     ("key", "value"),
     [("birth x " + NBIRTH, bytes(8)), ("birth 5 nothing/known", bytes(8)), ("birth 5 " + NBIRTH, b"short")],
 )
-def test_invalid_row_is_reported_and_removed(key: str, value: bytes) -> None:
+def test_invalid_stored_birth_is_reported_and_removed(key: str, value: bytes) -> None:
     b = broker()
     b.store.bridge[key] = value
     b.crash()
@@ -150,7 +150,7 @@ def test_invalid_row_is_reported_and_removed(key: str, value: bytes) -> None:
     assert b.store.bridge == {}
 
 
-def test_other_messages_are_not_stored_as_births() -> None:
+def test_stored_rows_that_are_not_births_are_left_unchanged_at_startup() -> None:
     b = broker()
     b.store.bridge["node g/e"] = b"{}"
     b.crash()
@@ -181,7 +181,7 @@ def certificates(b: MemoryBroker) -> list[str]:
 
 
 @pytest.mark.parametrize("crash", [False, True])
-def test_disabled_bridge_shows_no_stale_certificates(crash: bool) -> None:
+def test_no_stale_certificates_are_published_if_the_sparkplug_bridge_is_off(crash: bool) -> None:
     b = broker()
     client = edge(b)
     client.put(NBIRTH, nbirth(3), 1)

@@ -38,7 +38,7 @@ def second_collector(plant: Plant) -> None:
     connect(plant.broker, "second").subscribe(NDATA, qos=1)
 
 
-def test_promptly_acknowledged_data_is_not_written() -> None:
+def test_promptly_acknowledged_data_is_not_written_to_disk() -> None:
     plant = settled()
     before = commits(plant)
     for number in range(1, 100):
@@ -69,7 +69,7 @@ def test_early_delivery_before_the_commit_depends_on_settings_and_collectors(
 
 
 @pytest.mark.parametrize("elide", [False, True])
-def test_data_for_a_replay_is_always_committed(elide: bool) -> None:
+def test_data_for_a_sparkplug_replay_is_always_committed(elide: bool) -> None:
     plant = settled(bridge_elide=elide)
     plant.broker.router.streams.open("up", node_filters([]), 0, 0, plant.broker.now)
     plant.say("NDATA", data(1))
@@ -99,7 +99,7 @@ def test_large_batch_is_committed_immediately() -> None:
     assert commits(plant) == before + 1
 
 
-def test_deferral_resumes_although_a_commit_is_always_in_progress() -> None:
+def test_deferred_writes_resume_although_a_commit_is_always_in_progress() -> None:
     plant = settled()
     plant.edge.publish(NDATA, data(1))
     plant.broker.hold()

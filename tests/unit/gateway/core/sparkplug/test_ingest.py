@@ -73,7 +73,7 @@ def test_uncommitted_message_blocks_no_others_and_keeps_its_order() -> None:
     assert [got.payload for got in plant.collector.take_all()] == [data(1), b"behind"]
 
 
-def test_crash_before_the_commit_exposes_no_ingest_id() -> None:
+def test_crash_before_the_commit_does_not_reuse_a_delivered_ingest_id() -> None:
     plant = Plant()
     plant.born()
     seen = int(envelope(plant.say("NDATA", data(1)))["forebay-id"])
@@ -88,7 +88,7 @@ def test_crash_before_the_commit_exposes_no_ingest_id() -> None:
     assert fresh >= plant.broker.store.meta[IDS_KEY] - ID_BLOCK  # type: ignore[operator]
 
 
-def test_writes_are_skipped_only_with_reserved_ids() -> None:
+def test_disk_writes_are_skipped_only_for_messages_with_reserved_ingest_ids() -> None:
     """If a message is delivered before it is on disk, a crash must not give its id to another message."""
     plant = Plant(commit_window_ms=20, bridge_elide=True)
     plant.born()
@@ -121,7 +121,7 @@ def test_in_order_data_causes_only_the_birth_event() -> None:
     assert plant.node.expected == 300 % 256
 
 
-def test_missing_seq_is_a_gap_and_the_message_that_fills_it_is_late() -> None:
+def test_missing_seq_is_reported_as_a_gap_and_its_message_is_marked_late() -> None:
     plant = Plant()
     plant.born()
     plant.say("NDATA", data(1, time=T + 1))
@@ -158,7 +158,7 @@ def test_old_seq_after_a_new_birth_is_late_and_not_a_gap() -> None:
     assert late(plant.say("NDATA", data(1, time=T + 101))) == "0"
 
 
-def test_old_seq_sent_before_the_birth_as_by_mqtt_js_is_late() -> None:
+def test_old_seq_that_mqtt_js_resends_before_the_birth_is_marked_late() -> None:
     plant = Plant()
     plant.born(0, T)
     plant.edge.drop()
@@ -202,7 +202,7 @@ def test_same_seq_with_a_different_payload_is_not_a_duplicate() -> None:
     assert [kind for kind, *_ in plant.events()] == [sparkplug_nodes.GAP]
 
 
-def test_same_bytes_in_order_are_not_a_duplicate() -> None:
+def test_identical_payload_with_the_expected_seq_is_not_a_duplicate() -> None:
     """A device whose clock has stopped sends identical bytes after 256 messages."""
     plant = Plant()
     plant.born()
@@ -233,14 +233,14 @@ def test_no_duplicate_detection_without_a_timestamp() -> None:
     plant.say("NDATA", body, 1)
 
 
-def test_qos_0_is_never_a_duplicate() -> None:
+def test_qos_0_message_is_never_treated_as_a_duplicate() -> None:
     plant = Plant()
     plant.born()
     plant.say("NDATA", data(1, time=T + 1), 0)
     plant.say("NDATA", data(1, time=T + 1), 0)
 
 
-def test_message_refused_by_the_disk_is_not_a_duplicate_later() -> None:
+def test_retransmission_after_a_disk_failure_is_not_treated_as_a_duplicate() -> None:
     plant = Plant(error_hold_ms=1000)
     plant.born()
     sender = connect(plant.broker, "sender", clean=True)
@@ -288,7 +288,7 @@ def test_duplicate_on_another_connection_waits_for_the_original() -> None:
     plant.collector.expect_nothing()
 
 
-def test_the_will_is_ingested_like_any_death() -> None:
+def test_will_is_ingested_like_a_published_ndeath() -> None:
     plant = Plant(will_qos=0)
     plant.born(0)
     plant.edge.drop()
@@ -298,7 +298,7 @@ def test_the_will_is_ingested_like_any_death() -> None:
     assert not plant.node.born
 
 
-def test_a_death_of_another_session_is_stale() -> None:
+def test_ndeath_from_an_earlier_session_is_reported_as_stale() -> None:
     """The will of an earlier half-open connection arrives after the new birth."""
     plant = Plant()
     old = plant.come(0, name="old")
@@ -313,7 +313,7 @@ def test_a_death_of_another_session_is_stale() -> None:
     assert late(plant.say("NDATA", data(1))) == "0"
 
 
-def test_repeated_death_counts_once() -> None:
+def test_repeated_ndeath_is_counted_once() -> None:
     plant = Plant()
     plant.born(0)
     plant.say("NDEATH", ndeath(0), 1)
@@ -332,7 +332,7 @@ def test_birth_with_the_bdseq_of_the_last_death_is_flagged_as_ambiguous() -> Non
     assert plant.events() == [(sparkplug_nodes.BORN, 0, 0)]
 
 
-def test_an_old_birth_never_takes_the_place_of_a_newer_one() -> None:
+def test_old_birth_never_replaces_a_newer_one() -> None:
     plant = Plant()
     plant.edge.disconnect()
     plant.come(1)
@@ -414,7 +414,7 @@ def test_data_without_seq_is_not_sequenced() -> None:
     assert plant.node.expected == 1
 
 
-def test_slow_disk_pauses_the_node() -> None:
+def test_slow_disk_pauses_reading_from_the_node() -> None:
     """QoS 0 cannot be refused, so reading from the node pauses at the start of a disk failure."""
     plant = Plant(error_hold_ms=10_000)
     plant.born()

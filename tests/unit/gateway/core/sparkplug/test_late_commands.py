@@ -36,7 +36,7 @@ def test_only_ncmd_and_dcmd_topics_are_commands() -> None:
 
 @pytest.mark.parametrize("crash", [False, True])
 @pytest.mark.parametrize("qos", [1, 2])
-def test_an_inflight_command_is_not_retransmitted_late(qos: int, crash: bool) -> None:
+def test_expired_inflight_command_is_not_retransmitted(qos: int, crash: bool) -> None:
     b = broker()
     first = device(b, qos)
     fill(b, DCMD, 1, qos)
@@ -80,7 +80,7 @@ def test_a_delayed_command_that_became_due_during_downtime_is_dropped() -> None:
     assert (topics(connect(b, "device")), expired(b)) == ([], 1)
 
 
-def test_a_log_replay_has_no_commands() -> None:
+def test_replay_from_the_earliest_message_omits_commands() -> None:
     b = MemoryBroker({"client_type": "device=application;start=earliest"})
     keeper = connect(b, "keeper")
     keeper.subscribe("#", qos=1)
@@ -116,7 +116,7 @@ def test_commands_from_a_remote_backlog_need_a_fresh_timestamp(qos: int, version
     assert (expired(b), len(remote.packets())) == (3, 4 * qos)
 
 
-def test_live_commands_ignore_the_host_clock_but_expire_after_a_link_stall() -> None:
+def test_live_commands_ignore_the_host_clock_but_expire_if_the_link_stalls() -> None:
     b = gateway(uplink(Rule(IN, "spBv1.0/#")))
     node, remote = device(b), resumed(b)
     answer_pings(b, remote, 70)
@@ -136,7 +136,7 @@ def test_retained_commands_are_not_forwarded_as_retained_over_an_uplink() -> Non
     assert not remote.expect(Publish).retain
 
 
-def test_an_uplink_does_not_retransmit_a_late_command() -> None:
+def test_uplink_does_not_retransmit_an_expired_command() -> None:
     b = gateway(uplink(Rule(OUT, "#")))
     remote = dial(b)
     remote.accept()

@@ -35,7 +35,7 @@ def test_data_stays_live_after_a_clock_step_with_or_without_a_birth(qos):
 
 @pytest.mark.parametrize("first", [1, 2, 200])
 @pytest.mark.parametrize("born", [T + 60_000, T - HOUR])
-def test_backlog_is_late_and_not_a_gap_regardless_of_seq_and_clock(first, born):
+def test_backlog_is_marked_late_and_causes_no_gap_regardless_of_seq_and_clock(first, born):
     plant = reconnected(born)
     flags = {late(plant.say("NDATA", data((first + n) % 256, n, T + 10 + n), 1)) for n in range(300)}
     assert (flags, late(plant.say("NDATA", data(1, time=born + 1), 1))) == ({"1"}, "0")
@@ -69,7 +69,7 @@ def test_ambiguous_birth_blocks_commands_until_the_requested_rebirth():
 
 
 @pytest.mark.parametrize("finished", [False, True])
-def test_a_restart_remembers_whether_a_backlog_may_still_need_the_earlier_birth(finished):
+def test_backlog_dependency_on_an_earlier_birth_is_restored_after_a_restart(finished):
     plant = reconnected()
     since = plant.node.backlog.since
     plant.say("NDATA", data(1, time=T + 60_001) if finished else data(2, time=T + 2), 1)

@@ -6,7 +6,7 @@ from tests.support.sparkplug.memory_plant import TOPIC, T
 from tests.support.sparkplug.spb_bytes import nbirth
 
 
-def test_events_are_taken_once() -> None:
+def test_each_event_is_returned_only_once() -> None:
     b = broker()
     connect(b, "e", version=4, clean=True).publish(TOPIC.format("NBIRTH"), nbirth(3))
     assert [event.kind for event in b.router.bridge.take_events()] == [BORN]

@@ -38,7 +38,7 @@ def test_rate_is_unknown_for_a_session_that_has_not_connected_since_startup() ->
     assert rows(b, "clients") == {}
 
 
-def test_routes_are_current_and_include_departed_publishers() -> None:
+def test_reported_routes_are_current_and_include_disconnected_publishers() -> None:
     b = broker()
     fill(b, "a/1", 1)
     connect(b, "s").subscribe("a/#", qos=2)
@@ -70,7 +70,7 @@ def test_each_publisher_gets_a_fair_share_of_the_reported_topics() -> None:
     assert {row["publisher"] for row in flows} == set(core.seen)
 
 
-def test_client_that_leaves_during_the_report_is_skipped() -> None:
+def test_client_that_disconnects_during_the_report_is_skipped() -> None:
     b = broker()
     for name in ("a", "b", "c"):
         connect(b, name, 4, clean=False).subscribe(f"$share/{name}/t", qos=1)

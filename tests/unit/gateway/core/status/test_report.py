@@ -7,7 +7,7 @@ from tests.support.core.core_rig import broker, connect, core_of, fill
 from tests.support.core.pressure_rig import offline, status
 
 
-def test_status_counts_current_state() -> None:
+def test_status_reports_queues_inflight_messages_and_subscriptions() -> None:
     b = broker()
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)

@@ -54,7 +54,7 @@ def test_bridge_bit_does_not_change_the_decoded_protocol_version(version: int) -
     assert (got.version, got.bridge, decoder.version) == (version, True, version)
 
 
-def test_only_a_clients_own_bridge_state_topic_bypasses_the_acl() -> None:
+def test_only_the_bridge_state_topic_of_the_client_itself_bypasses_the_acl() -> None:
     core, topic = gateway().router.core, b"$SYS/broker/connection/cell/state"
     assert is_bridge_state(core, "cell", topic, b"0", b"")
     assert not is_bridge_state(core, "other", topic, b"0", b"")

@@ -51,7 +51,7 @@ def test_dead_letter_is_kept_for_a_later_reader() -> None:
     assert (row["dead_topic"], row["dead_session"]) == ("$uplink/up/dead", "$dead/up")
 
 
-def test_the_original_stays_until_the_copy_is_on_disk() -> None:
+def test_original_message_stays_queued_until_its_dead_letter_is_on_disk() -> None:
     b = gateway(with_dead_letter())
     peer = dial(b)
     peer.accept()
@@ -186,7 +186,7 @@ def test_default_dead_letter_queue_is_private_and_durable() -> None:
 
 
 @pytest.mark.parametrize("expiry", [0, 100])
-def test_client_already_using_the_dead_letter_id_gets_no_dead_letter(expiry: int) -> None:
+def test_client_that_uses_the_dead_letter_session_id_receives_no_dead_letters(expiry: int) -> None:
     b = gateway(uplink(Rule(OUT, "t/#")))
     connect(b, "$dead/up", expiry=expiry).subscribe("other", qos=1)
     connect(b, "p").put("t/big", b"x" * 500, 1)
@@ -206,7 +206,7 @@ def test_refused_message_is_only_counted_if_dead_lettering_is_off() -> None:
     assert b.router.core.ledger.drops(session_of(b, SESSION).sid) == {"too_large": 1}
 
 
-def test_a_driver_rejects_an_inflight_message() -> None:
+def test_driver_can_move_an_inflight_message_to_the_dead_letter_queue() -> None:
     b = gateway(uplink(Rule(OUT, "t/#")))
     peer = dial(b)
     peer.accept()

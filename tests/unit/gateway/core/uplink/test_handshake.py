@@ -89,7 +89,7 @@ def test_refused_connect_closes_the_connection(version: int, code: int, text: st
     assert b.router.core.clients == {}
 
 
-def test_qos_0_only_remote_is_refused_unless_all_rules_use_qos_0() -> None:
+def test_qos_0_only_remote_broker_is_refused_unless_all_rules_use_qos_0() -> None:
     b = gateway(uplink(ALL))
     peer = dial(b)
     peer.accept(maximum_qos=0)
@@ -133,7 +133,7 @@ def test_forbidden_packets_end_the_connection(packet: Pingreq) -> None:
 
 
 @pytest.mark.parametrize("packet", [Subscribe(1, [Filter("#", 1)]), Unsubscribe(1, ["#"])])
-def test_subscribe_from_the_remote_closes_the_connection(packet: Subscribe) -> None:
+def test_subscribe_from_the_remote_broker_closes_the_connection(packet: Subscribe) -> None:
     b = gateway(uplink(ALL._replace(filter="a/#")))
     peer = dial(b)
     peer.accept()
@@ -153,7 +153,7 @@ def test_inflight_window_is_the_lower_of_local_and_remote_limits() -> None:
         assert len(peer.publishes()) == window, (asked, own)
 
 
-def test_subscribes_to_the_inbound_rules() -> None:
+def test_uplink_subscribes_to_the_filters_of_its_inbound_rules() -> None:
     b = gateway(uplink(Rule(OUT, "o"), Rule(IN, "i/#", "l/", "r/", 2), Rule(BOTH, "b")))
     peer = dial(b)
     peer.accept()
@@ -263,7 +263,7 @@ def test_remote_disconnect_reason_is_reported() -> None:
     assert [(event.kind, event.code, event.text) for event in found[1:]] == [(LOST, 0x8B, "server shutting down")]
 
 
-def test_closing_the_uplink_makes_the_remote_publish_the_will() -> None:
+def test_closing_the_uplink_makes_the_remote_broker_publish_the_will() -> None:
     """MQTT 5.0 sends a reason code; 3.1.1 only closes the connection."""
     for version, said in ((5, [0x04]), (4, [])):
         b = gateway(uplink(ALL))
@@ -276,7 +276,7 @@ def test_closing_the_uplink_makes_the_remote_publish_the_will() -> None:
         assert kinds(b) == [CONNECTED, LOST]
 
 
-def test_new_connection_replaces_the_first() -> None:
+def test_new_uplink_connection_replaces_the_previous_one() -> None:
     b = gateway(uplink(ALL))
     first = dial(b)
     first.accept()

@@ -111,7 +111,7 @@ def test_uncommitted_delivery_keeps_its_order_across_a_reconnect(window: int) ->
     assert [p.payload for p in peer.publishes()] == [b"0", b"1", b"2"][:window]
 
 
-def test_inbound_packet_ids_are_forgotten() -> None:
+def test_inbound_packet_ids_are_cleared_if_the_remote_session_is_lost() -> None:
     b = gateway(uplink(Rule(IN, "t")))
     reader = connect(b, "r")
     reader.subscribe("t", qos=2)

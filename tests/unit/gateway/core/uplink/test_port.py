@@ -269,7 +269,7 @@ def test_inbound_rule_cannot_write_reserved_topics() -> None:
     assert peer.expect(Ack).reason == 0x87
 
 
-def test_two_way_rule_does_not_echo() -> None:
+def test_two_way_rule_does_not_send_a_message_back_to_its_source() -> None:
     for prefix in ("", "r/"):
         b = gateway(uplink(Rule(BOTH, "t", "", prefix)))
         reader = connect(b, "reader")
@@ -294,7 +294,7 @@ def ends(b: MemoryBroker, topic: str) -> Client:
     return reader
 
 
-def test_two_gateways_forward_and_resume() -> None:
+def test_forwarding_between_two_gateways_resumes_after_a_disconnect() -> None:
     here, there = gateway(uplink(Rule(OUT, "t", "", "site/", 2))), broker()
     reader = ends(there, "site/#")
     one = Joined(here, there, login())
@@ -366,7 +366,7 @@ def test_uplink_session_id_is_derived_from_the_uplink_name() -> None:
 
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
-def test_oversized_311_message_is_skipped_and_reported(qos: int) -> None:
+def test_oversized_message_from_an_mqtt_311_broker_is_skipped_and_reported(qos: int) -> None:
     """The remote cannot learn the limit, so closing the connection would cause endless retransmission."""
     b = gateway(uplink(Rule(IN, "c/#", "l/")), max_packet_bytes=1000)
     reader = connect(b, "r")
@@ -396,7 +396,7 @@ def test_oversized_311_message_is_skipped_and_reported(qos: int) -> None:
     assert "mqtt.max_packet_size (1000): dropped (1 so far on this uplink)" in alarms[0]
 
 
-def test_oversized_message_from_an_mqtt_5_remote_closes_the_connection() -> None:
+def test_oversized_message_from_an_mqtt_5_broker_closes_the_connection() -> None:
     b = gateway(uplink(Rule(IN, "c/#")), max_packet_bytes=1000)
     peer = dial(b)
     peer.accept()

@@ -111,7 +111,7 @@ def test_session_present_is_distrusted_after_an_ip_change_or_lost_connack(earlie
 
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("lasts_s", [50, 70])
-def test_remote_is_trusted_again_once_other_sessions_must_have_expired(version: int, lasts_s: int) -> None:
+def test_remote_broker_is_trusted_again_once_its_other_sessions_have_expired(version: int, lasts_s: int) -> None:
     b = gateway(UP)
     reconnect(b, version=version).accept(False)
     peer = reconnect(b, version=version)
@@ -133,7 +133,7 @@ def probed(b, version: int):
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("earlier", ["nothing", "crash", "cut during the probe", "used session"])
 @pytest.mark.parametrize("session", ["used", "used, routes late", "empty"])
-def test_a_heartbeat_shows_whether_an_unanswered_connect_has_left_a_session(
+def test_heartbeat_shows_whether_an_unanswered_connect_created_a_session(
     session: str, earlier: str, version: int
 ) -> None:
     b = gateway(UP)
@@ -188,7 +188,7 @@ def test_resend_of_a_qos_2_message_downgraded_to_qos_1_is_counted() -> None:
     assert b.router.uplinks.row("up", b.now)["possible_duplicates"] == 1
 
 
-def test_distrust_of_the_remote_session_is_committed_without_traffic() -> None:
+def test_uncertain_remote_session_state_is_committed_even_without_traffic() -> None:
     b, peer, _ = released()
     b.advance(10_000)
     peer.send(Disconnect(0x8E))
@@ -209,7 +209,7 @@ def test_connection_attempt_is_committed_before_connect_is_sent() -> None:
     peer.expect(Connect)
 
 
-def test_packet_ids_open_at_another_broker_are_released_on_reconnecting() -> None:
+def test_open_packet_ids_are_released_when_the_earlier_broker_is_reconnected() -> None:
     b, peer, packet_id = released()
     peer.link.close()
     peer = dial(b, remote="other:1883")

@@ -74,7 +74,7 @@ def test_harmless_conditions_raise_no_alarm() -> None:
     assert run(Conditions({}, None, 0), *[*[seen(connected=False)] * 10, seen()] * 3) == []
 
 
-def test_a_level_near_the_threshold_does_not_flap() -> None:
+def test_buffer_usage_near_the_threshold_does_not_make_the_alarm_flap() -> None:
     changes = run(Conditions({}, None, 0), *(seen({"used_bytes": used}) for used in (810, 790, 810, 700, 670)))
     assert [(minute, active) for minute, _, active in changes] == [(0, True), (4, False)]
 
@@ -86,7 +86,7 @@ def test_new_drops_raise_an_alarm_that_clears_after_five_quiet_minutes() -> None
     assert [(minute, active) for minute, _, active in changes] == [(0, True), (5, False)]
 
 
-def test_neither_a_pause_nor_a_restart_is_a_recovery() -> None:
+def test_uplink_pause_or_gateway_restart_does_not_clear_an_offline_alarm() -> None:
     key = Key("uplink_offline", "cloud")
     paused = seen(uplinks=[UPLINK | {"state": "paused", "has_progressed": False}])
     assert run(Conditions({key: "offline"}, {}, 0), paused, paused, seen()) == [(2, key, False)]

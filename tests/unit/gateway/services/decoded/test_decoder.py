@@ -100,7 +100,7 @@ def test_metric_name_cannot_escape_the_topic_prefix_of_its_source(name: str, lev
     assert found[f"uns/g/e/_/{levels}"]["name"] == name
 
 
-def test_the_good_metrics_of_a_faulty_message_are_published() -> None:
+def test_valid_metrics_of_a_partly_invalid_message_are_published() -> None:
     d = decoder()
     assert feed(d, "NDATA", Metric(None, 1, None, Type.Int8, 1)).unnamed == "g/e"
     feed(d, "NBIRTH", Metric("a", 1, None, Type.Int8, 0), Metric("b", 2, None, Type.Int8, 0))

@@ -75,7 +75,7 @@ async def test_reconnect_resumes_after_acknowledged_messages(gateway: EngineGate
     assert await come(gateway, client, 2) == [b"1", b"2"]
 
 
-async def test_waits_for_resubscription_before_skipping_messages(gateway: EngineGateway) -> None:
+async def test_messages_are_not_skipped_before_the_client_has_resubscribed(gateway: EngineGateway) -> None:
     await gateway.engine.open("app-1", ["plant/a", "plant/b"], False, False)
     put(gateway, 1, "plant/b")
     client = connect(gateway.broker, "app-1")
@@ -92,7 +92,7 @@ async def test_filters_that_are_not_resubscribed_are_dropped_after_a_timeout(gat
     await gateway.until(lambda: gateway.engine.cursors["app-1"].filters == ["plant/a"])
 
 
-async def test_client_that_moved_to_another_gateway_is_closed(gateway: EngineGateway) -> None:
+async def test_client_that_moved_to_another_gateway_is_disconnected(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     gateway.engine.cursors["app-1"].taken = True
     gateway.engine.came.set()
@@ -109,7 +109,7 @@ async def test_reading_resumes_after_an_error(gateway: EngineGateway) -> None:
     assert await come(gateway, client, 2) == [b"0", b"1"]
 
 
-async def test_client_that_moved_during_an_engine_outage_is_closed(gateway: EngineGateway) -> None:
+async def test_client_that_moved_gateway_during_an_engine_outage_is_disconnected(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     gateway.engine.fall()
     gateway.engine.cursors["app-1"].taken = True
@@ -118,7 +118,7 @@ async def test_client_that_moved_during_an_engine_outage_is_closed(gateway: Engi
     client.expect_closed(0x8E)
 
 
-async def test_reading_resumes_after_a_refused_consumer(
+async def test_reading_resumes_after_the_engine_refused_the_consumer(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = await reader(gateway, "plant/#")
@@ -159,7 +159,7 @@ async def test_failed_commit_is_retried_without_new_acknowledgements(
     await gateway.until(lambda: cursor.committed_n == 3)
 
 
-async def test_session_end_and_clean_start_reach_the_engine(gateway: EngineGateway) -> None:
+async def test_session_end_and_clean_start_are_passed_on_to_the_engine(gateway: EngineGateway) -> None:
     client = await reader(gateway, "plant/#")
     client.drop()
     gateway.broker.router.remove_session("app-1", gateway.broker.now)

@@ -176,7 +176,7 @@ async def test_message_with_a_reused_packet_id_is_appended_as_a_new_record(gatew
     assert gateway.engine.numbers == [4]
 
 
-async def test_crash_duplicates_are_bounded_on_a_slow_disk(
+async def test_possible_duplicates_after_a_crash_are_bounded_on_a_slow_disk(
     gateway: EngineGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(driver, "REPEATS_MAX", 20)

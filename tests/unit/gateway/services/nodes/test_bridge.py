@@ -200,7 +200,7 @@ def test_live_values_start_with_the_births_and_continue_with_data() -> None:
     assert (third["fresh"], third["said"]) == (False, [])
 
 
-def test_two_viewers_each_get_all_values() -> None:
+def test_two_live_value_viewers_each_get_all_values() -> None:
     plant = Bridged()
     plant.say("NBIRTH", nbirth(0))
     one = plant.bridge.values("g/e", 0, plant.broker.now)

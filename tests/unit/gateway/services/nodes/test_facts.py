@@ -21,7 +21,7 @@ def test_data_qos_is_the_lowest_qos_received() -> None:
     assert facts.qos == {"NBIRTH": [1, 0, 0], "DDATA": [0, 1, 0], "NDATA": [1, 0, 0]}
 
 
-def test_data_qos_restarts_with_the_first_data_message_after_a_mark() -> None:
+def test_data_qos_is_determined_anew_from_the_first_message_after_a_reset() -> None:
     facts = NodeFacts("plant/press")
     saw(facts, "NDATA", 0)
     facts.mark()

@@ -55,7 +55,7 @@ def test_online_state_is_published_retained_in_both_formats_at_startup() -> None
     assert all(one.retain and one.qos == 1 for one in got)
 
 
-def test_state_is_published_once() -> None:
+def test_unchanged_state_is_not_published_again() -> None:
     station = Station()
     station.tick()
     device = station.device()
@@ -133,7 +133,7 @@ def test_changing_the_host_id_sets_the_previous_id_offline() -> None:
     assert KEY not in station.broker.store.bridge
 
 
-def test_no_state_without_a_host_id() -> None:
+def test_no_state_is_published_without_a_host_id() -> None:
     b = broker()
     host = HostState(b.router.bridge, "")
     host.configure("", b.now)

@@ -43,7 +43,7 @@ def test_aliases_are_resolved_per_node_device_and_birth() -> None:
     assert said(names, NDATA, payload(metric("", 5, 7))) == [("renamed", 5)]
 
 
-def test_unknown_alias_is_kept() -> None:
+def test_metric_with_an_unknown_alias_is_returned_without_a_name() -> None:
     names = Names()
     assert said(names, NDATA, payload(metric("", 5, 7))) == [(None, 5)]
     said(names, NBIRTH, nbirth(0))

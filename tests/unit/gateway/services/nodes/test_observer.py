@@ -80,7 +80,7 @@ def test_will_on_another_topic_is_ignored_and_a_bd_seq_mismatch_is_counted() -> 
     assert (found["will_qos"], found["bdseq_match"], found["bdseq_differ"]) == (0, 0, 1)
 
 
-def test_client_ids_are_counted_once_each() -> None:
+def test_each_distinct_client_id_of_a_node_is_counted_once() -> None:
     plant = Watched()
     for turn, name in enumerate(("a", "b", "a", "b")):
         plant.come(turn, name=name).publish(TOPIC.format("NBIRTH"), nbirth(turn, 0, T + turn))
@@ -155,7 +155,7 @@ def test_birth_qos_is_used_as_the_data_qos_until_data_is_counted() -> None:
     assert [window["why"] for window in plant.tell()["loss_windows"]] == ["restart"]
 
 
-def test_data_of_qos_1_has_no_loss_window() -> None:
+def test_disconnect_of_a_node_with_qos_1_data_records_no_loss_window() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0), 1)
     plant.say("NDATA", data(1), 1)
@@ -166,7 +166,7 @@ def test_data_of_qos_1_has_no_loss_window() -> None:
     assert plant.tell()["loss_windows"] == []
 
 
-def test_clean_disconnect_has_no_loss_window() -> None:
+def test_clean_disconnect_records_no_loss_window() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1))
@@ -193,7 +193,7 @@ def test_replacing_a_half_open_connection_records_a_loss_window() -> None:
     ]
 
 
-def test_a_window_that_is_open_at_a_restart_is_closed_after_it() -> None:
+def test_loss_window_open_at_a_gateway_restart_is_closed_by_the_next_birth() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1))
@@ -267,7 +267,7 @@ def test_pending_sequence_gap_becomes_a_loss_window_after_a_gateway_crash() -> N
     assert plant.tell()["seq_gaps"] == 1
 
 
-def test_filled_or_recorded_gap_adds_no_window_after_a_kill() -> None:
+def test_filled_or_already_recorded_gap_adds_no_loss_window_after_a_crash() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.tell()
@@ -295,7 +295,7 @@ def test_requested_and_answered_rebirths_are_counted() -> None:
 @pytest.mark.parametrize(
     "row", [b"", b"[]", b"{}", b'{"facts":{},"counts":{},"connected":false}', b'{"facts":3,"counts":{}}', b"\xff"]
 )
-def test_invalid_row_is_reported(row: bytes) -> None:
+def test_invalid_stored_node_row_is_reported(row: bytes) -> None:
     observer = Observer()
     (line,) = observer.load([("node g/e", row), ("birth 1 x", b"")], 0)
     assert "g/e" in line

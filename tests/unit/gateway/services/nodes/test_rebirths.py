@@ -51,7 +51,7 @@ class Asked(Plant):
         return self.observer.report(self.node)
 
 
-def test_open_gap_is_recorded_and_triggers_one_rebirth() -> None:
+def test_unfilled_sequence_gap_is_recorded_and_triggers_one_rebirth() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     first = plant.broker.now
@@ -75,7 +75,7 @@ def test_open_gap_is_recorded_and_triggers_one_rebirth() -> None:
     assert (plant.facts()["rebirths_asked"], plant.facts()["rebirths_answered"]) == (1, 1)
 
 
-def test_gap_filled_in_time_is_ignored() -> None:
+def test_sequence_gap_that_is_filled_in_time_is_ignored() -> None:
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     plant.pass_on()

@@ -40,7 +40,7 @@ def test_host_state_takes_effect_without_the_retain_flag(rig, qos):
 
 
 @pytest.mark.parametrize("retain", [False, True])
-def test_state_from_a_client_without_a_state_will_is_ignored_and_reported(rig, retain):
+def test_state_message_from_a_client_with_no_state_will_is_ignored_and_reported(rig, retain):
     Peer(rig.broker, "other", "spBv1.0/#").publish(STATE, ONLINE, 1, retain=retain)
     rig.direct.look()
     assert (rig.direct.available, rig.direct.view()["ignored_state"]) == (False, NO_WILL)

@@ -10,7 +10,7 @@ ONLINE, OFFLINE = b'{"online":true,"timestamp":%d}', b'{"online":false,"timestam
     ("payload", "reason"),
     [(OFFLINE % 60, "40 ms older"), (ONLINE % 60, "40 ms older"), (b"gone", "neither JSON"), (b"", "empty")],
 )
-def test_ignored_state_makes_host_status_uncertain_until_a_valid_one_arrives(payload, reason):
+def test_ignored_state_message_makes_host_status_uncertain_until_a_valid_one(payload, reason):
     host = HostView("topic")
     assert not host.update(ONLINE % 100)
     assert not host.update(payload)

@@ -58,7 +58,7 @@ async def test_deselected_node_goes_offline_at_the_host(rig: Rig) -> None:
     await rig.until(lambda: not rig.cache.alive)
 
 
-async def test_re_enabled_replay_picks_up_the_births_that_it_missed(rig: Rig) -> None:
+async def test_re_enabled_replay_recovers_the_births_that_it_missed(rig: Rig) -> None:
     assert not rig.router.streams.retire("host", rig.broker.now)
     rig.source.layout["plc"] = {"b": 2, "a": 3}
     rig.source.births()
@@ -96,7 +96,7 @@ async def test_messages_that_cannot_be_resent_to_the_host_are_counted_and_logged
     assert rig.pump.view()["unrepeated"] == 4
 
 
-async def test_directly_connected_host_gets_the_data_after_an_aborted_session(rig: Rig) -> None:
+async def test_directly_connected_host_gets_the_data_after_a_replay_session_aborts(rig: Rig) -> None:
     rig.pump.configure(Options(True, 60_000))
     host = Mock(congested=False, unsent=0, max_packet=0, keep_alive_ms=0, **{"out.size": 0})
     port = Mock(**{"client.return_value": host, "take_requests.return_value": [], "store_fails.return_value": False})

@@ -47,7 +47,7 @@ def drained(pace: Pace, size: int, arriving: int = 0) -> int:
     return count
 
 
-def test_default_rate_is_added_to_the_live_traffic_and_limited_in_bytes() -> None:
+def test_default_replay_rate_is_on_top_of_live_traffic_and_limited_in_bytes() -> None:
     assert 9900 <= drained(Pace(0, 0, True), 100) <= 10_200
     assert 39_900 <= drained(Pace(0, 0, True), 100, 30) <= 40_200
     assert 100 <= drained(Pace(0, 0, True), 100_000) <= 110

@@ -172,7 +172,7 @@ async def test_alpn_is_offered(start: Start, ca: trustme.CA, tmp_path: Path) -> 
     held.close()
 
 
-def test_errors_are_one_line() -> None:
+def test_connection_errors_are_described_in_one_line() -> None:
     assert why(TimeoutError(), 10) == "no answer within 10 s"
     assert why(ConnectionResetError(104, "Connection reset by peer")) == "Connection reset by peer"
     assert why(ValueError("a\nb")) == "a b"

@@ -55,7 +55,7 @@ async def test_each_failure_is_reported_at_its_step() -> None:
     assert (await tried(remote))[-1] == f"TCP failed: 127.0.0.1 port {remote.port}: Connection refused"
 
 
-async def test_connection_test_uses_the_uplink_connect_and_checks_each_rule() -> None:
+async def test_connection_test_sends_the_real_uplink_connect_and_checks_each_rule() -> None:
     rules = [{"direction": "in", "filter": f"command/{number}"} for number in range(9)]
     async with FakeRemote() as remote:
         remote.denies = {"command/8"}

@@ -49,7 +49,7 @@ def test_reconnects_do_not_reset_the_stall_time() -> None:
 
 
 @pytest.mark.parametrize(("named", "count"), [(True, 3), (False, 10)])
-def test_repeated_takeovers_name_the_client_id_and_slow_the_reconnects(named: bool, count: int) -> None:
+def test_repeated_takeovers_warn_about_the_client_id_and_slow_the_reconnects(named: bool, count: int) -> None:
     takeovers = Takeovers()
     for at in range(count):
         assert not takeovers.warning("gw", at)
@@ -70,7 +70,7 @@ def test_disconnects_on_an_unstable_link_raise_no_takeover_alarm() -> None:
 
 
 @pytest.mark.parametrize("orderly", [0, 2, 3])
-def test_tcp_resets_alone_give_a_warning_but_no_alarm(orderly: int) -> None:
+def test_tcp_resets_alone_give_a_takeover_warning_but_no_alarm(orderly: int) -> None:
     takeovers = Takeovers()
     for at in range(30):
         takeovers.note(False, at, reset=at >= orderly)

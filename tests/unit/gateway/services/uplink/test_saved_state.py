@@ -25,7 +25,7 @@ def test_two_gateways_get_different_ids(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", [b"", b"{", b"[]", b'{"id": "", "paused": []}', b'{"id": "a", "paused": 1}', b"\xff"])
-async def test_damaged_file_is_set_aside_and_reported(tmp_path: Path, text: bytes) -> None:
+async def test_damaged_state_file_is_set_aside_and_reported(tmp_path: Path, text: bytes) -> None:
     (tmp_path / FILE).write_bytes(text)
     found = SavedState(tmp_path)
     assert "set aside" in found.note
@@ -65,7 +65,7 @@ async def test_remote_subscriptions_are_stored(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("asked", ["1", "[]", '{"up a": 1}', '{"up a": [1, "x"]}'])
-def test_invalid_filter_list_is_ignored(tmp_path: Path, asked: str) -> None:
+def test_invalid_saved_filter_list_is_ignored(tmp_path: Path, asked: str) -> None:
     (tmp_path / FILE).write_text(f'{{"id": "a", "paused": ["p"], "asked": {asked}}}')
     found = SavedState(tmp_path)
     assert (found.gateway_id, found.paused) == ("a", {"p"})

@@ -73,7 +73,7 @@ def test_other_addresses_are_tried_quickly_and_backoff_grows_per_round() -> None
     assert seen == [0, 100, 1, 100, 2, 100, 0, 100, 1, 100, 2, 200, 0, 100]
 
 
-def test_backoff_is_long_only_if_all_addresses_refuse() -> None:
+def test_backoff_is_long_only_if_all_addresses_refuse_the_connection() -> None:
     made = begun(2)
     now = down(made, 0, refused=True)
     assert made.address == 1
@@ -86,7 +86,7 @@ def test_backoff_is_long_only_if_all_addresses_refuse() -> None:
     assert made.state == WAITING
 
 
-def test_short_connection_counts_as_a_failure_and_a_stable_one_reconnects_at_once() -> None:
+def test_short_connection_counts_as_a_failure_and_a_stable_one_resets_backoff() -> None:
     made = begun()
     now, pauses = 0, []
     for lasts in (1000, 1000, 1000, STEADY_MS, 1000):
@@ -105,7 +105,7 @@ def test_untried_ip_address_is_tried_before_the_refusal_backoff_applies() -> Non
     assert (made.state, made.due) == (WAITING, 100)
 
 
-def test_stall_tries_other_addresses_at_once_and_then_at_the_hold_off_interval() -> None:
+def test_stalled_uplink_tries_other_addresses_at_once_and_then_periodically() -> None:
     made = begun(3)
     up(made, 0)
     assert attempts(made, 130, stalled=True) == [(0, 1), (1, 2), (61, 1), (121, 2)]
@@ -114,7 +114,7 @@ def test_stall_tries_other_addresses_at_once_and_then_at_the_hold_off_interval()
 
 
 @pytest.mark.parametrize(("spare", "expected"), [(0, []), (1, [(0, 0), (60, 0)])])
-def test_a_stall_of_the_only_address_tries_its_other_ip_addresses(spare: int, expected: list) -> None:
+def test_stalled_uplink_with_one_host_name_tries_its_other_ip_addresses(spare: int, expected: list) -> None:
     made = begun()
     up(made, 0)
     assert attempts(made, 100, stalled=True, spare=spare) == expected
@@ -134,14 +134,14 @@ def test_primary_address_is_retried_at_growing_intervals() -> None:
     assert attempts(made, 61) == [(60, 0)], "it has been good for long: the hold-off begins anew"
 
 
-def test_other_address_is_contacted_only_if_a_subscribed_session_remains_there() -> None:
+def test_unused_address_is_contacted_only_if_it_still_has_a_subscribed_session() -> None:
     made = begun(3)
     up(made, 0)
     assert attempts(made, 100) == []
     assert attempts(made, 100, unvisited=2) == [(60, 2)]
 
 
-def test_no_attempts_while_paused() -> None:
+def test_paused_uplink_makes_no_connection_attempts() -> None:
     made = begun()
     made.pause(5)
     assert (made.state, made.due, made.linked) == (PAUSED, FAR, False)

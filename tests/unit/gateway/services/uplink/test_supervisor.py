@@ -102,7 +102,7 @@ async def gateway() -> AsyncIterator[Gateway]:
             await made.site.save_soon()  # no write may outlast the folder
 
 
-async def test_connects_and_verifies_forwarding() -> None:
+async def test_uplink_connects_and_verifies_forwarding() -> None:
     async with FakeRemote() as remote, gateway() as here:
         here.begin([f"mqtt://127.0.0.1:{remote.port}"])
         await here.is_in(state_machine.FORWARDING)
@@ -124,7 +124,7 @@ async def test_reconnects_after_a_broken_link() -> None:
         await here.is_in(state_machine.FORWARDING)
 
 
-async def test_connects_once_the_remote_is_up() -> None:
+async def test_uplink_connects_once_the_remote_broker_is_up() -> None:
     port = free_port()
     async with gateway() as here:
         here.begin([f"mqtt://127.0.0.1:{port}"])
@@ -156,7 +156,7 @@ async def test_refused_connect_is_logged_with_its_reason_and_backed_off() -> Non
         assert remote.dials == 1
 
 
-async def test_fails_over_when_the_remote_does_not_forward() -> None:
+async def test_uplink_fails_over_when_the_remote_broker_does_not_forward() -> None:
     async with FakeRemote() as first, FakeRemote() as second, gateway() as here:
         first.forwards = False
         addresses = [f"mqtt://127.0.0.1:{one.port}" for one in (first, second)]
@@ -169,7 +169,7 @@ async def test_fails_over_when_the_remote_does_not_forward() -> None:
         )
 
 
-async def test_a_stall_of_the_only_address_ends_when_it_forwards_again() -> None:
+async def test_stall_ends_when_the_only_remote_broker_forwards_again() -> None:
     async with FakeRemote() as remote, gateway() as here:
         here.begin([f"mqtt://127.0.0.1:{remote.port}"], heartbeat="200ms")
         await here.is_in(state_machine.FORWARDING)

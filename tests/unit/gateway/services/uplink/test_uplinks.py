@@ -124,7 +124,7 @@ async def test_removed_rules_are_unsubscribed_after_a_restart(tmp_path: Path) ->
         await here.stop()
 
 
-async def test_no_unsubscribe_for_a_new_remote_session(tmp_path: Path) -> None:
+async def test_no_unsubscribe_is_sent_to_a_new_remote_session(tmp_path: Path) -> None:
     async with FakeRemote() as remote:
         for filter in ("a/#", "b/#"):
             here = Site(tmp_path)

@@ -6,7 +6,7 @@ from gateway.core.base.limits import ClientRule
 from gateway.settings.table import Sources, load
 
 
-def test_file_values_reach_the_core(tmp_path: Path) -> None:
+def test_application_log_settings_from_the_file_reach_the_core(tmp_path: Path) -> None:
     path = tmp_path / "forebay.toml"
     path.write_text(
         "[application_log]\nmax_bytes = \"10MiB\"\nmax_age = \"7d\"\ndrain_rate = 500\nstart = \"earliest\"\n"

@@ -51,5 +51,5 @@ def test_unknown_board_gives_a_one_line_error() -> None:
         load(Sources(), {"FOREBAY_BOARD": "cray"})
 
 
-def test_tables_are_flattened() -> None:
+def test_nested_tables_are_flattened_to_dotted_keys() -> None:
     assert dict(flat({"a": 1, "b": {"c": 2, "d": {"e": 3}}})) == {"a": 1, "b.c": 2, "b.d.e": 3}

@@ -3,7 +3,7 @@
 from gateway.settings.table import Sources, load
 
 
-def test_the_bridge_is_on_unless_it_is_switched_off() -> None:
+def test_the_sparkplug_bridge_is_enabled_by_default_and_can_be_disabled() -> None:
     assert load(Sources(), {}).limits().bridge
     assert not load(Sources(sets=("bridge.enabled=false",)), {}).limits().bridge
 

@@ -7,7 +7,7 @@ import pytest
 from gateway.settings.table import SettingsError, Sources, load
 
 
-def test_no_listener_unless_one_is_set() -> None:
+def test_there_is_no_http_listener_by_default() -> None:
     settings = load(Sources(), {})
     assert settings.http_listen == settings.http_listen_tls == []
     assert load(Sources(sets=("http.listen=127.0.0.1:8080,[::1]:8080",)), {}).http_listen == [

@@ -45,7 +45,7 @@ EMQX = {
 }
 
 
-def test_setting_names_variables_and_defaults_match_tbmq() -> None:
+def test_setting_names_environment_variables_and_defaults_match_tbmq() -> None:
     inherited = {field.name for field in dataclasses.fields(SecuritySettings)}
     of_class = [field for field in dataclasses.fields(OutboundSettings) if field.name not in inherited]
     fields = {field.metadata["entry"].name for field in of_class}

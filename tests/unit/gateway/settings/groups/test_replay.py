@@ -36,7 +36,7 @@ def test_sparkplug_uplink_needs_no_rules_and_survives_a_toml_round_trip(tmp_path
         ('primary_host.id = "h"\nbridge.host_id = "h"', "bridge.host_id"),
     ],
 )
-def test_errors_name_their_cause(tmp_path: Path, text: str, error: str) -> None:
+def test_errors_in_sparkplug_uplink_settings_name_their_cause(tmp_path: Path, text: str, error: str) -> None:
     with pytest.raises(SettingsError, match=re.escape(error)):
         loaded(tmp_path, text)
 

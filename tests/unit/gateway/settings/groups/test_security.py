@@ -71,9 +71,9 @@ def test_certificate_listeners_need_a_client_ca(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("sets", [("listeners.ws=h:1",), ("listeners.unix=/tmp/m.sock",)])
-def test_one_listener_of_any_kind_is_enough(sets: tuple[str, ...]) -> None:
+def test_one_listener_of_any_kind_is_a_valid_configuration(sets: tuple[str, ...]) -> None:
     assert load(Sources(sets=("listen=", *sets)), {}).listen == []
 
 
-def test_documented_permissions_match_the_tested_table() -> None:
+def test_documented_role_permissions_match_the_tested_table() -> None:
     assert markdown() in (REPO / "docs/reference/security.md").read_text()

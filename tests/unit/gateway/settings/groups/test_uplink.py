@@ -37,7 +37,7 @@ def test_omitted_uplink_keys_get_their_defaults() -> None:
     assert given(ROW | {"session_expiry": "never"})[0].session_expiry_s == NEVER
 
 
-def test_every_key_is_a_field_and_has_help() -> None:
+def test_every_uplink_key_has_a_matching_field_and_a_help_text() -> None:
     row = given(ROW)[0]
     for field in FIELDS.values():
         assert hasattr(row, field.name)

@@ -16,7 +16,7 @@ from gateway.store.db.migrations import KEY_MIN_READER, SCHEMA
 from tests.unit.gateway.store.backups import quiet, taken, with_manifest, with_meta
 
 
-def test_a_backup_is_private_and_holds_database_and_files(data: Path, tmp_path: Path) -> None:
+def test_backup_is_readable_only_by_its_owner_and_holds_the_database_and_files(data: Path, tmp_path: Path) -> None:
     target = tmp_path / "backup"
     manifest = taken(data, target)
     assert check(target) == manifest
@@ -99,7 +99,7 @@ def test_backup_refuses_to_overwrite_a_file_that_is_not_a_backup(data: Path, tmp
     assert seen() == before
 
 
-def test_overwrites_a_truncated_backup_of_another_version(data: Path, tmp_path: Path) -> None:
+def test_backup_overwrites_a_truncated_backup_of_another_version(data: Path, tmp_path: Path) -> None:
     target = tmp_path / "backup"
     taken(data, target)
     with_manifest(target, lambda text: text.replace('"format": 2', '"format": 1'))
@@ -146,13 +146,13 @@ def test_archive_member_with_an_impossible_size_is_rejected(data: Path, tmp_path
 
 
 @pytest.mark.parametrize("content", [b"", b"hello", b"SQLite format 3\0" + bytes(4080)])
-def test_other_file_is_not_a_backup(tmp_path: Path, content: bytes) -> None:
+def test_check_rejects_a_file_that_is_not_a_backup(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "other").write_bytes(content)
     with pytest.raises(BackupError, match="other: not a backup"):
         check(tmp_path / "other")
 
 
-def test_other_tar_is_not_a_backup(tmp_path: Path) -> None:
+def test_check_rejects_a_tar_archive_without_a_manifest(tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "other", "w") as tar:
         tar.add(__file__, "x.py")
     with pytest.raises(BackupError, match="not a backup: it does not begin with a manifest"):
@@ -167,7 +167,7 @@ def test_backup_refuses_a_database_from_a_newer_version(data: Path, tmp_path: Pa
     assert sorted(path.name for path in tmp_path.iterdir()) == ["data", "good"]
 
 
-def test_no_backup_without_a_database(tmp_path: Path) -> None:
+def test_backup_fails_if_there_is_no_database(tmp_path: Path) -> None:
     with pytest.raises(BackupError, match="no database to back up"):
         take(tmp_path, {}, tmp_path / "backup", "", "", quiet)
 

@@ -17,7 +17,7 @@ def found(broker: Broker, name: str) -> list[tuple[bytes, int]]:
     return [(one.message.payload, one.qos) for one in waiting(broker.data_dir / DATABASE, name)]
 
 
-def test_reads_a_session_a_group_and_priority_queues(tmp_path: Path) -> None:
+def test_reader_lists_session_shared_group_and_priority_queues(tmp_path: Path) -> None:
     with Broker(tmp_path / "data", {"mqtt.mqueue_priorities": "a/alarm=200"}) as broker:
         for name, filter in (("all", "#"), ("one", "b"), ("member", "$share/g/b")):
             with Wire.connect(broker.port, name, clean=False) as wire:

@@ -118,7 +118,7 @@ def test_backup_that_needs_a_newer_version_is_not_restored(
     assert not (tmp_path / "new").exists()
 
 
-def test_a_newer_schema_that_this_version_can_read_is_restored(data: Path, tmp_path: Path) -> None:
+def test_backup_with_a_newer_but_compatible_schema_is_restored(data: Path, tmp_path: Path) -> None:
     with_meta(data / DATABASE, KEY_SCHEMA, SCHEMA + 1)
     assert taken(data, tmp_path / "backup").schema == SCHEMA + 1
     restore(tmp_path / "backup", tmp_path / "new", "old", True)

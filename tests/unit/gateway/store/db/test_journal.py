@@ -77,7 +77,7 @@ def random_batch(number: int, chance: random.Random, model: DictStore) -> Batch:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_every_way_to_read_the_store_agrees_with_its_commits(store: Opened, path: Path, seed: int) -> None:
+def test_every_way_to_read_the_store_returns_the_committed_data(store: Opened, path: Path, seed: int) -> None:
     chance, model, first = random.Random(seed), DictStore(), Batch(0)
     first.sessions = [(1, "collector", 0, 60, 0)]
     model.apply(first)
@@ -229,7 +229,7 @@ def test_commit_falls_back_to_sqlite_if_the_journal_write_fails(
         assert after.read(1, 2, 3) == ROWS[:3] and not after.snapshot.damage
 
 
-def test_records_stay_while_a_reader_blocks_the_checkpoint(store: Opened, path: Path) -> None:
+def test_journal_records_are_kept_while_a_reader_blocks_the_checkpoint(store: Opened, path: Path) -> None:
     with closing(sqlite3.connect(path, isolation_level=None)) as reader:
         reader.execute("BEGIN")
         reader.execute("SELECT * FROM meta").fetchall()

@@ -20,7 +20,7 @@ sys.stdin.read()
 """
 
 
-def test_lock_error_names_the_holder_and_its_exit_frees_the_lock(tmp_path: Path) -> None:
+def test_lock_error_names_the_holding_process_and_its_exit_frees_the_lock(tmp_path: Path) -> None:
     path = tmp_path / "forebay.lock"
     with subprocess.Popen(
         [sys.executable, "-c", HOLD, str(path)],
@@ -38,7 +38,7 @@ def test_lock_error_names_the_holder_and_its_exit_frees_the_lock(tmp_path: Path)
     lock.release()
 
 
-def test_shorter_pid_overwrites_a_longer_one(tmp_path: Path) -> None:
+def test_shorter_pid_fully_overwrites_a_longer_one_in_the_lock_file(tmp_path: Path) -> None:
     path = tmp_path / "forebay.lock"
     path.write_text("9" * 30)
     DirectoryLock(path).release()

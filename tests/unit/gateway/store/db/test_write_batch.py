@@ -42,7 +42,7 @@ def batch_of(rows: int) -> Batch:
     return batch
 
 
-def test_the_statements_of_a_commit_do_not_grow_with_its_rows(connection: sqlite3.Connection) -> None:
+def test_number_of_statements_in_a_commit_does_not_grow_with_its_rows(connection: sqlite3.Connection) -> None:
     counts = []
     for rows in (1, 10, 500):
         traced: list[str] = []
@@ -57,7 +57,7 @@ def test_the_statements_of_a_commit_do_not_grow_with_its_rows(connection: sqlite
     assert connection.execute("SELECT count(*), sum(length(state)) FROM cursor").fetchone() == (500, 500 * 501 // 2)
 
 
-def test_every_change_of_a_table_is_looked_up_by_its_key(connection: sqlite3.Connection) -> None:
+def test_deletes_look_rows_up_by_key_without_a_table_scan(connection: sqlite3.Connection) -> None:
     for table, key in (("segment", "id"), ("session", "sid"), ("subscription", "sid"), ("counter", "sid")):
         plan = connection.execute(
             f"EXPLAIN QUERY PLAN DELETE FROM {table} WHERE {key} IN (SELECT value FROM json_each(?))", ("[1]",)

@@ -112,7 +112,7 @@ def pages_of(path: Path, table: str, pagetype: str) -> list[int]:
 
 
 @pytest.mark.parametrize("content", [bytes(400_000), b"This is a text file.\n" * 900, b"x", os.urandom(70_000)])
-def test_non_database_file_is_set_aside_untouched(opened: Open, path: Path, content: bytes) -> None:
+def test_file_that_is_not_a_database_is_set_aside_unchanged(opened: Open, path: Path, content: bytes) -> None:
     path.parent.mkdir()
     path.write_bytes(content)
     one = opened()
@@ -126,13 +126,13 @@ def test_non_database_file_is_set_aside_untouched(opened: Open, path: Path, cont
     assert opened().snapshot.damage == []
 
 
-def test_an_empty_file_is_a_new_database(opened: Open, path: Path) -> None:
+def test_an_empty_file_is_treated_as_a_new_database(opened: Open, path: Path) -> None:
     path.parent.mkdir()
     path.touch()
     assert opened().snapshot.damage == []
 
 
-def test_a_database_of_something_else_is_set_aside(opened: Open, path: Path) -> None:
+def test_a_database_of_another_application_is_set_aside(opened: Open, path: Path) -> None:
     path.parent.mkdir()
     connection = sqlite3.connect(path)
     connection.execute("CREATE TABLE photo (id INTEGER PRIMARY KEY)")
@@ -207,7 +207,9 @@ def test_damaged_root_page_loses_no_rows_if_the_leaves_are_intact(opened: Open, 
 
 
 @pytest.mark.parametrize("table", ["subscription", "retained", "will", "counter"])
-def test_damaged_root_of_a_without_rowid_table_loses_only_its_own_rows(opened: Open, path: Path, table: str) -> None:
+def test_damaged_root_of_a_without_rowid_table_loses_only_the_rows_in_that_page(
+    opened: Open, path: Path, table: str
+) -> None:
     before = filled(opened)
     leaves = len(pages_of(path, table, "leaf"))
     overwrite(path, pages_of(path, table, "interior")[0], bytes(PAGE))
@@ -301,7 +303,7 @@ def test_write_ahead_log_of_an_emptied_database_is_set_aside(opened: Open, path:
     assert (path.parent / asides(path)[0]).read_bytes() == wal
 
 
-def test_a_torn_log_keeps_the_commits_before_the_tear(opened: Open, path: Path) -> None:
+def test_torn_write_ahead_log_keeps_the_commits_before_the_torn_write(opened: Open, path: Path) -> None:
     one = opened()
     sizes = []
     for number in range(1, 11):
@@ -348,7 +350,7 @@ def test_damaged_files_set_aside_within_a_second_get_unique_names(opened: Open, 
 
 
 @pytest.mark.parametrize("page", [1, "segment"])
-def test_a_salvage_needs_room_for_only_one_copy(
+def test_a_salvage_needs_room_for_only_one_copy_of_the_database(
     opened: Open, path: Path, monkeypatch: pytest.MonkeyPatch, page: int | str
 ) -> None:
     before = filled(opened)
@@ -361,7 +363,7 @@ def test_a_salvage_needs_room_for_only_one_copy(
     assert not beside(path, ".undo").exists()
 
 
-def test_a_salvage_that_is_killed_while_it_changes_the_file_is_undone(opened: Open, path: Path) -> None:
+def test_in_place_changes_of_a_killed_salvage_are_undone(opened: Open, path: Path) -> None:
     before = filled(opened)
     beside(path, ".undo").write_bytes(path.read_bytes()[: 32 * PAGE])
     overwrite(path, pages_of(path, "segment", "interior")[0], bytes(PAGE))

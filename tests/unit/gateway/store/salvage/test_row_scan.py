@@ -7,13 +7,13 @@ from gateway.store.db.migrations import SCHEMA, migrate
 from gateway.store.salvage.row_scan import TABLES, RowCopier, _checked, _compare, _leaps
 
 
-def test_integer_skips_double_in_size() -> None:
+def test_skips_over_integer_keys_double_in_size() -> None:
     assert list(_leaps(10, "i"))[:5] == [11, 12, 14, 18, 26]
     assert list(_leaps(None, "i"))[:3] == [1, 2, 4]
     assert all(isinstance(leap, int) and 2**62 < leap < 2**63 for leap in _leaps(2**62, "i"))
 
 
-def test_text_skips_drop_one_more_character_each_time() -> None:
+def test_skips_over_text_keys_drop_one_more_character_each_time() -> None:
     leaps = list(_leaps(b"ab\xff", "t"))
     assert leaps[:3] == [b"ac", b"b", b"b"]
     assert leaps[-1] == b"\xff"
@@ -45,7 +45,7 @@ def test_keys_are_compared_by_their_common_prefix() -> None:
     assert _compare((b"1",), (1,)) is None
 
 
-def test_new_database_keeps_its_schema_versions() -> None:
+def test_salvaged_database_keeps_its_own_schema_version() -> None:
     source, target = (sqlite3.connect(":memory:", isolation_level=None) for _ in range(2))
     for connection in (source, target):
         migrate(connection, Path("x"))

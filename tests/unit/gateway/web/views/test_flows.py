@@ -48,7 +48,7 @@ def test_finding_names_the_setting_to_change_and_the_machine() -> None:
     )
 
 
-def test_a_flow_says_whether_it_is_buffered() -> None:
+def test_flow_row_shows_whether_the_flow_is_buffered() -> None:
     (flow,) = flows(report())["flows"]
     assert (flow["buffered"], flow["level"]) == ("not buffered", "bad")
     assert flow["topics"] == "a and 4 more"

@@ -4,7 +4,7 @@ from gateway.web.views.history import POINTS, SERIES_MAX, STEP_S_MAX, History, S
 from tests.unit.gateway.web.reports import report, session
 
 
-def test_one_point_per_second_until_full() -> None:
+def test_series_stores_one_point_per_second_until_it_is_full() -> None:
     series = Series()
     for second in range(POINTS):
         series.add(second, 100.0 + second)
@@ -12,7 +12,7 @@ def test_one_point_per_second_until_full() -> None:
     assert series.step_s == 1.0
 
 
-def test_a_full_series_covers_twice_the_time_and_keeps_the_peaks() -> None:
+def test_full_series_doubles_its_time_step_and_keeps_the_peaks() -> None:
     series = Series()
     for second in range(POINTS + 10):
         series.add(1000.0 if second == 101 else 1.0, float(second))
@@ -31,7 +31,7 @@ def test_points_older_than_an_hour_are_dropped() -> None:
     assert series.points[0] > 3600
 
 
-def test_step_keeps_its_maximum_and_gaps_repeat_the_last_value() -> None:
+def test_each_time_step_keeps_its_maximum_and_gaps_repeat_the_last_value() -> None:
     series = Series()
     series.add(3.0, 0.0)
     series.add(9.0, 0.4)

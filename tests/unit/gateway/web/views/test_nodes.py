@@ -19,7 +19,7 @@ def row(name: str = "presses/p7", **more: Any) -> dict[str, Any]:
     return found | more
 
 
-def test_the_tree_has_groups_nodes_and_devices() -> None:
+def test_node_tree_lists_groups_nodes_and_devices() -> None:
     found = nodes.tree([row("a/1"), row("a/2", connected=False), row("b/1", born=False)], {}, "")
     assert [(group["group"], [node["edge"] for node in group["nodes"]]) for group in found["groups"]] == [
         ("a", ["1", "2"]),

@@ -2,7 +2,7 @@ from gateway.web.views.replays import card, problem
 from tests.support.sparkplug.replay_rig import status_row
 
 
-def test_a_card_shows_the_state_and_the_backlog() -> None:
+def test_replay_card_shows_the_state_and_the_backlog() -> None:
     shown = card(status_row(state="waiting_for_host", backlog=1200))
     assert (shown["name"], shown["state"], shown["level"]) == ("wan (Sparkplug)", "waiting for host", "warn")
     assert dict(shown["facts"])["nodes"] == "2 live of 2 online"

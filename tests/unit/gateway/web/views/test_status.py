@@ -38,7 +38,7 @@ def test_unreachable_broker_is_shown_as_an_error() -> None:
         ({"used_bytes": 850_000}, "warn", "Disk quota 85 % used"),
     ],
 )
-def test_state_shows_the_worst_condition(store: dict[str, Any], level: str, text: str) -> None:
+def test_overall_state_shows_the_worst_condition(store: dict[str, Any], level: str, text: str) -> None:
     assert status.state(with_store(**store), "") == {"level": level, "text": text}
 
 
@@ -132,7 +132,7 @@ def test_session_row_shows_the_estimated_drain_time() -> None:
     assert status.session_row(session(drained_s=None), EMPTY)["eta"] == ""
 
 
-def test_group_row_has_the_group_fields() -> None:
+def test_shared_group_row_shows_its_state_and_members() -> None:
     row = session("$share/g/t", kind="group", peer=None, version="", expiry_s=0)
     for key in ("path", "drain_rate", "drained_s", "eta_s", "matched", "acknowledged", "will_pending", "priorities"):
         del row[key]
@@ -152,7 +152,7 @@ def test_uplinks_show_their_backlog() -> None:
     assert (found["level"], found["error"], dict(found["facts"])["backlog"]) == ("good", "", "empty in 9.0 s")
 
 
-def test_the_newest_line_of_the_log_is_the_first() -> None:
+def test_log_view_lists_the_newest_line_first() -> None:
     found = status.log([[number, 0, "info", str(number)] for number in range(1, 300)])
     assert len(found["lines"]) == status.LOG_ROWS
     assert found["lines"][0]["text"] == "299"

@@ -20,7 +20,7 @@ def shown(values: NodeValues) -> dict[str, str]:
     return {f"{row['device']}/{metric['name']}": metric["value"] for row in values.rows() for metric in row["metrics"]}
 
 
-def test_a_birth_gives_names_and_data_gives_values() -> None:
+def test_metric_names_come_from_the_birth_and_values_from_data_messages() -> None:
     values = NodeValues("g/e")
     values.take(answer(1, said("NBIRTH", BIRTH), fresh=True))
     assert shown(values) == {"/Oil": "60", "/Strokes": "5", "/bdSeq": "0"}
@@ -42,7 +42,7 @@ def test_device_metrics_are_listed_after_node_metrics() -> None:
     assert [row["device"] for row in values.rows()] == ["", "tank"]
 
 
-def test_fresh_response_resets_the_values() -> None:
+def test_response_marked_as_fresh_replaces_all_earlier_values() -> None:
     values = NodeValues("g/e")
     values.take(answer(1, said("NBIRTH", BIRTH), fresh=True))
     values.take(answer(5, said("NBIRTH", spb.nbirth(1, 0)), fresh=True))

@@ -14,7 +14,7 @@ def test_refusals_are_counted_by_session_and_reason() -> None:
     assert links.refused == {"$uplink/one": {0x87: 2, 0x97: 1}, "$uplink/other": {0x99: 1}}
 
 
-def test_returned_heartbeat_creates_an_event() -> None:
+def test_heartbeat_echoed_by_the_remote_broker_creates_an_event() -> None:
     links = Uplinks()
     links.heartbeat_returned(Login("one", "there:1883", "id"), b"7")
     (event,) = links.events

@@ -34,7 +34,7 @@ def test_tls_context_is_built_from_the_ca_and_certificate_files(tmp_path: Path) 
 
 @pytest.mark.parametrize("key", ["password", "creds", "ca", "cert"])
 @pytest.mark.parametrize("content", [None, b"\xfc\xfe", b"nonsense"])
-def test_unusable_credentials_give_one_line(tmp_path: Path, key: str, content: bytes | None) -> None:
+def test_unusable_credential_file_gives_a_one_line_error(tmp_path: Path, key: str, content: bytes | None) -> None:
     path = tmp_path / "file"
     if content is not None:
         path.write_bytes(content)

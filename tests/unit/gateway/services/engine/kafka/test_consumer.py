@@ -20,7 +20,7 @@ def test_offset_advances_only_over_consecutive_acknowledgements() -> None:
     assert (given_.end, len(given_)) == (17, 0)
 
 
-def test_positions_of_another_cursor_acknowledge_nothing() -> None:
+def test_acknowledgements_for_positions_of_another_cursor_are_ignored() -> None:
     given_ = Uncommitted(100)
     assert given_.add(5) == 100
     for position in (0, 1, 99, 101):

@@ -36,7 +36,7 @@ def test_offsets_are_committed_manually_and_reset_to_earliest() -> None:
 
 
 @pytest.mark.parametrize("packet", [1, 1_048_576, 20_000_000])
-def test_size_limits_fit_every_publish(packet: int) -> None:
+def test_kafka_size_limits_fit_the_largest_mqtt_publish(packet: int) -> None:
     options = KafkaOptions(servers=["k:9092"], packet_bytes=packet)
     assert options.record_bytes >= max(packet + 65_536, 1_048_588)
     assert options.writing()["max_request_size"] >= options.record_bytes

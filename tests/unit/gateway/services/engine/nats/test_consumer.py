@@ -85,7 +85,7 @@ async def test_declared_consumer_gets_messages_appended_before_it_is_opened(
     assert [n for _, n in await got(await there.open("a", ["plant/#"], False, False), 3)] == [1, 2, 3]
 
 
-async def test_reset_and_deleted_consumers_have_no_backlog(engines: tuple[NatsEngine, NatsEngine]) -> None:
+async def test_resetting_or_deleting_a_consumer_discards_its_backlog(engines: tuple[NatsEngine, NatsEngine]) -> None:
     here, there = engines
     await here.declare("a", ["#"], False)
     await put(here, 1, 3)
@@ -114,7 +114,7 @@ async def test_consumer_keeps_its_previous_filters_until_they_are_narrowed(
     assert [n for _, n in await got(cursor, 1)] == [3]
 
 
-async def test_reconnect_rereads_nothing_and_resends_acknowledgements(
+async def test_reconnect_resends_acknowledgements_and_rereads_no_messages(
     engines: tuple[NatsEngine, NatsEngine],
 ) -> None:
     here, there = engines

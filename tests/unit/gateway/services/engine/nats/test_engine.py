@@ -92,7 +92,7 @@ async def test_concurrent_appends_from_two_gateways_keep_their_own_order(server:
         assert [int(r.payload) for r in found if r.topic == name] == list(range(600))
 
 
-async def test_full_stream_refuses_and_reports_what_it_stored(server: NatsServer) -> None:
+async def test_full_stream_refuses_records_and_reports_how_many_were_stored(server: NatsServer) -> None:
     with server:
         async with connected(server, max_bytes=20_000) as engine:
             kept: list[int] = []
@@ -147,7 +147,7 @@ async def test_incompatible_stream_is_refused(server: NatsServer) -> None:
             await NatsEngine(options(server, stream="OTHER"), lambda: None).connect()
 
 
-async def test_more_replicas_than_there_are_servers_are_refused(server: NatsServer) -> None:
+async def test_replica_count_above_the_number_of_servers_is_refused(server: NatsServer) -> None:
     with server, pytest.raises((EngineRefused, EngineDown), match="stream LOG"):
         await NatsEngine(options(server, replicas=3), lambda: None).connect()
 

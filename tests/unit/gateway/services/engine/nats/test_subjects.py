@@ -58,7 +58,7 @@ def test_different_topics_map_to_different_subjects(first: str, second: str) -> 
     assert (subject("LOG", first) == subject("LOG", second)) == (first == second)
 
 
-def test_ordinary_topics_stay_readable() -> None:
+def test_ordinary_topics_stay_readable_as_nats_subjects() -> None:
     assert subject("LOG", "plant/line 1/temp.in") == "LOG.plant.line%20;1.temp%2E;in"
     assert subject("LOG", "/a//b/") == "LOG.%.a.%.b.%"
     assert subject("LOG", "$SYS/x") == "LOG.%24;SYS.x"
@@ -87,7 +87,7 @@ def test_subjects_of_one_consumer_never_overlap(filters: list[str]) -> None:
     assert not any(collide(one, other) for at, one in enumerate(made) for other in made[at + 1 :])
 
 
-def test_disjoint_filters_are_not_widened() -> None:
+def test_disjoint_filters_are_not_merged_into_wider_subjects() -> None:
     assert cover("LOG", ["a/b", "c/+"]) == ["LOG.%long.>", "LOG.a.b", "LOG.c.*"]
     assert cover("LOG", ["a/#", "a/b"]) == ["LOG.%long.>", "LOG.a", "LOG.a.>"]
     assert cover("LOG", ["#"]) == ["LOG.>"]
