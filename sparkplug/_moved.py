@@ -38,7 +38,9 @@ MOVED: Final[dict[str, tuple[str, dict[str, str]]]] = {
 
 @final
 class _Importer:
-    """Resolves a released path to the moved module itself, so that both paths share their classes and state."""
+    """Resolves an import path of an earlier release to the moved module itself, so that both paths share their classes
+    and state.
+    """
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         package, _, module = name.partition(".")

@@ -23,7 +23,7 @@ class Publish:
 @final
 @dataclass(frozen=True, slots=True)
 class Connect:
-    """Connect with a clean session (5.0: session expiry 0) and this will, to the server of that number."""
+    """Connect to the server with the given index, using a clean session (5.0: session expiry 0) and this will."""
 
     will: Publish
     server: int = 0
@@ -50,7 +50,7 @@ class Disconnect:
 @final
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A host wants a metric of the node (``device`` None) or of a device to have this value."""
+    """A host's request to set a metric of the node (``device`` None) or of a device to this value."""
 
     device: str | None
     name: str
@@ -80,9 +80,9 @@ class Offline:
 @final
 @dataclass(frozen=True, slots=True)
 class Data:
-    """Named values of a node (``device`` None) or a device, including those of births.
+    """Named values of a node (``device`` None) or a device, including the values in births.
 
-    ``late``: they precede the current birth, so they are history whatever their flags.
+    ``late`` means that the values predate the current birth, so they are historical whatever their flags.
     """
 
     id: NodeId
@@ -95,7 +95,7 @@ class Data:
 @final
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """A sequence gap of a node: ``count`` messages are missing, or that plus a multiple of 256."""
+    """A sequence gap of a node. The number of missing messages is ``count``, possibly plus a multiple of 256."""
 
     id: NodeId
     count: int

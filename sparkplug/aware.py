@@ -30,7 +30,9 @@ def certificate(topic: str, payload: bytes) -> str | None:
 
 
 def original(topic: str) -> str | None:
-    """Return the birth topic of a certificate topic, or None. Read access to the one implies access to the other."""
+    """Return the birth topic of a certificate topic, or None. Read access to the birth topic implies access to its
+    certificate.
+    """
     return topic[len(CERTIFICATES) :] if topic.startswith(CERTIFICATES) else None
 
 

@@ -103,7 +103,7 @@ def _signed(datatype: DataType, bits: int) -> Callable[[int], int]:
 
 
 def _int64_of_int(raw: int) -> int:
-    """Read an Int64 from the 32 bits of int_value, as sent by a peer whose integers are signed."""
+    """Read an Int64 from the 32-bit int_value field, treating the field as signed, as some peers do."""
     return raw - (1 << 32) if raw & 0x80000000 else raw
 
 

@@ -154,7 +154,7 @@ class Host:
     # Inside
 
     def _settle(self, view: NodeView) -> None:
-        """Record which timers and rebirth requests a node has pending."""
+        """Record a node's pending timers and rebirth requests."""
         if view.armed:
             self._armed.add(view.id)
         else:

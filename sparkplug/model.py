@@ -90,7 +90,7 @@ class DataSet:
 
 @dataclass(slots=True)
 class Parameter:
-    """A parameter of a template: a basic datatype."""
+    """A template parameter, which has a basic datatype."""
 
     name: str
     type: int = 0
@@ -101,7 +101,7 @@ class Parameter:
 
 @dataclass(slots=True)
 class Template:
-    """A definition, or an instance of the definition that ``template_ref`` names."""
+    """A template definition, or an instance of the definition that ``template_ref`` names."""
 
     version: str | None = None
     metrics: "list[Metric]" = field(default_factory=list)
@@ -140,7 +140,7 @@ class Metric:
 
 @dataclass(slots=True)
 class Payload:
-    """A payload. ``seq`` is None in NDEATH and commands, which have none."""
+    """A Sparkplug B payload. ``seq`` is None in NDEATH and commands, which have no sequence number."""
 
     timestamp: int | None = None
     metrics: list[Metric] = field(default_factory=list)

@@ -131,7 +131,9 @@ class EdgeNode:
         return self._births(now) if device is None else [self._birth(source, now)]
 
     def redefine(self, device: str | None, metrics: Iterable[Metric], now: int) -> list[Action]:
-        """Replace the metrics with a new birth; unchanged names keep their aliases. Raises ValueError."""
+        """Replace the metrics, which requires a new birth; metrics with unchanged names keep their aliases. Raises
+        ValueError.
+        """
         source, fresh = self._source(device), Source(device)
         self._define(fresh, metrics, {name: known.alias for name, known in source.metrics.items()})
         source.replace(fresh.metrics.values())
@@ -248,7 +250,7 @@ class EdgeNode:
             return [Refused(topic, str(error))]
 
     def tick(self, now: int) -> list[Action]:
-        """Send one backlog message, or leave a server on which the wait for the primary host timed out."""
+        """Send one backlog message, or disconnect from a server on which the wait for the primary host timed out."""
         if self.phase is Phase.WAITING and self._servers > 1 and due(self._since, self._wait_ms, now):
             return self._goodbye(now)
         if self.phase is not Phase.BORN:
@@ -342,7 +344,10 @@ class EdgeNode:
         return Publish(self._topics[MessageType.NDEATH], encode(Payload(now, [metric])), 1, False)
 
     def _goodbye(self, now: int) -> list[Action]:
-        """Disconnect, with an NDEATH if a birth was sent. On 5.0 the will repeats it, which is harmless."""
+        """Disconnect, with an NDEATH if a birth was sent.
+
+        With MQTT 5 the will repeats the NDEATH, which is harmless.
+        """
         born = self.phase is Phase.BORN
         self.phase = Phase.LEAVING
         return [self._death(now), Disconnect(with_will=True)] if born else [Disconnect()]

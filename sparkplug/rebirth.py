@@ -25,7 +25,7 @@ class _Asked:
 
 @final
 class Rebirths(Generic[K]):
-    """Allows ``burst`` requests at once, and one per ``every_ms`` on average."""
+    """The rate limiter for rebirth requests: allows ``burst`` requests at once, and one per ``every_ms`` on average."""
 
     def __init__(self, burst: int = 10, every_ms: int = 500) -> None:
         self.every_ms = every_ms

@@ -111,9 +111,9 @@ class Republisher:
     ) -> list[Output]:  # fmt: skip
         """Accept a source message. ``key`` identifies it permanently; duplicates are ignored.
 
-        ``late``: not part of the live stream. ``received``: its arrival time at the gateway. ``repeated``: a late
-        birth that the gateway sends again because it defines the messages that follow. ``qos``: the one at which the
-        source has published it.
+        ``late``: not part of the live stream. ``received``: its arrival time at the gateway. ``repeated``: a late birth
+        that the gateway sends again because it defines the messages that follow. ``qos``: the QoS at which the source
+        published the message.
         """
         new = self._out.begin(key)
         actions: list[Output] = []
@@ -140,12 +140,14 @@ class Republisher:
         return [action for node in self._nodes.values() if node.alive for action in self._ask(node, now)]
 
     def arrived(self) -> None:
-        """Note that a new message has reached the gateway. It lets one more backlog message pass the rate limit."""
+        """Record that a new message has reached the gateway, which lets one more backlog message pass
+        the rate limit.
+        """
         if self._behind and self.node.phase is Phase.BORN:
             self._out.earned = min(self._out.earned + 1, _EARNED_MAX)
 
     def gateway_lost(self, now: int) -> list[Output]:
-        """Report all sources as dead. Each returns with its next birth or live value."""
+        """Report all sources as dead. Each comes back online with its next birth or live value."""
         for target in self._out.targets.values():
             if target.alive:
                 self._die(target, None)
@@ -167,7 +169,7 @@ class Republisher:
         self._out.lost()
 
     def confirmed(self, mark: int) -> None:
-        """Record that the destination has received everything up to ``mark``, an earlier value of ``sent``."""
+        """Record that the destination has received everything up to ``mark``, which is an earlier value of ``sent``."""
         self._out.confirmed(mark)
 
     def message(self, topic: str, payload: bytes, now: int, *, retained: bool = False) -> list[Output]:
@@ -294,7 +296,9 @@ class Republisher:
         return self._nodes[id]
 
     def _follow(self, topic: Topic, data: bytes, now: int, new: bool) -> None:
-        """Use this birth for the following data. After a reconnect, the stream may rewind to before later births."""
+        """Use this birth for the data that follows. After a reconnect, the stream can rewind to a point before later
+        births.
+        """
         epochs = self._nodes[topic.id].epochs
         if not new and all(birth.data != data for birth in epochs):
             self._birth(None, topic, data, now, None, False)
@@ -354,7 +358,7 @@ class Republisher:
         return metrics, refused
 
     def _define(self, id: NodeId, metrics: Iterable[Metric], now: int) -> list[Output]:
-        """Add template definitions to our NBIRTH."""
+        """Add template definitions to the republisher's own NBIRTH."""
         found = [replace(to_own(metric, id), timestamp=None) for metric in metrics if is_definition(metric)]
         new = {metric.name: metric for metric in found if metric.name and encodable(metric) is not None}
         if all(self._definitions.get(name) == metric for name, metric in new.items()):
@@ -374,7 +378,7 @@ class Republisher:
         return [*self.node.redefine(None, self._definitions.values(), now)]
 
     def _flag_outdated(self) -> None:
-        """Make the values of the next births historical if they may not be the newest; later births correct them."""
+        """Mark the values of the next births as historical if they might be outdated; later births correct them."""
         for target in self._out.targets.values() if self._behind else ():
             if target.announced is not None:
                 target.announced.outdated.update(target.announced.datatypes)
@@ -384,8 +388,8 @@ class Republisher:
         self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, sequence: Sequence,
         in_order: bool,
     ) -> list[Output]:  # fmt: skip
-        """Handle a data message. With ``in_order``, it belongs to the last birth in the stream. Otherwise all candidate
-        births must agree.
+        """Handle a data message. With ``in_order``, it belongs to the last birth in the stream. Otherwise all births
+        that could define it must agree.
         """
         node = self._node(topic.id)
         rivals: list[Source] = []
@@ -446,7 +450,7 @@ class Republisher:
     ) -> list[Output]:
         """Publish live values at once and queue historical ones.
 
-        Timestamps decide the order only for a source broker that does not tell which messages are late.
+        Timestamps decide the order only if the source broker does not mark late messages.
         """
         aged = received is not None and now - received > self._live_ms
         direct = not (late or aged) and self._out.online(target) and not target.barriers
@@ -528,12 +532,14 @@ class Republisher:
 
 
 def _contradicts(birth: Source, metric: Metric, known: Metric) -> bool:
-    """Return whether a birth gives a metric's alias another name than ``known``, or that name another alias."""
+    """Return whether a birth conflicts with ``known``: the metric's alias has another name, or the known name has
+    another alias.
+    """
     return (birth.find(metric) or known).name != known.name or birth.metrics.get(
         known.name or "", known
     ).alias != known.alias
 
 
 def _differs(metric: Metric, latest: Metric) -> bool:
-    """Return whether a birth has another value, or the same one at a later time."""
+    """Return whether a birth's metric differs from the latest value, or has a later timestamp."""
     return (metric.timestamp or 0) > (latest.timestamp or 0) or metric.value != latest.value

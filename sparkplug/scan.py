@@ -23,8 +23,8 @@ _TOO_LARGE: Final = 0x7FFFFFFFFFFFFFFF  # what stands for a number that needs th
 class Scan:
     """The result of ``read``. One object can be reused for any number of payloads.
 
-    -1 stands for what is absent. ``timestamp`` is in ms as the sender gave it. ``seq`` and ``bd_seq`` are -1 too when
-    they are out of 0..255 [tck-id-payloads-sequence-num-always-included, tck-id-payloads-ndeath-bdseq].
+    -1 means that a field is absent. ``timestamp`` is in ms as the sender gave it. ``seq`` and ``bd_seq`` are also -1
+    when they are outside 0..255 [tck-id-payloads-sequence-num-always-included, tck-id-payloads-ndeath-bdseq].
     """
 
     def __init__(self) -> None:

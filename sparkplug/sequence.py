@@ -1,8 +1,8 @@
 """Reorder one edge node's messages by seq, with a timeout for missing ones.
 
 seq wraps at 255 and is shared by a node and its devices, so it is ambiguous on its own. A hash of the last message with
-each seq detects duplicates, and the timestamp detects messages from before the current birth. Otherwise, the nearer
-direction modulo 256 is assumed.
+each seq detects duplicates, and the timestamp detects messages from before the current birth. Otherwise, a seq counts
+as ahead or behind, whichever is nearer modulo 256.
 """
 
 from enum import IntEnum
@@ -25,7 +25,10 @@ class Verdict(IntEnum):
 
 
 def due(since: int, delay_ms: int, now: int) -> bool:
-    """Tell whether the delay has passed. A clock that was set back counts too, since the wait might never end."""
+    """Tell whether the delay has passed.
+
+    Also true if the clock was set back, since the wait might otherwise never end.
+    """
     return not since <= now < since + delay_ms
 
 

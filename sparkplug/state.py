@@ -1,4 +1,4 @@
-"""Decode and encode a host's STATE payload: JSON in Sparkplug 3.0, a word in 2.2.
+"""Decode and encode a host's STATE payload: JSON in Sparkplug 3.0, the text ONLINE or OFFLINE in 2.2.
 
 Decoding is lenient but never guesses: ``online`` must be a JSON boolean and ``timestamp`` a JSON number
 [tck-id-message-flow-edge-node-birth-publish-phid-wait-online].
@@ -25,7 +25,9 @@ class State:
     timestamp: int | None
 
     def follows(self, last: "State | None") -> bool:
-        """Tell whether this is not older than ``last``; the first is always valid [tck-id-...-phid-wait-timestamp]."""
+        """Tell whether this STATE is not older than ``last``; the first STATE is always valid
+        [tck-id-...-phid-wait-timestamp].
+        """
         if last is None or last.timestamp is None or self.timestamp is None:
             return True
         return self.timestamp >= last.timestamp
@@ -34,7 +36,8 @@ class State:
 def decode(payload: bytes, *, legacy: bool = False) -> State | None:
     """Decode a STATE, or return None for an empty payload, which clears the retained message. Raises StateError.
 
-    With ``legacy`` (a ``STATE/HOST`` topic) the words of 2.2 are accepted too, since hosts in transition send either.
+    With ``legacy`` (a ``STATE/HOST`` topic), the ONLINE and OFFLINE of Sparkplug 2.2 are accepted too, since migrating
+    hosts send either format.
     """
     if not payload:
         return None
@@ -59,7 +62,7 @@ def decode(payload: bytes, *, legacy: bool = False) -> State | None:
 
 
 def encode(state: State) -> bytes:
-    """Encode a STATE as JSON, or as the word of Sparkplug 2.2 if it has no timestamp."""
+    """Encode a STATE as JSON, or as the ONLINE or OFFLINE of Sparkplug 2.2 if it has no timestamp."""
     if state.timestamp is None:
         return b"ONLINE" if state.online else b"OFFLINE"
     return json.dumps({"online": state.online, "timestamp": state.timestamp}, separators=(",", ":")).encode()

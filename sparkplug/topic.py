@@ -48,7 +48,7 @@ class NodeId(NamedTuple):
 @final
 @dataclass(frozen=True, slots=True)
 class Topic:
-    """A topic of an edge node; ``device`` is None for the four types of the node itself."""
+    """A topic of an edge node; ``device`` is None for NBIRTH, NDATA, NDEATH and NCMD."""
 
     type: MessageType
     id: NodeId

@@ -42,7 +42,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before Hypothesis reads its seed
 def pytest_configure(config: pytest.Config) -> None:
-    """A run that was asked for one build must not quietly test the other."""
+    """Check that the requested build (compiled or interpreted) is the one under test."""
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # a background job's; what tests start would inherit it
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if config.option.hypothesis_seed is None:

@@ -47,7 +47,7 @@ class OptionalCompile(BuildHookInterface[Any]):
             _notice("compilation failed (pip install -v shows why): " + FALLBACK)
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
-        """Leave no extension modules in a checkout, where they would shadow the sources."""
+        """Remove the extension modules from a checkout, where they would shadow the sources."""
         if self._mypyc is not None:
             self._mypyc.clean([version])
 
@@ -62,7 +62,7 @@ def _has_compiler() -> bool:
 
 
 def _notice(text: str) -> None:
-    """Write to the terminal too, since pip hides the output of a build that succeeds."""
+    """Print a notice, also directly to the terminal, since pip hides the output of a successful build."""
     print(f"forebay: {text}", file=sys.stderr)
     if not sys.stderr.isatty():
         with contextlib.suppress(OSError), open("/dev/tty", "w") as terminal:

@@ -41,7 +41,9 @@ def imported_files(tree: Path, source: Path) -> Iterator[Path]:
 
 
 def sources(tree: Path) -> list[Path]:
-    """List the compiled files and all that they import: mypyc builds imported constants and types into its output."""
+    """List the compiled source files and their imports, since mypyc builds imported constants and types into its
+    output.
+    """
     pending = [path for pattern in mypyc_options(tree)["include"] for path in tree.glob(pattern.lstrip("/"))]
     found: set[Path] = set()
     while pending:
@@ -73,7 +75,9 @@ def key(tree: Path) -> str:
 
 
 def merge(compiled: Path, pure: Path, output: Path) -> None:
-    """List the extension modules in RECORD too, so that pip removes them at the next installation."""
+    """Merge the two wheels, and list the extension modules in RECORD so that pip removes them at the
+    next installation.
+    """
     with ZipFile(compiled) as cached, ZipFile(pure) as fresh, ZipFile(output, "w") as merged:
         record = next(name for name in cached.namelist() if name.endswith(".dist-info/RECORD"))
         rows = b"".join(row for row in cached.read(record).splitlines(keepends=True) if b".so," in row)

@@ -221,7 +221,9 @@ def _target(architecture: str, debian: str, interpreted: bool = False) -> Target
 
 
 def _unpack_headers(architecture: str, version: str, root: Path) -> None:
-    """Download with a private apt state, so that the host needs no foreign architecture."""
+    """Download and unpack the target's headers with a private apt state, so that the host need not enable a foreign
+    architecture.
+    """
     apt = root.with_name(root.name + ".apt")
     shutil.rmtree(root, ignore_errors=True)
     for folder in ("state/lists/partial", "cache/archives/partial", "packages"):
@@ -331,7 +333,9 @@ def _units(tree: Path) -> None:
 
 
 def _manual(tree: Path, python: Path) -> None:
-    """Generate the man page with the builder's Python, since the package's may be for another architecture."""
+    """Generate the man page with the build environment's Python, since the package's Python may be for another
+    architecture.
+    """
     env = {**os.environ, "SOURCE_DATE_EPOCH": _epoch(), "PYTHONPATH": str(ROOT)}
     made = run(python, "-B", "-m", "gateway.cli.manual", env=env)
     page = tree / "usr/share/man/man1/forebay.1.gz"

@@ -1,4 +1,4 @@
-"""Back up a whole gateway, and restore a backup that somebody uploaded."""
+"""Back up a whole gateway, and restore an uploaded backup."""
 
 import dataclasses
 import os
@@ -101,7 +101,7 @@ def _files(settings: Settings, warn: Callable[[str], None]) -> dict[Path, Path]:
 
 
 def _below(folder: Path) -> Iterator[Path]:
-    """Yield all files below a folder, if it exists. Unlike rglob, raise OSError for an unreadable folder."""
+    """Yield all files under a folder, if it exists. Unlike rglob, raise OSError for an unreadable folder."""
     for path in folder.iterdir() if os.path.lexists(folder) else ():
         if path.is_dir() and not path.is_symlink():
             yield from _below(path)

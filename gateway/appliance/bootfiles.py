@@ -33,7 +33,8 @@ def put_file(path: Path, text: str) -> None:
 
 
 def put_folder(source: Path, target: Path, slot: str) -> None:
-    """Replace ``target``, which no boot entry may refer to, with ``source``. ``slot`` replaces ``@`` in templates.
+    """Replace the folder ``target`` with ``source``. No boot entry may refer to ``target``. ``slot`` replaces ``@`` in
+    templates.
 
     Raises OSError.
     """

@@ -1,4 +1,4 @@
-"""Read a signed RAUC bundle (verity format), and check its integrity and its fit for this machine."""
+"""Read a signed RAUC bundle (verity format), and check its integrity and its compatibility with this machine."""
 
 import re
 import subprocess

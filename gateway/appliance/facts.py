@@ -47,7 +47,7 @@ def parse(text: str) -> Facts:
 
 
 def read(path: Path = PATH) -> Facts | None:
-    """Read the facts, or return None on a machine that was not booted from an image. Raises ValueError."""
+    """Read the boot state, or return None on a machine that was not booted from an image. Raises ValueError."""
     try:
         return parse(path.read_text())
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""The health check that confirms an update: a QoS 1 round trip through the disk.
+"""The health check that confirms an update: a QoS 1 message is published, stored on disk and received again.
 
 It connects over the control socket, so it needs no credentials, and then takes the same path as any client. Its topic
 begins with ``$``, so collectors with wildcard subscriptions never see it.

@@ -1,4 +1,4 @@
-"""The second condition for confirming an update: the network came up as it did before."""
+"""The network check that confirms an update: the network must come up as it did before the update."""
 
 import contextlib
 import ipaddress
@@ -57,7 +57,9 @@ def remember(root: Path, folder: Path, boot_id: str) -> None:
 
 
 def wait_for_network(root: Path, folder: Path, boot_id: str, seconds: float) -> str:
-    """Return "" as soon as the network is as it was in the boot ``boot_id``, or the problem after ``seconds``."""
+    """Wait until the network is in the state recorded for boot ``boot_id``. Return "", or the problem after
+    ``seconds``.
+    """
     if not (root / _LINKS).is_dir():
         return ""
     if (root / "usr/sbin/nft").exists() and not (root / FIREWALL_STATE).exists():

@@ -54,7 +54,7 @@ class PiBoot:
         self._try(slot, (self._boot / slot / CONFIG).read_text())
 
     def set_primary(self, slot: str) -> None:
-        """Select the slot for one trial boot, unless it is already the permanent one."""
+        """Select the slot for one trial boot, unless it is already the default boot slot."""
         if not self.is_good(slot):
             raise LoaderError(f"slot {slot} is empty")
         if slot == self._settled():
@@ -64,7 +64,7 @@ class PiBoot:
             self._try(slot, (own if own.exists() else self._boot / CONFIG).read_text())
 
     def set_good(self, slot: str) -> None:
-        """Make the slot the permanent one."""
+        """Make the slot the permanent default for booting."""
         if slot == self._settled():
             return
         if self._trial() != slot:

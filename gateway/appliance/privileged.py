@@ -135,7 +135,7 @@ def network_set(changes: Mapping[str, Any], *, revert_after_s: int = 120) -> dic
 
 
 def network_confirm(trial: str = "") -> None:
-    """Keep the change with this ID, or any pending one. Refused until the change is in effect."""
+    """Confirm the network change with this ID, or any pending change. Refused until the change is in effect."""
     _call("network_confirm", trial=trial)
 
 

@@ -217,7 +217,7 @@ def unit(name: str, prefix: Path, base: Path, config: Path, data_dir: Path) -> s
 
 
 def listening(settings: Settings | None) -> str:
-    """Return the socket drop-in for the configured listeners. The broker binds those on port 0 itself."""
+    """Return the systemd socket drop-in for the configured listeners. The broker itself binds listeners on port 0."""
     lines = ["[Socket]", "ListenStream="]
     settings = settings if settings is not None else Settings()
     closed = {(port.host, port.number) for port in displaced(settings)}

@@ -97,7 +97,7 @@ def require_data(where: Appliance) -> None:
 
 @contextmanager
 def writable(boot: Path) -> Iterator[None]:
-    """Remount the boot partition writable for the block, and sync it afterwards. Raises OSError."""
+    """Remount the boot partition writable during the ``with`` block, and sync it afterwards. Raises OSError."""
     is_mount = os.path.ismount(boot)
     if is_mount:
         _remount(boot, "rw")

@@ -31,7 +31,7 @@ class BootEntry(NamedTuple):
     path: Path
 
     def rank(self) -> tuple[bool, list[int], int]:
-        """The sort key: the highest version boots, and among equal ones that with more attempts left."""
+        """The sort key: the entry with the highest version boots; on a tie, the entry with more attempts left."""
         return self.left != 0, self.numbers(), TRIES + 1 if self.left is None else self.left
 
     def numbers(self) -> list[int]:

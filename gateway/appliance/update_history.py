@@ -21,7 +21,7 @@ KEPT: Final = "kept, though unhealthy"
 @final
 @dataclass(frozen=True)
 class Version:
-    """A program version, the store schema that it writes, and the oldest schema that can read that."""
+    """A program version, the store schema version that it writes, and the oldest schema version compatible with it."""
 
     version: str
     schema: int

@@ -78,7 +78,7 @@ def newest(url: str, compatible: str) -> dict[str, Any]:
 
 
 def download(url: str, target: Path, progress: Progress, room: Room) -> None:
-    """Download the whole file, or leave nothing behind. Raises SourceError."""
+    """Download the whole file; a failed download leaves no partial file. Raises SourceError."""
     with _open(url) as answer:
         _store(url, lambda: _read(url, answer, _CHUNK_BYTES), answer.length or 0, target, progress, room)
 

@@ -56,7 +56,8 @@ def loader_of(where: Appliance) -> Loader:
 
 @final
 class Updates:
-    """The updates of one appliance. ``own`` is the running version; ``now`` returns the time as text.
+    """Installs, confirms and rolls back one appliance's updates. ``own`` is the running version; ``now`` returns the
+    time as text.
 
     Methods raise OSError, LoaderError, BundleError and NoApplianceError.
     """

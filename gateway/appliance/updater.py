@@ -95,7 +95,7 @@ class Updater:
             return {"boots_next": updates.roll_back(self._data_min_reader())}
 
     def confirm(self, wait_s: float, failed: str = "") -> Verdict:
-        """Keep a trial version if it is healthy. After the verdict LEAVE, the caller must reboot."""
+        """Keep a trial version if it is healthy. If the result is LEAVE (roll back), the caller must reboot."""
 
         def problem() -> str:
             end, pending = time.monotonic() + wait_s, updates.journal.pending
@@ -160,7 +160,7 @@ class Updater:
 
     @contextmanager
     def _switching(self) -> Iterator[None]:
-        """Keep the broker from changing the store's format between a check of it and the reboot."""
+        """Prevent the broker from changing the store's format between the format check and the reboot."""
         marker = self._root / SWITCHING
         existed = marker.exists()
         marker.touch()

@@ -117,7 +117,7 @@ class Authority:
     def recertify(self, name: str, hosts: Sequence[str], days: int, *, widen: bool = False) -> None:
         """Reissue a server certificate for its existing key. Only one file changes, so a power cut is harmless.
 
-        With ``widen``, the new certificate is also valid whenever the old one was.
+        With ``widen``, the new certificate's validity period also includes that of the old certificate.
         """
         x509 = _x509()
         with self._changing():
@@ -260,7 +260,7 @@ class Authority:
 
 
 def _x509() -> Any:
-    """Import the module. Raises CertificateError if the package is missing."""
+    """Import the X.509 module of ``cryptography``. Raises CertificateError if the package is missing."""
     try:
         from cryptography import x509
     except ImportError:

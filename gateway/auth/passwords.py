@@ -67,7 +67,9 @@ class Passwords:
     """The users of one password file. ``verify`` may run on any thread while ``reload`` runs on another."""
 
     def __init__(self, path: Path, matches: Callable[[str, bytes], bool] = matches) -> None:
-        """A missing file means no users; an unreadable one raises AuthError. ``matches`` takes (hash, password)."""
+        """Load the password file. A missing file means no users; an unreadable one raises AuthError. ``matches`` takes
+        (hash, password).
+        """
         self.path = path
         self._matches = matches
         self.damage: list[str] = []  # one message per invalid line
@@ -83,7 +85,7 @@ class Passwords:
         self._hashes, self.damage = content
 
     def read(self) -> tuple[dict[str, str], list[str]]:
-        """Return the file's hashes by user, and its faults, without using them yet. Raises AuthError."""
+        """Return the file's hashes by user and the errors found in it, without applying them. Raises AuthError."""
         hashes: dict[str, str] = {}
         damage: list[str] = []
         for number, line in enumerate(_lines(self.path), 1):

@@ -50,7 +50,7 @@ class Access:
     """The parsed access file. ``damage`` has one message per invalid row; the other rows apply."""
 
     def __init__(self, path: Path) -> None:
-        """A missing file counts as empty; an unreadable one raises AccessError."""
+        """Load the access file. A missing file counts as empty; an unreadable one raises AccessError."""
         self.path = path
         self.damage: list[str] = []
         self.roles: dict[str, str] = {}
@@ -85,7 +85,7 @@ class Access:
         self.damage = damage
 
     def role_of(self, user: str) -> str:
-        """Return the role as it is shown to people; "" for none. Check ``admins`` to authorize."""
+        """Return the user's role for display; "" for none. Use ``admins`` for authorization."""
         return ADMIN if user in self.admins else self.roles.get(user, "")
 
     def set_role(self, user: str, role: str) -> None:
@@ -126,7 +126,9 @@ class Access:
 
     @contextmanager
     def change(self) -> Iterator[None]:
-        """Save the block's changes to ``roles``, ``rules``, ``bans`` and ``removed``. Raises AccessError."""
+        """Save the changes that the ``with`` block makes to ``roles``, ``rules``, ``bans`` and ``removed``. Raises
+        AccessError.
+        """
         try:
             with locked(self.path):
                 self.reload()

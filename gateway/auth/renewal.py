@@ -50,9 +50,11 @@ def is_due(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchron
 
 
 def renew(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchronised: bool = False) -> bool:
-    """Reissue the certificate if it is due, and return whether it was. Raises CertificateError and OSError.
+    """Reissue the certificate if renewal is due, and return whether it was reissued. Raises CertificateError and
+    OSError.
 
-    With ``names``, it covers them and the hosts that the owner asked for. Without, its hosts stay the same.
+    With ``names``, the new certificate covers those names and the hosts that the owner asked for. Otherwise its hosts
+    stay the same.
     """
     plan = _plan(folder, path, names, now_ms, synchronised)
     if plan is None:
@@ -95,7 +97,7 @@ def _plan(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchroni
 
 
 def _entry(authority: Authority, path: Path) -> Issued | None:
-    """Find the file's certificate in the index. The owner may have put another one in its place."""
+    """Find the file's certificate in the CA's index. The owner may have replaced the file with another certificate."""
     chain = read_chain(path)
     if not chain or path.resolve() != (authority.folder / "issued" / f"{path.stem}.crt").resolve():
         return None

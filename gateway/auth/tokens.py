@@ -48,7 +48,7 @@ class Tokens:
     """The parsed token file. ``damage`` has one message per invalid line."""
 
     def __init__(self, path: Path) -> None:
-        """A missing file means no tokens; an unreadable one raises TokenError."""
+        """Load the token file. A missing file means no tokens; an unreadable one raises TokenError."""
         self.path = path
         self.damage: list[str] = []
         self._hashes: dict[Holder, str] = {}

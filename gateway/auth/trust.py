@@ -1,6 +1,6 @@
 """Check whether CA files and revocation lists allow any client to authenticate.
 
-OpenSSL loads them even if they do not.
+OpenSSL loads these files without error even if they would reject every client.
 """
 
 import functools
@@ -19,7 +19,10 @@ _FILES_CACHED: Final = 64
 
 
 class Trust(NamedTuple):
-    """The state of a file. ``not_after`` is in UTC seconds, and a warning is due ``warn_s`` before it."""
+    """The validity of a CA or CRL file.
+
+    ``not_after`` is in UTC seconds; a warning is due ``warn_s`` before that time.
+    """
 
     not_after: int
     warn_s: int = WARN_S
@@ -28,7 +31,7 @@ class Trust(NamedTuple):
 
 
 class _Signed(NamedTuple):
-    """A certificate, or a revocation list, which has no subject."""
+    """A parsed certificate or revocation list. A revocation list has no subject."""
 
     issuer: bytes
     subject: bytes
@@ -37,7 +40,7 @@ class _Signed(NamedTuple):
 
 
 def of_settings(settings: Settings, now_s: int) -> Iterator[tuple[str, Path, Trust]]:
-    """Examine the trust files in use, by the name of their setting. Those that cannot be read are left out."""
+    """Examine the CA and CRL files in use, and return the results by setting name. Unreadable files are left out."""
     ca, crl = settings.tls_client_ca, settings.tls_crl
     if ca is not None and settings.tls_cert is not None:
         if state := _of_authorities(ca, now_s, needs_root=True):
@@ -69,7 +72,7 @@ def lockout(key: str, path: Path, now_s: int, *, trusts_clock: bool) -> str:
 
 
 def lockout_by(key: str, content: bytes, now_s: int, *, trusts_clock: bool) -> str:
-    """As ``lockout``, for content that is to replace the file."""
+    """Like ``lockout``, but check new content before it replaces the file."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "file"
         path.write_bytes(content)
@@ -119,7 +122,9 @@ def _of_authorities(path: Path, now_s: int, *, needs_root: bool) -> Trust | None
 
 
 def _of_revocations(path: Path, authorities: Path, now_s: int) -> Trust | None:
-    """Examine revocation lists. A client is refused unless its issuer has a current one. None if there are none."""
+    """Examine a file's revocation lists; return None if it has none. A client is refused unless its issuer has a
+    current list.
+    """
     by_issuer: dict[bytes, list[_Signed]] = {}
     for one in (_read(path) or ((), ()))[1]:
         by_issuer.setdefault(one.issuer, []).append(one)

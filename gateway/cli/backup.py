@@ -137,7 +137,7 @@ def _warn_of_settings(manifest: Manifest, config: Path | None) -> None:
 
 
 def _download(remote: Remote, file: Path) -> Manifest:
-    """Download and verify a backup. Only then does it replace an earlier one of the same name."""
+    """Download and verify a backup. An earlier file of the same name is replaced only after verification."""
     if os.path.lexists(file) and not is_backup(file):
         raise RefusedError(f"{file}: exists and is not a backup")
     part = file.with_name(f"{file.name}.part")

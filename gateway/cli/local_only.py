@@ -1,4 +1,4 @@
-"""Which commands work on a remote gateway: all but those listed as local."""
+"""Decide which commands work on a remote gateway: all except those listed as local-only."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -32,7 +32,7 @@ MQTT_CLIENTS: Final = (
 
 
 def check_remote(words: Sequence[str], by_url: bool) -> None:
-    """Raises UsageError for a command that works on this machine only."""
+    """Raise UsageError if a local-only command is run against a remote gateway."""
     command = " ".join(words)
     why = LOCAL.get(command) or LOCAL.get(words[0])
     if why:

@@ -141,7 +141,7 @@ def _authenticate(remote: Remote, user: str, code: str, password_file: Path | No
 
 
 def _free_name(hostname: str, remote: Remote) -> str:
-    """Name a login after the gateway, without replacing the login of another address."""
+    """Name a saved login after the gateway, without replacing a login saved for another address."""
     base = re.sub(r"[^A-Za-z0-9._-]", "-", hostname).strip("._-")[:90] or "gateway"
     name, number = base, 1
     while name in logins.names() and logins.load(name).url != remote.url:

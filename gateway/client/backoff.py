@@ -13,7 +13,7 @@ _WAIT: Final = wait_exponential(multiplier=0.1, max=24) + wait_random_exponentia
 
 
 async def retry_for(attempt: Callable[[], Awaitable[None]], seconds: float) -> None:
-    """Retry ``attempt`` on LostError. Raises the last one after ``seconds``; other errors propagate at once."""
+    """Retry ``attempt`` on LostError. Raises the last LostError after ``seconds``; other errors propagate at once."""
     async for trial in AsyncRetrying(
         wait=_WAIT, stop=stop_after_delay(seconds), retry=retry_if_exception_type(LostError), reraise=True
     ):

@@ -197,7 +197,7 @@ class Client:
             self._report_loss(self.lost_reason())
 
     def _report_loss(self, why: str) -> None:
-        """Report the loss, once per connection."""
+        """Report the loss of the connection, once per connection."""
         if self._on_lost is not None and not self._loss_reported and not self._closing.is_set():
             self._loss_reported = True
             self._on_lost(why)
@@ -290,7 +290,9 @@ class Client:
 
     @property
     def unsettled(self) -> int:
-        """The number of QoS 1 and 2 deliveries on this connection that are unsettled or wait behind one that is."""
+        """The number of QoS 1 and 2 deliveries on this connection that await ``ack`` or ``leave``, or are queued behind
+        such a delivery.
+        """
         return self._incoming.unsettled
 
     @property
@@ -319,7 +321,7 @@ class Client:
             raise LostError(self.lost_reason())
 
     async def close(self, *, end_session: bool = False, with_will: bool = False) -> None:
-        """Flush acknowledgements, disconnect and end ``run``. Unsettled messages stay in a persistent session.
+        """Flush acknowledgements, disconnect and end ``run``. Unacknowledged messages stay in a persistent session.
 
         ``end_session`` discards the session (5.0 only). ``with_will`` makes the broker publish the will.
         """

@@ -167,7 +167,7 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         return answer
 
     def ping(self) -> int:
-        """Send a PINGREQ and return the PINGRESP count at which it has been answered."""
+        """Send a PINGREQ and return the value that the PINGRESP counter will have once this ping is answered."""
         self.pings += 1
         self._connection._send_ping_request()
         return self.pings

@@ -1,4 +1,4 @@
-"""Incoming messages: manual settlement, ordered acknowledgements and QoS 2 deduplication."""
+"""Incoming messages: manual, ordered acknowledgements and QoS 2 deduplication."""
 
 import logging
 from collections import deque
@@ -34,7 +34,7 @@ class AckWriter(Protocol):
 
 @final
 class Delivery:
-    """A received message. Settle it once with ``ack`` or ``leave``, from any task of the event loop.
+    """A received message. Call either ``ack`` or ``leave`` once, from any task of the event loop.
 
     ``packet_id`` is 0 at QoS 0. ``dup`` marks a redelivery.
     """
@@ -100,7 +100,9 @@ class Delivery:
 
     @property
     def lost(self) -> bool:
-        """Whether its connection has ended. It can then no longer be acknowledged, and the broker redelivers it."""
+        """Whether the delivery's connection has ended. If so, the message cannot be acknowledged and the broker
+        redelivers it.
+        """
         return self._ack_queue is not None and self._ack_queue.wire is None
 
     def ack(self, code: int = 0) -> bool:
@@ -191,7 +193,9 @@ class Incoming:
 
     @property
     def unsettled(self) -> int:
-        """The number of deliveries on this connection that are unsettled or wait behind one that is."""
+        """The number of deliveries on this connection that await ``ack`` or ``leave``, or are queued behind such a
+        delivery.
+        """
         return sum(len(lane.waiting) for lane in (self._acks, self._recs) if lane is not None)
 
     @property

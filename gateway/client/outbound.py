@@ -203,7 +203,7 @@ class Sending:
         self._wake()
 
     def ready(self) -> None:
-        """Note that subscribing is complete, so a later disconnect can be attributed to a message."""
+        """Record that subscribing is complete, so that a later disconnect can be attributed to a message."""
         self._is_ready = True
         self._pump()
 
@@ -215,7 +215,7 @@ class Sending:
         self._wake()
 
     def on_disconnect(self, reason: int) -> None:
-        """Isolate a poison message if the peer's DISCONNECT points to one."""
+        """Start poison-message isolation if the peer's DISCONNECT suggests that a message caused it."""
         if reason not in _POISON_REASONS:
             return
         alone = self._isolated
@@ -307,14 +307,14 @@ class Sending:
     # The store
 
     def _on_disk(self, messages: list[Message]) -> None:
-        """Resume the messages that waited for the outbox."""
+        """Continue sending the messages that were waiting for their outbox write."""
         for message in messages:
             if self._messages.get(message.packet_id) is message:
                 self._send_next(message)
         self._pump()
 
     def _on_store_failed(self, messages: list[Message], why: str) -> None:
-        """Fail messages that could not be stored; defer an unstored PUBREL to the next connection."""
+        """Fail messages that could not be stored. If a PUBREL could not be stored, send it on the next connection."""
         for message in messages:
             if not message.released and self._messages.get(message.packet_id) is message:
                 del self._messages[message.packet_id]

@@ -12,7 +12,9 @@ _log = logging.getLogger("forebay.client")
 
 
 class Change(NamedTuple):
-    """An update for one packet id: store ``frame`` if given, else mark PUBREL as due if ``released``, else delete."""
+    """An outbox update for one packet id. It stores ``frame`` if given, or marks PUBREL as due if ``released``;
+    otherwise it deletes the entry.
+    """
 
     packet_id: int
     frame: bytes | None

@@ -99,7 +99,7 @@ def split_filters(
 ) -> Iterator[list[Subscription]]:
     """Split filters into the fewest packets of at most ``limit`` bytes (0 = no limit).
 
-    ``fixed`` is the overhead per packet, ``beside`` the overhead per filter.
+    ``fixed`` is the overhead per packet, and ``beside`` is the overhead per filter.
     """
     part: list[Subscription] = []
     size = fixed

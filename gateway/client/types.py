@@ -102,7 +102,7 @@ class Peer(NamedTuple):
 
 
 def peer_of(connack: Connack, version: int) -> Peer:
-    """Read the limits from a CONNACK. MQTT 3.1.1 announces none, so it gets conservative defaults."""
+    """Read the broker's limits from a CONNACK. MQTT 3.1.1 announces none, so conservative defaults are used."""
     said = connack.properties
     if version != V5:
         return Peer(_IN_FLIGHT_OLD, identifiers=False)

@@ -42,7 +42,10 @@ class ClientIdFile:
         self.is_new = False  # it was made up by this
 
     def take(self, wanted: str = "") -> str:
-        """Return the stored client id, first storing ``wanted`` or a random one. Raises FileError."""
+        """Return the stored client id.
+
+        If there is none yet, store ``wanted`` or a random id first. Raises FileError.
+        """
         try:
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | BINARY, 0o666)
             try:
@@ -96,7 +99,9 @@ class Collector:
         self._last = 0  # of the batch before
 
     def attach(self, client: Client) -> None:
-        """Set the client, whose reading is paused if no Receive Maximum limits the messages."""
+        """Set the MQTT client. The collector pauses the client's reads for backpressure where Receive Maximum does not
+        apply.
+        """
         self._client = client
 
     def deliver(self, one: Delivery) -> None:

@@ -109,7 +109,9 @@ class Lines:
         self._ingested: dict[str, None] = {}
 
     def open(self) -> None:
-        """Open the file and remove a torn last line. It was never acknowledged, so it is delivered again."""
+        """Open the file and remove an incomplete last line. That message was never acknowledged, so the broker
+        redelivers it.
+        """
         try:
             self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | BINARY, 0o666)
             size = os.fstat(self._file).st_size
@@ -173,7 +175,7 @@ class Lines:
 
 
 def _is_torn(rest: bytes) -> bool:
-    """Tell whether the text after the last complete line may be a torn write. Anything else must be preserved."""
+    """Return whether the text after the last complete line could be a torn write. Any other text must be preserved."""
     return _HEAD.startswith(rest[: len(_HEAD)]) or not rest.strip(b"\0")
 
 

@@ -1,4 +1,4 @@
-"""A collector to set up, and its rows in the gateway's settings."""
+"""Describe a collector (a subscriber that stores messages) to set up, and its rows in the gateway's settings."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

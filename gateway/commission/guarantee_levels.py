@@ -40,7 +40,9 @@ class Probed:
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class Advice:
-    """A recommendation. ``upgrade``: it changes the device's QoS, through ``ncmd`` if a node command can."""
+    """A recommendation for a device. ``upgrade`` means that it changes the device's QoS; ``ncmd`` is the node command
+    for that, if any.
+    """
 
     to: Step
     text: str
@@ -62,7 +64,10 @@ class NodeLevel:
 
 
 def stand(profile: Profile | None, facts: NodeFacts | None, probed: Probed | None, host_id: str = "") -> NodeLevel:
-    """Return a node's guarantee level. ``host_id`` is the gateway's own STATE id, for the advice."""
+    """Return a node's delivery guarantee level.
+
+    ``host_id`` is the gateway's own Sparkplug host id, used in the advice.
+    """
     why: list[str] = []
     verdict, source = _verdict(profile, facts, probed, why)
     advice: list[Advice] = []
@@ -210,8 +215,8 @@ def outcome(before: NodeFacts, after: NodeFacts, least: int = 1) -> tuple[bool |
     """Return whether data arrived at QoS 1 or 2 after the device was commanded to raise its QoS, and the reason to
     show.
 
-    ``before`` are the node's facts at the time of the command, ``after`` the current ones. None = fewer than ``least``
-    messages arrived since.
+    ``before`` is the node's observed state at the time of the command, and ``after`` its current state. The result is
+    None if fewer than ``least`` messages have arrived since the command.
     """
     at = [0, 0, 0]
     for name in ("NDATA", "DDATA"):

@@ -124,7 +124,10 @@ def _among(message: Message, counter: str, low: int, high: int) -> bool:
 
 
 def _resent(message: Message, before: Sequence[Message]) -> bool:
-    """Tell whether a message is a retransmission from before the cut. The inflight limit bounds the search."""
+    """Return whether a message is a retransmission from before the link was cut.
+
+    The inflight limit bounds the search.
+    """
     return any(message.digest == other.digest for other in before[-1000:])
 
 

@@ -126,7 +126,7 @@ class Probe:
             self._message(sighting)
 
     def tick(self, now: int) -> None:
-        """Advance the time, after feeding the events up to it."""
+        """Advance the probe's clock. Call ``feed`` for all earlier events first."""
         self._now = max(self._now, now)
         if self._asking or self.done:
             return

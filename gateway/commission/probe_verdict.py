@@ -117,8 +117,8 @@ def draft(
 ) -> dict[str, Any]:
     """Return a draft profile of this node, without the properties that the probe did not determine.
 
-    ``properties`` are the texts of its births, ``aliases`` is whether its data came by alias, ``date`` is today, as in
-    2026-11-30. ``qos_metric`` is the name and datatype of its QoS setting.
+    ``properties`` are the text properties of the node's births, ``aliases`` tells whether its data used aliases, and
+    ``date`` is today, as in 2026-11-30. ``qos_metric`` is the name and datatype of the metric that sets the node's QoS.
     """
     texts = {name.lower(): value for name, value in properties.items() if value}
     make, model = texts.get(MAKE), texts.get(MODEL)
@@ -146,7 +146,7 @@ def draft(
 
 
 def name_of(node: str) -> str:
-    """The name of a node's own profile."""
+    """Return the name of the profile that is specific to this node."""
     return re.sub(r"[^a-z0-9]+", "-", node.lower()).strip("-") or "node"
 
 

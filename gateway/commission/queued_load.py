@@ -92,7 +92,9 @@ def queued_load(published: Load, before: Reading, after: Reading, flows: Iterabl
 
 
 def _intakes(before: Reading, after: Reading, decoder: str | None) -> list[list[_Intake]]:
-    """Group the busy queues by their subscriptions. The decoder's is left out: it drains during an outage too."""
+    """Group the busy queues by their subscriptions. The Sparkplug decoder's queue is left out, because it also drains
+    during an outage.
+    """
     earlier: dict[str, Row] = {row["client_id"]: row for row in before.sessions}
     found: dict[object, list[_Intake]] = {}
     for row in after.sessions:

@@ -80,7 +80,7 @@ class Load:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sized:
-    """The estimate, in bytes, seconds and messages."""
+    """The result of sizing a load, in bytes, seconds and messages."""
 
     messages: int
     per_commit: float
@@ -115,12 +115,12 @@ class Costs:
 
 
 def typical_compression(payload: float) -> float:
-    """Return a cautious ratio for JSON or Sparkplug sensor data."""
+    """Return a conservative compression ratio for JSON or Sparkplug sensor data."""
     return 3 * math.sqrt(min(4.0, max(1.0, payload / SMALL_PAYLOAD)))
 
 
 def measured_compression(load: Load, board: Board, stored: float) -> float:
-    """Return the ratio at which the model's rows take ``stored`` bytes per message."""
+    """Return the compression ratio at which the model's rows take ``stored`` bytes per message."""
     together = load.rate / costs(load, board.commit_ms).commits
     packed = (together * stored - ROW - TARGET * load.collectors) / (1 + PARITY if together >= 2 else 1) - PACKED_FIXED
     if packed <= 0:  # the broker's commits were larger than the model's
@@ -137,7 +137,9 @@ def costs(load: Load, interval_ms: float) -> Costs:
 
 
 def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
-    """Estimate for an outage that starts with this wear ``allowance`` in bytes; None = that of a new disk."""
+    """Estimate the disk, RAM and wear of an outage. ``allowance`` is the flash write allowance at its start, in bytes;
+    None = a new disk.
+    """
     fast, paced = costs(load, board.commit_ms), costs(load, max(board.commit_ms, board.paced_interval_ms))
     earned, reserve = earned_per_s(board), board.lifetime_bytes * RESERVE_SHARE
     quiet = (STAMP_PAGES * FRAME + JOURNAL) / STAMP_S
@@ -242,7 +244,9 @@ def drained_bytes(row: float) -> float:
 
 
 def ids_bytes_s(load: Load) -> float:
-    """Return the write rate caused by reserving blocks of packet ids for connected, prompt collectors."""
+    """Return the write rate caused by reserving blocks of packet ids for connected collectors that acknowledge
+    promptly.
+    """
     block = ID_BLOCK
     while block < ID_BLOCK_MAX and block < load.rate * ID_RUSH_S:
         block *= 2

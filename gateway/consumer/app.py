@@ -194,7 +194,7 @@ class Consumer:
         register(lambda: self.stats, registry)
 
     def stop(self) -> None:
-        """End ``run`` gracefully: finish handlers, publish copies and keep the session."""
+        """End ``run`` gracefully: finish handlers, publish retry copies and keep the session."""
         if self._dispatcher is not None:
             self._dispatcher.stop()
 

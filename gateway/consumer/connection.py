@@ -85,7 +85,9 @@ class BrokerTransport:
         _log.warning("%s", reason, extra={"client_id": self._client.client_id})
 
     async def subscribe(self, wanted: Sequence[Wanted]) -> None:
-        """Subscribe. If the connection breaks meanwhile, the next one subscribes again. Raises RefusedError."""
+        """Subscribe. If the connection breaks meanwhile, the subscription is repeated after the reconnect. Raises
+        RefusedError.
+        """
         tell_apart = self._client.peer.identifiers
         asked = [
             Subscription(one.wire_filter, one.qos, one.identifier if tell_apart else 0, retain_handling=1)
@@ -108,7 +110,7 @@ class BrokerTransport:
 
 
 async def first(*what: "asyncio.Task[None] | asyncio.Event") -> None:
-    """Wait until the first of these completes."""
+    """Wait until the first of the given awaitables completes."""
     tasks = [asyncio.ensure_future(one.wait()) if isinstance(one, asyncio.Event) else one for one in what]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

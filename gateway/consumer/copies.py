@@ -71,7 +71,9 @@ class Copies:
         self._changed = asyncio.Event()
 
     async def make(self, message: Outgoing, delay_s: float) -> bool:
-        """Publish or store a copy, and return whether it is safe. A failure is logged."""
+        """Publish a retry copy or store it in the journal. Return whether it was acknowledged or stored; a failure is
+        logged.
+        """
         if delay_s <= 0:
             return await self._send(message)
         seconds = math.ceil(delay_s)
@@ -178,7 +180,7 @@ class Copies:
         return True
 
     async def _commit(self) -> None:
-        """Write the copies that accumulated during the previous write, in one transaction."""
+        """Write the retry copies that accumulated during the previous journal write, in one transaction."""
         try:
             while self._adding:
                 adding, self._adding = [one for one in self._adding if not one[2].done()], []
@@ -224,7 +226,7 @@ class Copies:
                     await self._changed.wait()
 
     async def _publish_some(self, journal: Journal) -> float:
-        """Publish the copies that are due, and return the seconds until the next one."""
+        """Publish the retry copies that are due, and return the seconds until the next is due."""
         now_ms = self._clock_ms()
         damaged = journal.damaged
         waiting = await self._in_thread(partial(journal.due, now_ms, _BURST))
@@ -262,7 +264,7 @@ class Copies:
         return True
 
     async def close(self) -> None:
-        """Stop publishing. Waiting copies stay on disk."""
+        """Stop publishing. Pending retry copies stay on disk."""
         if self._committing is not None:
             await self._committing
         for task in (self._opening, self._publishing):

@@ -47,7 +47,9 @@ class Registration:
 
     @property
     def declared(self) -> Declared:
-        """Return the retry settings common to all deliveries, without a retry topic that a function computes."""
+        """Return the retry settings common to all deliveries. The retry topic is omitted if a function computes it per
+        message.
+        """
         retry_to = self.source.retry_to
         return Declared(self.max_attempts, self.dead_letter, retry_to if isinstance(retry_to, str) else None)
 
@@ -108,8 +110,8 @@ def _check_policy(where: str, policy: object, words: tuple[str, ...]) -> None:
 @final
 @dataclass(frozen=True)
 class Subscription:
-    """One subscription and the handlers that share it in turn. ``identifier`` is derived from the filter, so that
-    messages queued for an earlier run reach their handler even if the registrations have changed.
+    """One subscription and the handlers that take turns receiving its messages. ``identifier`` is derived from the
+    filter, so that messages queued for an earlier run reach their handler even if the registrations have changed.
     """
 
     wire_filter: str

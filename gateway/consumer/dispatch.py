@@ -37,7 +37,7 @@ class Transport(Protocol):
 
     @property
     def left(self) -> int:
-        """The number of those slots whose deliveries will not be acknowledged."""
+        """The number of Receive Maximum slots held by deliveries that will not be acknowledged."""
         ...
 
     async def publish(self, message: Outgoing) -> int:
@@ -47,7 +47,7 @@ class Transport(Protocol):
 
 @final
 class _Route:
-    """The handlers that share one subscription in turn."""
+    """The handlers that take turns receiving the messages of one subscription."""
 
     __slots__ = ("handlings", "turn")
 
@@ -136,7 +136,9 @@ class Dispatcher:
             handling.put(joint, delivery.qos)
 
     def _of_topic(self, topic: str) -> list[_Route]:
-        """Route by topic, without subscription identifiers. Overlaps are refused, so at most one filter matches."""
+        """Route by topic, for brokers without subscription identifiers. Overlapping filters are refused, so at most one
+        matches.
+        """
         routes = self._by_topic.get(topic)
         if routes is None:
             if len(self._by_topic) >= _ROUTES_MAX:
@@ -190,7 +192,7 @@ class Dispatcher:
     async def finish(self, timeout_s: float | None, *, reachable: bool = True) -> None:
         """Wait up to ``timeout_s`` for handlers and retry copies. Unfinished deliveries are redelivered later.
 
-        Copies cannot be published if the broker is no longer ``reachable``.
+        Retry copies cannot be published if the broker is no longer ``reachable``.
         """
         self.stop()
         loop = asyncio.get_running_loop()

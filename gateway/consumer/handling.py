@@ -96,7 +96,9 @@ class Handling:
         self.stats.overflowed += 1
 
     def forget(self) -> None:
-        """Drop the queued QoS 1 deliveries after a reconnect, since they are resent. Those of QoS 2 stay."""
+        """Drop the queued QoS 1 deliveries after a reconnect, since the broker resends them. QoS 2 deliveries stay
+        queued.
+        """
         kept = [(i, item) for i, item in enumerate(self._queue) if _delivery(item).qos != 1]
         came = list(self._came)
         self._queue = deque(item for _, item in kept)
@@ -272,7 +274,9 @@ class Handling:
     # The end
 
     def stop_taking(self) -> None:
-        """Let the workers finish their current deliveries. Queued ones stay unacknowledged and block no others."""
+        """Let the workers finish their current deliveries. Queued deliveries stay unacknowledged, without blocking
+        other acknowledgements.
+        """
         self._stopping = True
         for item in self._queue:
             item.leave()

@@ -106,7 +106,7 @@ class Journal:
                 raise
 
     def due(self, now_ms: int, limit: int) -> list[Waiting]:
-        """Return the first ``limit`` copies that are due, in order."""
+        """Return the first ``limit`` retry copies that are due, in order."""
         with self._using() as database:
             rows = database.execute(
                 "SELECT id, frame FROM copies WHERE due_ms <= ? ORDER BY due_ms, id LIMIT ?", (now_ms, limit)
@@ -129,17 +129,17 @@ class Journal:
         return found[0]
 
     def remove(self, ids: Sequence[int]) -> None:
-        """Remove copies that were published."""
+        """Remove the retry copies that were published."""
         with self._using() as database:
             database.executemany("DELETE FROM copies WHERE id = ?", [(id,) for id in ids])
 
     def postpone(self, id: int, due_ms: int) -> None:
-        """Postpone a copy that could not be published."""
+        """Postpone a retry copy that could not be published."""
         with self._using() as database:
             database.execute("UPDATE copies SET due_ms = ? WHERE id = ?", (due_ms, id))
 
     def count(self) -> int:
-        """Return the number of waiting copies."""
+        """Return the number of pending retry copies."""
         with self._using() as database:
             found: tuple[int] = database.execute("SELECT count(*) FROM copies").fetchone()
         return found[0]

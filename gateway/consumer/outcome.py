@@ -43,14 +43,14 @@ def drop() -> Outcome:
 def retry() -> Outcome:
     """Retry the message.
 
-    Under ``max_attempts`` or ``dead_letter`` a copy is published at once. With neither, the message stays
+    With ``max_attempts`` or ``dead_letter``, a retry copy is published at once. With neither, the message stays
     unacknowledged, holds a slot of the Receive Maximum and is redelivered when the session resumes.
     """
     return Outcome(Kind.RETRY)
 
 
 def retry_after(delay: float | timedelta) -> Outcome:
-    """Retry by publishing a copy after ``delay`` seconds (0 or more). Raises ValueError."""
+    """Retry by publishing a copy of the message after ``delay`` seconds (0 or more). Raises ValueError."""
     seconds = delay.total_seconds() if isinstance(delay, timedelta) else float(delay)
     if not 0 <= seconds < float("inf"):
         raise ValueError(f"retry_after({delay!r}): expected 0 seconds or more")

@@ -1,6 +1,7 @@
 """Map a handler's outcome to an ordered list of actions, without I/O.
 
-A copy is made before its original is acknowledged, so a crash between the two can duplicate a message but not lose it.
+A retry copy is made before the original message is acknowledged, so a crash between the two can duplicate a message but
+not lose it.
 """
 
 from typing import Final, NamedTuple, TypeAlias, final
@@ -40,9 +41,9 @@ class Declared(NamedTuple):
 
 @final
 class Copy(NamedTuple):
-    """Publish a copy, and continue once it is acknowledged by the broker or stored in the journal.
+    """Publish a copy of the message, and continue once the broker has acknowledged it or the journal has stored it.
 
-    ``tries`` is its retry count; None leaves the properties as they came.
+    ``tries`` is the copy's retry count; None leaves the message's properties unchanged.
     """
 
     topic: str
@@ -57,7 +58,7 @@ class Acknowledge(NamedTuple):
 
 @final
 class Leave(NamedTuple):
-    """Leave the original unacknowledged, occupying its slot."""
+    """Leave the original message unacknowledged, so that it keeps its Receive Maximum slot."""
 
 
 @final

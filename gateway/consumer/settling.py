@@ -47,7 +47,7 @@ class Settler:
         self._told: set[str] = set()
 
     def settle(self, item: Delivery | Joint, outcome: Outcome) -> None:
-        """Perform an outcome's actions. They finish at once, unless a copy has to be confirmed first."""
+        """Perform an outcome's actions. They finish at once, unless a retry copy has to be confirmed first."""
         delivery = item.delivery if isinstance(item, Joint) else item
         stats, kind = self._stats, outcome.kind
         if kind is Kind.ACK and delivery.qos:
@@ -126,7 +126,9 @@ class Settler:
         self._left()
 
     async def _copy(self, item: Delivery | Joint, delivery: Delivery, copy: Copy, then: tuple[Action, ...]) -> None:
-        """Make a copy, and continue only once it is safe. Otherwise the original stays unacknowledged."""
+        """Copy the message, and continue once the copy is acknowledged or stored. If that fails, the original stays
+        unacknowledged.
+        """
         try:
             safe = await self._safe(delivery, copy)
         except asyncio.CancelledError:
@@ -165,7 +167,7 @@ class Settler:
         return True
 
     def _properties(self, delivery: Delivery, copy: Copy) -> Properties:
-        """Return the publisher's properties, with the copy's retry count."""
+        """Return the publisher's properties, with the retry count for the copy of the message."""
         given, made = delivery.properties, Properties()
         made.payload_format_indicator = given.payload_format_indicator
         made.message_expiry_interval = given.message_expiry_interval

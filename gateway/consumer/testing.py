@@ -170,7 +170,7 @@ class TestConsumer:
         await self.settle()
 
     async def advance(self, seconds: float) -> None:
-        """Advance the clock, deliver the copies that are due, and wait for their handlers."""
+        """Advance the clock, deliver the retry copies that are due, and wait for their handlers."""
         self._broker.advance(seconds)
         await self.settle()
 

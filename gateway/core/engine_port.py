@@ -32,7 +32,8 @@ class EnginePort:
         self._core = core
 
     def configure(self, on: bool, capture: list[str], now: int) -> None:
-        """Route the ``capture`` filters to APPLICATIONs through an engine. Call once, before clients connect.
+        """Route messages that match the ``capture`` filters to APPLICATION-type clients through an external log engine.
+        Call once, before clients connect.
 
         Messages queued for an engine that is no longer configured stay queued and raise an alarm.
         """
@@ -65,7 +66,7 @@ class EnginePort:
     # writing
 
     def attach(self, link: object, name: str, window: int, now: int) -> None:
-        """Start sending, with ``window`` messages inflight."""
+        """Start sending to the engine, with up to ``window`` messages in flight."""
         core = self._core
         s = core.engine.writer
         if s is None or s.client is not None:
@@ -140,7 +141,9 @@ class EnginePort:
             on_puback(core, s, Ack(PUBACK, packet_id, 0), now)
 
     def failing(self, on: bool) -> None:
-        """While appends fail, write messages to the local store at once, so that publishers do not wait."""
+        """While appends to the engine fail, write messages to the local store at once, so that
+        publishers do not wait.
+        """
         s = self._core.engine.writer
         if s is not None:
             s.slow = on
@@ -194,7 +197,7 @@ class EnginePort:
         return engine_reader.room(self._core, s, most)
 
     def bring(self, client_id: str, arrived: list[Arrived], now: int) -> None:
-        """Deliver the next messages from the client's cursor in the engine."""
+        """Deliver messages that were read from the engine at the client's cursor."""
         s = self._core.sessions.get(client_id)
         if s is not None:
             engine_reader.deliver(self._core, s, arrived, now)

@@ -1,4 +1,4 @@
-"""The core's interface to the replay for a primary host that is connected to the gateway itself.
+"""The core's interface to the Sparkplug replay, for a primary host that is connected directly to the gateway.
 
 The host is the client whose will is on its STATE topic. Routing withholds the nodes' messages from it, and the replay
 sends them through this port instead.
@@ -32,7 +32,7 @@ class HostPort:
         return list(self._core.nodes.host_states.items())
 
     def take_stray_state(self) -> bytes:
-        """Return the last STATE, once, if it was published while no host was connected."""
+        """Return and clear the last STATE that was published while no host was connected, if any."""
         payload = self._core.nodes.stray_state
         self._core.nodes.stray_state = b""
         return payload
@@ -75,13 +75,13 @@ class HostPort:
         return self._core.health.error_since != 0
 
     def bypass(self, on: bool) -> None:
-        """Let routing deliver the nodes' messages to the host, because the replay cannot."""
+        """Deliver the nodes' messages to the host by normal routing, because the replay cannot deliver them."""
         self._core.nodes.host_bypass = on
         self._core.trie.generation += 1
 
     def set_outdated(self, key: str, outdated: bool) -> None:
-        """Block the host's commands to a node while the host has outdated births, whose aliases may mean
-        other metrics.
+        """Block the host's commands to a node while the host has outdated births, whose aliases could refer to other
+        metrics.
         """
         node = self._core.nodes.by_key.get(key)
         if node is not None:

@@ -35,8 +35,8 @@ class Recipient(NamedTuple):
 
 @final
 class ImportPort:
-    """Imports another broker's state. All changes join the open commit. The broker must then start from the store, not
-    from this core.
+    """Imports another broker's state. All changes join the open commit. The broker must then be started from the store,
+    rather than reuse this core object.
     """
 
     def __init__(self, core: Core, now: int) -> None:
@@ -47,7 +47,9 @@ class ImportPort:
         return self._core.next_sid
 
     def queued_before(self, client_id: str, sid: int) -> int:
-        """Count the messages of this client's session, if it is older than ``sid``."""
+        """Count the queued messages of this client's session, if that session was created before the
+        session ``sid``.
+        """
         s = self._core.sessions.get(client_id)
         return s.owed() if s is not None and s.sid < sid else 0
 
@@ -85,7 +87,7 @@ class ImportPort:
         return subscribe(self._core, V5, s, f, identifier) < 0x80
 
     def enqueue(self, m: Message, recipients: list[Recipient]) -> None:
-        """Store a message once, at the end of the queues of these different sessions."""
+        """Store a message once, and append it to the queue of each given session. The sessions must be distinct."""
         core = self._core
         targets: list[Target] = []
         for one in recipients:
@@ -108,7 +110,7 @@ class ImportPort:
                 core.dirty_session(s)
 
     def drop(self, s: Session, reason: str) -> None:
-        """Count a queued message that is not imported."""
+        """Count a queued message as dropped because it is not imported."""
         s.matched += 1
         self._core.ledger.drop(s.sid, reason, 1)
 
@@ -136,7 +138,9 @@ class ImportPort:
         return not route.closed
 
     def retain(self, m: Message) -> bool:
-        """Retain a message unless its topic has one. Return False if the topic or the limits do not allow it."""
+        """Retain a message unless its topic already has a retained message. Return False if the topic or the limits do
+        not allow it.
+        """
         core = self._core
         try:
             route = local_route(core, m.topic)

@@ -1,4 +1,4 @@
-"""Drop single messages from a durable queue, or move dead letters or an orphaned backlog to an uplink's queue.
+"""Drop single messages from a durable queue, or move dead letters or a removed uplink's backlog to an uplink's queue.
 
 An edit reads the queue's segments a few at a time, so it runs over several loop iterations. A dead letter leaves its
 queue only when its copy is durable.
@@ -201,7 +201,7 @@ def enqueue(core: Core, s: Session, m: Message) -> Message:
 
 
 def drop_inflight(core: Core, edit: Edit, now: i64) -> None:
-    """Drop the selected messages that were sent, or that an uplink holds as suspects."""
+    """Drop the selected messages that were sent, or that an uplink has set aside as possible poison messages."""
     s = edit.session
     queues = s.backlogs()
     sent = [d for d in s.inflight.by_id.values() if d.state <= SENT and d.backlog in queues]

@@ -246,12 +246,12 @@ class Router:
                 self._on_early(successor, now)
 
     def _on_early(self, c: Channel, now: i64) -> None:
-        """Handle the packets that an uplink connection received before it carried the session."""
+        """Handle the packets that an uplink connection received before it was attached to the session."""
         while c.connected and c.remote is not None and c.remote.early:
             self.on_packet(c, c.remote.early.pop(0), now)
 
     def on_unread(self, c: Channel, data: bytes) -> None:
-        """Count the messages in bytes that are read after a connection has ended under backpressure."""
+        """Count the messages in the data that is read after a connection has ended under backpressure."""
         c.decoder.feed(data)
         backpressure.count_unread(self.core, c)
 
@@ -288,7 +288,9 @@ class Router:
         self._settle_moved(now)
 
     def _settle_moved(self, now: int) -> None:
-        """Remove the moved messages whose copies are durable. A copy that is delivered early never gets a commit."""
+        """Remove moved messages from their source queue once their copies are durable. A copy that is delivered early
+        is never committed.
+        """
         if self.core.uplinks.copying:
             dead_letter.settle_copied(self.core, now)
         if self.queue_editor.running():
@@ -325,7 +327,7 @@ class Router:
         return due
 
     def wake_at(self) -> int:
-        """Return, once, a deadline earlier than the last on_tick() result; 0 = none."""
+        """Return and clear a deadline that is earlier than the last on_tick() result; 0 = none."""
         core = self.core
         at = core.wake_at
         core.wake_at = 0
@@ -395,7 +397,7 @@ class Router:
         return batch
 
     def qos0_overdue(self, now: int) -> bool:
-        """Tell whether delaying the open commit would widen the crash window of QoS 0 messages."""
+        """Tell whether delaying the open commit would extend the time in which a crash can lose QoS 0 messages."""
         due = self.core.commit.due_at
         return due != 0 and now >= due
 
@@ -534,7 +536,7 @@ class Router:
         fanout.publish_retained(self.core, route_of(self.core, topic), payload, now)
 
     def reassign(self, client_id: str, user: str, now: int) -> str:
-        """Give a session to another user; return why that is impossible, "" when done."""
+        """Give a session to another user; return the reason if that is impossible, else ""."""
         return owners.reassign(self.core, client_id, user, now)
 
     def discard(self, client_id: str, now: int) -> int:

@@ -218,7 +218,9 @@ def load_segments(core: Core, snapshot: Snapshot) -> None:
 
 
 def load_gaps(core: Core, stored: dict[int, dict[int, Gap]], id: int, segment: Segment, last: int) -> None:
-    """Attach this row to the gaps that refer to it, unless another version has deleted it and reused its id."""
+    """Attach this row to the gaps that refer to it, unless another Forebay version has deleted the row and reused its
+    id.
+    """
     for sid, gap in stored.get(id, {}).items():
         b = by_sid(core, sid)
         if b is not None and last <= gap.last:

@@ -191,7 +191,7 @@ class StreamPort:
             release_segment(core, b, segment, now)
 
     def refused(self, name: str) -> None:
-        """Count a message that the service could not forward. It is released with the others."""
+        """Count a message that the service could not forward. It is released together with the forwarded messages."""
         s = self._core.sessions.get(STREAM_PREFIX + name)
         if s is not None:
             self._core.ledger.drop(s.sid, REFUSED, 1)

@@ -104,7 +104,7 @@ def check(core: Core, now: i64) -> None:
 
 
 def held_up(c: Channel) -> bool:
-    """Tell whether the broker causes the client's silence, by pausing reads or by applying the rate limit."""
+    """Tell whether the client seems idle only because the broker has paused reads or applies the rate limit."""
     return c.blocked or (c.paused is not None and c.paused.cause == RATE)
 
 

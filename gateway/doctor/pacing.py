@@ -15,7 +15,7 @@ RETAINED_REMEDY: Final = 'store.retained_interval = "10s", if a crash may cost t
 
 
 def is_retained_traffic(store: StoreStatus | None) -> bool:
-    """Tell whether retained messages cause most commits."""
+    """Tell whether retained messages cause most of the commits."""
     pacing = store.get("pacing") if store else None
     return pacing is not None and pacing.get("retained_share", 0) >= RETAINED_SHARE
 

@@ -99,13 +99,13 @@ def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Find
 
 
 def _has_data_at_qos0(case: Case, routes: list[Route]) -> bool:
-    """Tell whether a node sent data at QoS 0, counting from its last connection or upgrade if that is known."""
+    """Tell whether a node sent data at QoS 0, since its last connection or upgrade if that is known."""
     now = {node["node"]: node.get("data_qos") for node in case.snapshot.nodes}
     return any(0 in route.qos and not now.get("/".join(route.topic.split("/")[1:4:2])) for route in routes)
 
 
 def _sparkplug_qos0(case: Case, client: Client, routes: list[Route]) -> Finding:
-    """Note that Sparkplug requires QoS 0, so only the device can protect against link loss."""
+    """Report that Sparkplug requires QoS 0, so only the device can protect against link loss."""
     names = {"/".join(route.topic.split("/")[1:4:2]) for route in routes}
     nodes = [node for node in case.snapshot.nodes if node["node"] in names]
     safe = bool(nodes) and all(node["step"] in ("device", "native") for node in nodes)

@@ -49,7 +49,9 @@ def _probes(folder: str | None) -> list[Profile]:
 
 
 def _node(facts: NodeFacts, host_id: str, probes: Sequence[Profile] = ()) -> dict[str, Any]:
-    """Derive a node's delivery guarantee from probes and traffic. QoS 1 does not conform, so it is not advised."""
+    """Derive a node's delivery guarantee from probes and traffic. QoS 1 does not conform to Sparkplug, so it is not
+    advised.
+    """
     _, stands = standing(probes, facts, host_id)
     return {
         "node": facts.node,

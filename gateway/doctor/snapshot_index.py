@@ -71,7 +71,9 @@ class Case:
         ]
 
     def speaks_sparkplug(self, client_id: str) -> bool:
-        """Tell whether this is an edge node or a host, which the specification requires to use a clean session."""
+        """Tell whether this client is a Sparkplug edge node or host, which must use a clean session according to the
+        specification.
+        """
         return client_id in self.edge_nodes or client_id in self.sparkplug_hosts
 
     def _note_sparkplug(self, route: Route) -> None:
@@ -109,7 +111,9 @@ class Case:
         return client_id in self.sparkplug_hosts and self.sparkplug_hosts[client_id] in self.direct_hosts
 
     def _rule_of_host(self, client_id: str) -> CollectorRule | None:
-        """Find the primary host's row by its user: the replay does not depend on its client id."""
+        """Find the primary host's settings row by user name, since the replay does not depend on the
+        host's client id.
+        """
         client = self.clients.get(client_id)
         if client is None or not self.is_direct_host(client_id):
             return None
@@ -209,7 +213,9 @@ class Case:
 
 
 def replayed(rule: CollectorRule) -> bool:
-    """Tell whether the replay covers all topics of this row, if it declares the primary host."""
+    """Tell whether the Sparkplug replay would cover all topics of this settings row, if the row declares the primary
+    host.
+    """
     return bool(rule.topics) and all(topic.startswith("spBv1.0/") for topic in rule.topics)
 
 

@@ -1,6 +1,6 @@
-"""Check Sparkplug traffic: hosts without a replay, plain uplinks that carry it, and the decoded topics.
+"""Check Sparkplug traffic: hosts without a replay, plain uplinks that carry Sparkplug messages, and the decoded topics.
 
-The specification requires clean sessions and QoS 0 of hosts and edge nodes, so every remedy is a gateway setting.
+The specification requires hosts and edge nodes to use clean sessions and QoS 0, so every remedy is a gateway setting.
 """
 
 from collections.abc import Iterator

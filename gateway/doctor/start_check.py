@@ -37,7 +37,7 @@ class Problem(NamedTuple):
 
 
 def problems(settings: Settings, own: Collection[Port] | None) -> list[Problem]:
-    """Check files and ports. ``own`` are the ports that the gateway may hold now; with None, no port is tried."""
+    """Check files and ports. ``own`` are the ports that the running gateway might hold; with None, no port is tried."""
     found = [*_clashes(settings), *_folders(settings), *_files(settings), *_users(settings), *tls(settings)]
     return found + ([] if own is None else list(unavailable(ports_of(settings), own)))
 
@@ -45,7 +45,9 @@ def problems(settings: Settings, own: Collection[Port] | None) -> list[Problem]:
 def added(
     old: Settings | None, new: Settings, own: Collection[Port] | None, trusts_clock: bool = True
 ) -> list[Problem]:
-    """List what a change would break. Earlier problems do not count, so that they can be repaired one at a time."""
+    """List the start-up problems that a change would add. Existing problems are ignored, so that they can be repaired
+    one at a time.
+    """
     if old is None:
         return problems(new, own) + lockouts(new, trusts_clock)
     known = problems(old, None) + lockouts(old, trusts_clock)
@@ -145,7 +147,7 @@ def _is_no_file(path: Path) -> bool:
 
 
 def _is_hidden(path: Path) -> bool:
-    """Return whether this is one of root's key files, which only the service gets to see."""
+    """Return whether this is one of root's key files, which only the service can read."""
     return path.parent == KEYS and not os.access(KEYS, os.X_OK, effective_ids=os.access in os.supports_effective_ids)
 
 
@@ -166,7 +168,9 @@ def _users(settings: Settings) -> Iterator[Problem]:
 
 
 def lockouts(settings: Settings, trusts_clock: bool = True) -> list[Problem]:
-    """List the listeners' trust files that admit nobody. That never stops a start, since time alone can cause it."""
+    """List the listeners' trust files that reject every client. This never prevents a start, since expiry alone can
+    cause it.
+    """
     files = {"tls.client_ca": settings.tls_client_ca, "tls.crl": settings.tls_crl}
     now_s = time.time_ns() // 1_000_000_000
     texts = {key: trust.lockout(key, path, now_s, trusts_clock=trusts_clock) for key, path in files.items() if path}

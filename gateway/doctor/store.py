@@ -22,7 +22,7 @@ _SHARES: Final = {
 
 
 def check(store: StoreStatus) -> Iterator[Finding]:
-    """Check the ``store`` object of a status report. An older gateway sends none of the fields that matter here."""
+    """Check the ``store`` object of a status report. An older gateway sends none of the checked fields."""
     if not store.get("when_full"):
         return
     yield from _quota(store)

@@ -20,7 +20,7 @@ class BuildError(Exception):
 @final
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """``start`` and ``size`` are in MiB; ``kind`` is the partition type for genimage."""
+    """A partition of the image. ``start`` and ``size`` are in MiB; ``kind`` is the partition type for genimage."""
 
     name: str
     start: int
@@ -31,7 +31,9 @@ class Partition:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """One image. ``modules_early``: loaded by the initrd; ``modules_keep``: path prefixes that stay in the root."""
+    """The description of one image. ``modules_early``: kernel modules loaded by the initrd; ``modules_keep``: path
+    prefixes of the modules that stay in the root file system.
+    """
 
     board: str
     folder: Path
@@ -67,7 +69,7 @@ class Plan:
         return len(self.partitions())
 
     def partitions(self) -> list[Partition]:
-        """List the partitions in disk order. The settings get their own if the partition table has room."""
+        """List the partitions in disk order. The settings get their own partition if the partition table has room."""
         data, linux = ("L", "L") if self.is_gpt else ("0x83", "0x83")
         rows = [("boot", self.boot_mib, "U" if self.is_gpt else "0x0c")]
         rows += [("root-a", self.slot_mib, linux), ("root-b", self.slot_mib, linux)]

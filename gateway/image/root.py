@@ -147,7 +147,7 @@ def require_drivers(plan: Plan, root: Path) -> None:
 
 
 def trim_modules(plan: Plan, root: Path, epoch: int) -> None:
-    """Remove the modules that the plan neither lists nor needs."""
+    """Remove the kernel modules that the image description neither lists nor needs."""
     release = kernel_release(root)
     folder = root / "lib/modules" / release
     needs = dependencies((folder / "modules.dep").read_text())

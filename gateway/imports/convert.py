@@ -15,7 +15,7 @@ _LONGEST = 120
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class ConvertedSetting:
-    """The parsed value of one of our settings and where it came from."""
+    """The parsed value of a Forebay setting, and its origin in the imported file."""
 
     value: object
     source: str
@@ -25,7 +25,9 @@ class ConvertedSetting:
 @final
 @dataclasses.dataclass(slots=True)
 class Imported:
-    """Our settings by name, and one remark for each key that has no counterpart or means something else here."""
+    """The result of an import: Forebay settings by name, and one remark for each key that has no counterpart or a
+    different meaning.
+    """
 
     taken: dict[str, ConvertedSetting] = dataclasses.field(default_factory=dict)
     remarks: list[str] = dataclasses.field(default_factory=list)

@@ -1,4 +1,6 @@
-"""mosquitto.conf: convert it to settings, and refuse what would grant access, drop encryption or lose a bridge."""
+"""Convert mosquitto.conf to settings. Refuse a conversion that would grant more access, drop encryption or lose a
+bridge.
+"""
 
 import dataclasses
 import math
@@ -194,7 +196,7 @@ class Conversion:
             refuse(line, f"{target} is {TABLE[target].kind.allowed}")
 
     def set(self, target: str, value: object, line: Line) -> None:
-        """Set a setting, or keep its default with a remark if it does not take the value."""
+        """Set a setting. If the value is not allowed, keep the default and add a remark."""
         entry = TABLE[target]
         try:
             self.result.taken[target] = ConvertedSetting(entry.kind.parse(value), line.source)

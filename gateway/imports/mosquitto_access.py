@@ -1,4 +1,4 @@
-"""mosquitto's listeners, TLS and anonymous access as settings that never allow more than the original did."""
+"""Convert mosquitto's listeners, TLS and anonymous access to settings that never allow more than the original did."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -23,7 +23,10 @@ def refuse(line: Line, why: str) -> NoReturn:
 
 @final
 class Listener:
-    """The settings below ``listener``, or before the first one. Port "0" is the Unix socket at ``host``."""
+    """The settings that follow a ``listener`` line, or precede the first one.
+
+    Port "0" is the Unix socket at ``host``.
+    """
 
     def __init__(self, line: Line | None, host: str = "", port: str = "") -> None:
         self.line = line
@@ -52,7 +55,7 @@ class Listener:
     @property
     def admits_anonymous(self) -> bool:
         """Tell whether clients need no credentials. ``use_username_as_clientid`` requires a user name; without a
-        password file, any will do.
+        password file, any name is accepted.
         """
         needs_login = self.is_on("use_username_as_clientid") and "password_file" in self.given
         return self.is_on("allow_anonymous") and not needs_login

@@ -52,7 +52,7 @@ _NO_ROOT: Final = (
 
 @final
 class Bridge:
-    """The settings below ``connection NAME``."""
+    """A mosquitto bridge: the settings that follow ``connection NAME``."""
 
     def __init__(self, line: Line) -> None:
         self.line = line

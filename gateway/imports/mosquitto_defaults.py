@@ -1,4 +1,4 @@
-"""Name the defaults that are stricter than mosquitto's. They have no line in mosquitto.conf to remark on."""
+"""List Forebay's defaults that are stricter than mosquitto's. mosquitto.conf has no line to attach these remarks to."""
 
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final

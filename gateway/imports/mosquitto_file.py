@@ -37,7 +37,7 @@ class Line(NamedTuple):
 
 
 class AclLine(NamedTuple):
-    """One rule. ``user`` is None for clients without a name; a ``pattern`` is for everybody."""
+    """One ACL rule. ``user`` is None for clients without a user name; a ``pattern`` applies to all clients."""
 
     where: str
     user: str | None
@@ -81,7 +81,9 @@ def included(line: Line, folder: Path) -> list[Path]:
 
 
 def located(folder: Path, name: str) -> Path:
-    """Find a file as named, or else beside the configuration, as for a container's /mosquitto/config/acl."""
+    """Find a file at the given path, or else beside the configuration file, as needed for a container's
+    /mosquitto/config/acl.
+    """
     path = (folder / name).absolute()
     parts = Path(name).parts[1:] if Path(name).is_absolute() else ()
     beside = (folder.absolute().joinpath(*parts[start:]) for start in range(len(parts)))

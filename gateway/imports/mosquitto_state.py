@@ -103,10 +103,10 @@ class StateCopy:
             self.warnings.append(f"{name}: looks like the session of a bridge, but no uplink has its client id")
 
     def _login(self, name: str, given: mosquitto_db.Session) -> tuple[int, int]:
-        """Return how the session's user is verified, and its realm.
+        """Return how the session's user is verified, and its authentication realm.
 
-        mosquitto does not record the listener of an offline client. Of the realms that could have filled its queue,
-        take the narrowest, because the client can resume its session in any wider one.
+        mosquitto does not record the listener of an offline client. Of the realms that could have filled the queue,
+        take the one with the narrowest ACL, because the client can resume its session in any wider realm.
         """
         if given.user is None:
             return UNVERIFIED, UNKNOWN_REALM
@@ -143,7 +143,10 @@ class StateCopy:
         return [(UNVERIFIED, realm) for realm in trusting or realms]
 
     def _queues(self) -> None:
-        """Merge the queues by message id. Each keeps its order, and those that share a message store it once."""
+        """Merge the queues by message id.
+
+        Each queue keeps its order, and a message in several queues is stored once.
+        """
         queues = [deque(given.queue) for _, given in self._created]
         heads = [(queue[0].message, index) for index, queue in enumerate(queues) if queue]
         heapq.heapify(heads)
@@ -173,8 +176,8 @@ class StateCopy:
                 self._port.release(one.session, one.packet_id)
 
     def _unreleased(self, s: Session, given: mosquitto_db.Session) -> None:
-        """Import QoS 2 messages that await PUBREL: mosquitto forwards them at the PUBREL, but Forebay has forwarded
-        them by then.
+        """Import and publish the QoS 2 messages that await PUBREL, since mosquitto forwards them at the PUBREL but
+        Forebay does so earlier.
         """
         for packet_id, number in given.received.items():
             self._port.await_release(s, packet_id)

@@ -1,4 +1,6 @@
-"""mosquitto's password and ACL files as settings. Listeners that differ from the first one become realms."""
+"""Convert mosquitto's password and ACL files to settings. Listeners that differ from the first one become
+authentication realms.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -53,7 +55,7 @@ class UserConversion:
             self._set("realm", rows, Line("listeners", "listener", "with their own users or rules"))
 
     def _differences(self, listener: Listener, main: Listener) -> dict[str, Any]:
-        """Return the keys of the realm that the listener needs, if any."""
+        """Return the realm settings in which this listener differs from the main listener, if any."""
         options: dict[str, Any] = {}
         path, rules = self._password_file(listener), self._rules(listener)
         if path is not None and path != self._password_file(main):
@@ -136,7 +138,7 @@ class UserConversion:
 
 
 def _check_passwords(path: Path, line: Line) -> None:
-    """Refuse the entries that the two brokers read differently. The file is used as it is."""
+    """Refuse the password entries that mosquitto and Forebay read differently, since the file is used unchanged."""
     first: dict[str, int] = {}
     for number, entry in enumerate(map(str.rstrip, text_of(path, line).split("\n")), 1):
         if not entry or entry.lstrip().startswith("#"):

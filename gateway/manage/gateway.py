@@ -1,4 +1,4 @@
-"""The gateway on this machine as one operation sees it, and the caller of that operation."""
+"""The local gateway and the caller, as passed to a management operation."""
 
 import contextlib
 from collections.abc import Callable
@@ -65,7 +65,9 @@ class Gateway:
 
     @property
     def active(self) -> Settings:
-        """The settings that the web process serves with, also while the file is invalid; else those in the file."""
+        """The settings that the web process runs with, if known, even while the settings file is invalid. Otherwise,
+        the settings in the file.
+        """
         return self._running or self.settings
 
     @property

@@ -1,4 +1,4 @@
-"""Connections that stay open between requests, and close when their caller has gone."""
+"""Connections that stay open between API requests, and are closed once the caller stops using them."""
 
 import secrets
 import threading

@@ -27,9 +27,9 @@ _USER_SETTINGS: Final = ("data_dir", "password_file", "realm")  # they decide wh
 def save(gateway: Gateway, text: str, dry_run: bool = False) -> dict[str, Any]:
     """Validate, write and apply new content for the settings file. Raises SettingsError and RefusedError.
 
-    The caller holds ``settings_lock`` from the time that it read the file, as every audited operation does.
-    In the result, ``later`` names the settings that need a restart, and ``fault`` is an objection that the broker had
-    before this change too. ``confirm_within_s`` is present if the change reverts unless someone reaches the management
+    The caller must hold ``settings_lock`` from before it reads the file, as every audited operation does. In the
+    result, ``later`` names the settings that need a restart, and ``fault`` is an error that the broker also reported
+    before this change. ``confirm_within_s`` is present if the change reverts unless someone reaches the management
     listener, and ``retrying`` if the broker could not start and now tries again.
     """
     path = gateway.settings_file
@@ -145,7 +145,9 @@ def _valid(sources: Sources) -> Settings | None:
 
 
 def _check_rights(gateway: Gateway, old: Settings | None, new: Settings) -> None:
-    """Keep an operator from becoming an admin by moving the users, or by sending a secret file to another host."""
+    """Prevent an operator from gaining admin rights by changing where users are stored, or by sending a secret file to
+    another host.
+    """
     needs = f"{gateway.caller.name} is {gateway.caller.role}:"
     if old is None:
         raise ForbiddenError(f"{needs} repairing an invalid settings file requires the admin role")

@@ -54,7 +54,7 @@ class TlsCheck:
             self.warnings.append(f"{name}: not checked: {error}")
 
     def _validity(self, name: str, path: Path | None) -> None:
-        """A chain lasts as long as all of its certificates."""
+        """Check and record when a certificate chain expires. It is valid only while all of its certificates are."""
         chain = [] if path is None else read_chain(path)
         if not chain:
             return

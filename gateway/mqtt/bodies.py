@@ -51,7 +51,7 @@ def read_version(reader: Reader) -> int:
 
 
 def read_connect(reader: Reader, version: int) -> packets.Connect:
-    """The rest of a CONNECT after its protocol level."""
+    """Decode the rest of a CONNECT, after its protocol level."""
     flags: int = reader.u8()
     if flags & 0x01:
         raise MalformedPacket("reserved connect flag is set")  # [MQTT-3.1.2-3]
@@ -115,7 +115,7 @@ def read_connack(reader: Reader, version: int) -> packets.Connack:
 
 
 def read_ack(reader: Reader, packet_type: int, version: int, strict: bool = True) -> packets.Ack:
-    """PUBACK, PUBREC, PUBREL or PUBCOMP, the short forms of 5.0 included [MQTT-3.4.2.1]."""
+    """Decode a PUBACK, PUBREC, PUBREL or PUBCOMP, including the short forms of MQTT 5.0 [MQTT-3.4.2.1]."""
     packet_id = read_packet_id(reader)
     reason = 0
     properties: Properties | None = None
@@ -200,7 +200,7 @@ def read_unsuback(reader: Reader, version: int) -> packets.Unsuback:
 
 
 def read_disconnect(reader: Reader, version: int, strict: bool = True) -> packets.Disconnect:
-    """DISCONNECT; in 5.0 an absent reason code is 0x00 [MQTT-3.14.2.1]."""
+    """Decode a DISCONNECT. In MQTT 5.0 an absent reason code means 0x00 [MQTT-3.14.2.1]."""
     reason = 0
     properties: Properties | None = None
     if version == V5 and reader.pos < reader.end:
@@ -214,7 +214,7 @@ def read_disconnect(reader: Reader, version: int, strict: bool = True) -> packet
 
 
 def read_auth(reader: Reader) -> packets.Auth:
-    """AUTH of 5.0; an absent reason code is 0x00 [MQTT-3.15.2.1]."""
+    """Decode an MQTT 5.0 AUTH. An absent reason code means 0x00 [MQTT-3.15.2.1]."""
     reason = 0
     properties: Properties | None = None
     if reader.pos < reader.end:

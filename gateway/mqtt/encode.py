@@ -32,7 +32,9 @@ def publish_head(first: int, topic: bytes, rest: int) -> bytes:
 
 
 def publish_properties(props: bytes, expiry: int, alias: int, subscription_identifiers: list[int] | None) -> bytes:
-    """Properties of a PUBLISH with their length: ``props`` as in Publish.props, expiry in s or -1, alias or 0."""
+    """Encode the properties of a PUBLISH with their length field. ``props`` is as in Publish.props; the expiry is in
+    seconds (-1 = none), and alias 0 means none.
+    """
     if expiry < 0 and alias == 0 and not subscription_identifiers:
         return varint(len(props)) + props
     body = b""
@@ -61,9 +63,9 @@ def encode_publish(
     subscription_identifiers: list[int] | None = None,
     follows: int = 0,
 ) -> bytes:
-    """A PUBLISH; properties are left out below 5.0, the packet id at QoS 0.
+    """Encode a PUBLISH. Properties are omitted before MQTT 5.0, and the packet id is omitted at QoS 0.
 
-    ``follows``: bytes of payload that the caller writes after it, to avoid copying them.
+    ``follows`` is the number of payload bytes that the caller writes afterwards, to avoid copying them.
     """
     first = packets.PUBLISH << 4 | qos << 1
     if retain:
@@ -77,7 +79,9 @@ def encode_publish(
 
 
 def encode_ack(type: int, packet_id: int, reason: int, version: int) -> bytes:
-    """PUBACK, PUBREC, PUBREL or PUBCOMP without properties; the reason is left out where it is 0 or below 5.0."""
+    """Encode a PUBACK, PUBREC, PUBREL or PUBCOMP without properties. The reason code is omitted if it is 0, and before
+    MQTT 5.0.
+    """
     if reason == 0 or version < V5:
         return b"%b%b%b" % (_ACK_HEAD[type], BYTE[packet_id >> 8], BYTE[packet_id & 0xFF])
     return b"%b\x03%b%b%b" % (_ACK_HEAD[type][:1], BYTE[packet_id >> 8], BYTE[packet_id & 0xFF], BYTE[reason])
@@ -96,7 +100,7 @@ def make_publish(
     subscription_identifiers: list[int] | None = None,
     version: int = V5,
 ) -> Publish:
-    """A Publish as if it had been received: its frame is encoded for ``version``."""
+    """Build a Publish as if it had been received, with its frame encoded for ``version``."""
     name = topic.encode("utf-8") if isinstance(topic, str) else topic
     frame = encode_publish(
         version, name, payload, qos, retain, dup, packet_id, props, expiry, alias, subscription_identifiers
@@ -151,11 +155,10 @@ def _explanation(packet: Packet) -> Properties | None:
 
 
 def encode(packet: Packet, version: int) -> bytes:
-    """The bytes of ``packet``; a CONNECT is encoded for its own version.
+    """Encode ``packet``. A CONNECT is encoded for its own protocol version.
 
-    Below 5.0 properties are left out, failures of a SUBACK become 0x80, and
-    a CONNACK whose reason 3.1.1 does not know becomes b"": nothing may be
-    sent [MQTT-3.2.2-6]. ValueError for a field that cannot be encoded.
+    Before MQTT 5.0, properties are omitted and SUBACK failures become 0x80. A CONNACK whose reason has no 3.1.1 return
+    code becomes b"", since nothing may be sent [MQTT-3.2.2-6]. Raises ValueError for a field that cannot be encoded.
     """
     if isinstance(packet, Publish):
         return encode_publish(
@@ -204,7 +207,7 @@ def _framed(first: int, body: bytes) -> bytes:
 
 
 def _reason_and_properties(packet: Packet, reason: int, properties: Properties | None) -> bytes:
-    """The end of an acknowledgement, DISCONNECT or AUTH in its shortest form."""
+    """Encode the reason code and properties of an acknowledgement, DISCONNECT or AUTH in their shortest form."""
     encoded = encode_properties(properties, packet.type)
     if len(encoded) > 1 or (packet.type == packets.AUTH and reason):
         return BYTE[reason] + encoded

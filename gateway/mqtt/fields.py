@@ -99,14 +99,14 @@ class Reader:
 
 
 def u16(value: int) -> bytes:
-    """Two bytes, big endian; ValueError outside 0..65535."""
+    """Encode a two-byte big-endian integer. Raises ValueError outside 0..65535."""
     if value < 0 or value > 0xFFFF:
         raise ValueError(f"{value} does not fit in two bytes")
     return b"%b%b" % (BYTE[value >> 8], BYTE[value & 0xFF])
 
 
 def u32(value: int) -> bytes:
-    """Four bytes, big endian; ValueError outside 0..4294967295."""
+    """Encode a four-byte big-endian integer. Raises ValueError outside 0..4294967295."""
     if value < 0 or value > 0xFFFFFFFF:
         raise ValueError(f"{value} does not fit in four bytes")
     return u16(value >> 16) + u16(value & 0xFFFF)

@@ -19,7 +19,7 @@ def _write_u16(near: BytesWriter, n: i64) -> None:
 
 @final
 class Outgoing:
-    """Copies small pieces into one buffer, which is much cheaper than a list of them."""
+    """An output buffer. It copies small pieces into one buffer, which is much cheaper than keeping a list of them."""
 
     def __init__(self) -> None:
         self.size: i64 = 0  # bytes

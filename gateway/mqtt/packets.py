@@ -244,7 +244,7 @@ class Unsubscribe(Packet):
 
 @final
 class Unsuback(Packet):
-    """For 3.1.1 ``reasons`` is not encoded [MQTT-3.11]."""
+    """An UNSUBACK packet. For MQTT 3.1.1, ``reasons`` is not encoded [MQTT-3.11]."""
 
     def __init__(self, packet_id: int, reasons: list[int], properties: Properties | None = None) -> None:
         super().__init__(UNSUBACK)

@@ -232,7 +232,9 @@ def scan_message(
 
 
 def encode_properties(props: Properties | None, packet_type: int) -> bytes:
-    """Encoded properties after their length field; ValueError for one that the packet may not carry."""
+    """Encode properties, preceded by their length field. Raises ValueError for a property that the packet is not
+    allowed to carry.
+    """
     if props is None:
         return b"\0"
     out: list[bytes] = []

@@ -24,7 +24,7 @@ KNOWN_MAX: Final = 10_000  # cached logins: after a power cut all clients reconn
 
 
 class Logins(NamedTuple):
-    """How a realm authenticates; see ``Admission``."""
+    """The authentication settings of one realm (listeners with their own users); see ``Admission``."""
 
     verify: Callable[[str, bytes], bool] | None
     certificate_user: str
@@ -116,7 +116,7 @@ class Admission:
             self._waiting.append(client)
 
     def _answer_without_hash(self, client: Channel, connect: Connect) -> bool:
-        """Answer the logins that need no hash: cached or throttled ones."""
+        """Answer the logins that need no password hashing, because they are cached or throttled."""
         if self._digest(client.realm, connect) in self._known:
             client.proof = PASSWORD
             self._answer(client, True)
@@ -127,7 +127,7 @@ class Admission:
         return False
 
     def _next_login(self) -> None:
-        """Handle one waiting login per loop iteration, since a thousand may become answerable at once."""
+        """Handle one waiting login per event-loop iteration, since a thousand logins may become ready at once."""
         if self._waiting and self._working < THREADS and not self._is_due:
             self._is_due = True
             self._loop.call_soon(self._work)

@@ -252,7 +252,7 @@ class Connection:
             self.turn.touch()
 
     def read_on(self) -> None:
-        """Resume reading after READ_BYTES_MAX paused it."""
+        """Resume reading after a pause caused by the READ_BYTES_MAX limit."""
         client = self._client
         if client is not None and self._paused and not client.blocked:
             self._pause(False)

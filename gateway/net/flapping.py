@@ -10,7 +10,7 @@ BANS_MAX: Final = 10_000
 
 
 class Ban(NamedTuple):
-    """A ban's end in gateway ms, and the client's last one or two addresses."""
+    """A flapping ban: its end time in monotonic ms, and the client's last one or two addresses."""
 
     until: int
     addresses: tuple[str, ...]
@@ -63,7 +63,7 @@ class Flapping:
         return ban
 
     def bans(self, now: int) -> list[dict[str, object]]:
-        """For ``forebay user bans``: client ids, seconds that are left, addresses."""
+        """List the bans for ``forebay user bans``, each with its client id, remaining seconds and addresses."""
         return [
             {"client_id": name, "left_s": -(-(ban.until - now) // 1000), "addresses": list(ban.addresses)}
             for name, ban in self._bans.items()

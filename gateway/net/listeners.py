@@ -131,7 +131,9 @@ class Listener:
     def __init__(
         self, sock: socket.socket, turn: Turn, log: Log, kind: str = TCP, path: Path | None = None, kept: bool = False
     ) -> None:
-        """``path`` is a Unix socket's file. With ``kept``, the next process inherits it, so it is not removed."""
+        """Wrap a listening socket. ``path`` is a Unix socket's file. With ``kept``, the next process inherits the
+        socket, so the file is not removed.
+        """
         self.kind = kind
         self.path = path
         self._kept = kept
@@ -156,7 +158,7 @@ class Listener:
 
     @property
     def local(self) -> bool:
-        """Whether only this machine can reach it."""
+        """Whether the listener is reachable only from this machine."""
         return self.kind == UNIX or is_loopback(self.host)
 
     def __str__(self) -> str:

@@ -155,7 +155,7 @@ class Probes:
 
 
 def _same(watch: Watch, other: Watch) -> bool:
-    """Return whether both refer to one client, by name or by current connection."""
+    """Return whether two probe targets are the same client, by name or by current connection."""
     if watch.will_topic == other.will_topic:
         return True
     c = other.client

@@ -70,7 +70,7 @@ def server_context(cert_file: Path, key_file: Path, min_version: str = "1.2") ->
 
 
 def user_of(certificate: object, source: str) -> str:
-    """The user that a client's certificate names, by ``cn`` or ``san``; "" when there is no such name in it."""
+    """Return the user name in a client certificate's ``cn`` or ``san``; "" if the certificate has no such name."""
     names = cast("dict[str, Any]", certificate)
     found = ""
     if source == "san":

@@ -14,7 +14,7 @@ LEAVES_MAX: Final = 16  # certificates of one file that are tried against the ke
 
 
 class TlsError(Exception):
-    """A certificate, key or list cannot be used; the text is one line that names the file."""
+    """A certificate, key or revocation list cannot be used. The message is one line and names the file."""
 
 
 def load_identity(context: ssl.SSLContext, cert: Path, key: Path | None) -> None:
@@ -75,7 +75,7 @@ def _read(path: Path, what: str) -> pem.Bundle:
 
 
 def _loads(cert: Path, key: Path | None, errors: list[str] | None = None) -> bool:
-    """Try the files on a spare context, since a failure leaves a context half changed."""
+    """Try loading the files into a spare TLS context, since a failed load leaves a context partly changed."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(cert, key, _no_passphrase)
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError

@@ -1,6 +1,7 @@
-"""Provision the gateway at each boot, and apply ``forebay.toml`` on the card if it or a file that it names changed.
+"""Provision the gateway at each boot, and apply ``forebay.toml`` from the card (the FAT partition) if that file or one
+that it names has changed.
 
-Nothing here stops the gateway: each failure is a line of ``forebay-errors.txt`` beside the file.
+No failure here stops the gateway. Each is reported as a line in ``forebay-errors.txt`` beside the file.
 """
 
 import contextlib
@@ -47,7 +48,9 @@ Writable = Callable[[], AbstractContextManager[None]]
 @final
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """``applied``: whether the card had changed; ``code``: the setup code, if there is no admin."""
+    """The result of provisioning. ``applied`` is whether the card had changed. ``code`` is the setup code, if there is
+    no admin.
+    """
 
     errors: list[str]
     applied: bool
@@ -157,7 +160,9 @@ def ensure_access(places: Places, writable_fat: Writable, now_ms: int, stamp: st
 def write_card(
     folder: Path, writable: Writable, notices: Mapping[str, bytes | None], secrets: Mapping[str, bytes | None]
 ) -> None:
-    """Write these files, deleting those that are None. To spare the card, nothing is written if nothing differs."""
+    """Write these files to the card, deleting those that are None. To reduce flash wear, nothing is written if nothing
+    differs.
+    """
     notices = {name: data for name, data in notices.items() if data != _read(folder, name, [])}
     if not notices and not secrets:
         return

@@ -40,7 +40,7 @@ class User:
 @final
 @dataclass(frozen=True, slots=True)
 class Preset:
-    """A collector. Its password is None if it has none, and "" if it was wiped."""
+    """A collector defined on the card. Its password is None if it has none, and "" if it was wiped from the card."""
 
     product: str
     name: str
@@ -52,7 +52,7 @@ class Preset:
 @final
 @dataclass(slots=True)
 class Card:
-    """The valid sections, and one line in ``errors`` for each of the others."""
+    """A parsed card file: its valid sections, and one line in ``errors`` for each invalid section."""
 
     hostname: str = ""
     ssh_keys: tuple[str, ...] = ()
@@ -129,7 +129,9 @@ def _unknown(key: str) -> str:
 
 
 def _take_misplaced(table: Mapping[str, Any]) -> Iterator[str]:
-    """Remove and report the top-level keys that TOML has put into the section above them."""
+    """Remove and report top-level keys that were written below a section header, which makes TOML read them as part of
+    that section.
+    """
     for section, value in table.items():
         keys = ("ssh_keys",) if section == "uplink" else ("hostname", "ssh_keys")  # there it may mean the remote host
         inside = [value]

@@ -60,7 +60,7 @@ def _digests(values: Mapping[str, Any]) -> dict[str, str]:
 
 @final
 class Changes:
-    """One application of a card. It updates ``record``, and lists what is now in effect in ``applied``."""
+    """Applies a card's changes once. It updates ``record``, and lists the items that took effect in ``applied``."""
 
     def __init__(
         self, places: Places, card: Card, files: Mapping[str, CardFile], record: Record, step: Step, stamp: str

@@ -33,7 +33,9 @@ _DER_STARTS: Final = (b"\x30\x80", b"\x30\x81", b"\x30\x82", b"\x30\x83", b"\x30
 
 
 class CardFile(NamedTuple):
-    """``data`` is None if the file is not on the card; ``fault`` is set if it is there but unusable."""
+    """A file that the card refers to. ``data`` is None if the file is missing; ``fault`` is set if it exists but is
+    unusable.
+    """
 
     name: str
     data: bytes | None
@@ -48,7 +50,9 @@ class CardFile(NamedTuple):
 
 
 def named_in(values: Mapping[str, Any]) -> dict[str, str]:
-    """Map each key that names a file on the card to that name. Other absolute paths are the gateway's own."""
+    """Map each setting that refers to a file on the card to the file's name. Other absolute paths refer to files on the
+    gateway itself.
+    """
     found = {}
     for key, value in values.items():
         if key in _FILE_KEYS and isinstance(value, str) and value:
@@ -127,8 +131,8 @@ def store(values: Mapping[str, Any], files: Mapping[str, CardFile], data_dir: Pa
 
 
 def _check_imports(values: Mapping[str, Any], contents: Mapping[str, bytes]) -> None:
-    """Parse mosquitto's files, so that a wrong file never replaces a working one. Values with a name belong to an
-    uplink.
+    """Parse the mosquitto files, so that an invalid file never replaces a working one. If ``values`` has a ``name``
+    key, it describes an uplink.
     """
     if _DATABASE in contents:
         try:

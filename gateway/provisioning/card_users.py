@@ -1,4 +1,4 @@
-"""Keep the admins and the card's users when the card brings another password file."""
+"""Keep the admins and the users defined on the card when the card supplies a different password file."""
 
 from collections.abc import Collection, Mapping
 
@@ -15,14 +15,16 @@ def hashes_of(places: Places, names: Collection[str]) -> dict[str, str]:
 
 
 def carry_over(places: Places, hashes: Mapping[str, str]) -> None:
-    """Copy these users into the active password file, replacing users of the same name, who would otherwise gain their
-    roles.
+    """Copy these users into the active password file. Existing users of the same name are replaced, because they would
+    otherwise inherit the copied users' roles.
     """
     Passwords(places.users).put(hashes)
 
 
 def recover_admins(places: Places) -> None:
-    """Bring back the admins that an earlier version wrote to the default file, if the file in use has none."""
+    """Restore the admins that an earlier version wrote to the default password file, if the active password file has no
+    admin.
+    """
     access, default = Access(places.access), places.data / "passwd"
     if places.users != default and setup_code.is_needed(Passwords(places.users), access):
         hashes = Passwords(default).read()[0]

@@ -43,7 +43,9 @@ DEFAULT_ROLE: Final = OPERATOR
 @final
 @dataclass(frozen=True, slots=True)
 class Places:
-    """The paths that provisioning uses. ``fat``: the folder of ``forebay.toml``; ``own``: this machine's state."""
+    """The paths that provisioning uses. ``fat`` is the folder of ``forebay.toml``, and ``own`` is the folder of this
+    machine's state.
+    """
 
     fat: Path
     own: Path
@@ -93,7 +95,7 @@ def hostname(places: Places) -> str:
 
 
 def apply_network(places: Places, networks: tuple[Network, ...], wifi: Wifi | None) -> None:
-    """Store the parts that are given, for systemd-networkd and wpa_supplicant to read when they start."""
+    """Store the given network and Wi-Fi settings, for systemd-networkd and wpa_supplicant to read when they start."""
     if named := {network.interface for network in networks} - {""}:
         require_ports(networks, places.links(named))
     host = read_host(places.own)

@@ -55,10 +55,11 @@ def listeners_of(settings: Settings) -> list[Listener]:
 
 
 def sides(networks: Sequence[Network], damaged: bool = False) -> dict[str, tuple[str, ...]]:
-    """Return the allowed services of each interface. "*" covers all other interfaces, which get the default services
-    that no ``allow`` names.
+    """Return the allowed services of each interface. "*" stands for all other interfaces, which get the default
+    services that no ``allow`` list names.
 
-    Those get no service if an entry is ``damaged``, because it may have restricted any of them.
+    If a network entry is ``damaged``, those other interfaces get no service, because the entry may have restricted any
+    of them.
     """
     found = {one.link: DEFAULT if one.allow is None else one.allow for one in networks if one.interface}
     placed = {service for one in networks for service in one.allow or ()}
@@ -107,7 +108,9 @@ def _chain(hook: str, priority: str, policy: str, rules: list[str]) -> Iterator[
 
 
 def _match(listener: Listener) -> str:
-    """Include the address, because two services may use one port on different addresses."""
+    """Build the rule's match for a listener. It includes the address, because two services may use one port on
+    different addresses.
+    """
     with contextlib.suppress(ValueError):  # a host name
         address = ipaddress.ip_address("127.0.0.1" if listener.host == "localhost" else listener.host.partition("%")[0])
         if not address.is_unspecified:
@@ -129,7 +132,9 @@ def refresh(root: Path) -> None:
 
 
 def _listeners(root: Path) -> list[Listener]:
-    """Return the configured listeners, management's fallback, and earlier ones that are in use until a restart."""
+    """Return the configured listeners, the management fallback listeners, and earlier listeners that stay in use until
+    a restart.
+    """
     try:
         before = [Listener(*row) for row in json.loads((root / FIREWALL_STATE).read_bytes())]
     except FileNotFoundError:
@@ -163,7 +168,9 @@ def _version(path: Path) -> tuple[int, int] | None:
 
 
 def main() -> None:
-    """Repeat until the settings are stable, because systemd drops a trigger that comes while the unit runs."""
+    """Reload the firewall rules until the settings stop changing, because systemd drops a trigger that arrives while
+    the unit runs.
+    """
     root = Path("/")
     while True:
         seen = _version(root / _CONFIG)

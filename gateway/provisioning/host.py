@@ -93,7 +93,9 @@ def write_host(folder: Path, host: Host, ports: Ports) -> None:
 
 
 def prepare_new_installation(folder: Path) -> None:
-    """Call before the host is named. An updated gateway keeps its DHCP client identifier, and with it its address."""
+    """Prepare a new installation; call this before the host name is set. An updated gateway instead keeps its DHCP
+    client identifier, and so its address.
+    """
     if not (folder / HOSTNAME).exists():
         write_files(folder, topology.dhcp_by_mac())
 
@@ -111,8 +113,8 @@ def _chosen_first(folder: Path, stored: Host, host: Host, ports: list[str]) -> l
 def read_files(folder: Path) -> dict[str, str | None]:
     """Return the text of each file, or None if it does not exist.
 
-    An unreadable host name or Wi-Fi file counts as missing. A damaged network file does not, because its port would
-    then offer the default services.
+    An unreadable host name or Wi-Fi file counts as missing. A damaged network file does not count as missing, because
+    its port would then offer the default services.
     """
     files = {name: _text(folder / name) for name in (HOSTNAME, WIFI)} | {topology.FIRST: None}
     for name in _network_files(folder):
@@ -144,7 +146,7 @@ def _is_intact(name: str, text: str) -> bool:
 
 
 def restore_files(folder: Path, files: Mapping[str, str | None]) -> None:
-    """Go back to a result of ``read_files``."""
+    """Restore the files to a state that ``read_files`` returned."""
     write_files(folder, {**dict.fromkeys(_network_files(folder)), **files})
 
 

@@ -32,7 +32,8 @@ class CardError(ValueError):
 @final
 @dataclass(frozen=True, slots=True)
 class Network:
-    """``address`` is "dhcp" or an address with its prefix; ``interface`` is empty for the default.
+    """One wired network entry. ``address`` is "dhcp" or an address with its prefix; ``interface`` is empty for the
+    default.
 
     ``vlan`` is 0 for untagged traffic. ``allow`` lists the reachable services, and is None for the default.
     """
@@ -64,7 +65,9 @@ class Network:
 @final
 @dataclass(frozen=True, slots=True)
 class Wifi:
-    """``country``: two letters; without it a radio may use few channels. ``open``: the network has no password."""
+    """The Wi-Fi settings. ``country`` is a two-letter code, without which the radio may be limited to a few channels.
+    ``open`` means the network has no password.
+    """
 
     ssid: str
     password: str = dataclasses.field(repr=False)

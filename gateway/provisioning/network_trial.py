@@ -18,7 +18,9 @@ FILE: Final = "network-trial.json"
 
 
 def begin(folder: Path, host: Host, ports: Ports, seconds: int) -> str:
-    """Write the new settings and return the trial's ID. Raises CardError if another trial is open."""
+    """Write the new settings as a trial (a change that reverts unless confirmed), and return its ID. Raises CardError
+    if another trial is open.
+    """
     with locked(folder / FILE):
         if _read(folder) is not None:
             raise CardError("an earlier network change is not confirmed yet: confirm it, or wait until it is reverted")
@@ -29,14 +31,16 @@ def begin(folder: Path, host: Host, ports: Ports, seconds: int) -> str:
 
 
 def mark_in_effect(folder: Path) -> None:
-    """Start the countdown. Until now, a confirmation could have arrived over the old network."""
+    """Start the countdown for confirming the change. Before this call, a confirmation could have arrived over the old
+    network.
+    """
     with locked(folder / FILE):
         if (trial := _read(folder)) is not None:
             _write(folder, {**trial, "deadline": time.monotonic() + trial["seconds"]})
 
 
 def pending(folder: Path) -> dict[str, Any] | None:
-    """Describe the open trial."""
+    """Describe the network change that awaits confirmation."""
     trial = _read(folder)
     if trial is None:
         return None
@@ -45,7 +49,7 @@ def pending(folder: Path) -> dict[str, Any] | None:
 
 
 def confirm(folder: Path, trial_id: str) -> None:
-    """Keep the change; "" matches any trial. Raises CardError."""
+    """Confirm the pending network change so that it is kept; the ID "" matches any change. Raises CardError."""
     with locked(folder / FILE):
         trial = _read(folder)
         if trial is None or trial_id not in ("", trial["id"]):
@@ -56,7 +60,7 @@ def confirm(folder: Path, trial_id: str) -> None:
 
 
 def revert(folder: Path, trial_id: str = "") -> bool:
-    """Restore the previous files, and return whether the trial was still open."""
+    """Restore the previous network files, and return whether the change was still unconfirmed."""
     if not (folder / FILE).exists():
         return False
     with locked(folder / FILE):

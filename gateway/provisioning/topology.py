@@ -24,7 +24,9 @@ _TRUNK: Final = "network/40-forebay-trunk-"
 
 
 def parse_networks(value: object) -> tuple[Network, ...]:
-    """Accept one table or a list of them. Raises CardError, since half a network could cut the gateway off."""
+    """Parse one network table or a list of them. Any invalid entry raises CardError, since a partial configuration
+    could make the gateway unreachable.
+    """
     rows = value if isinstance(value, list | tuple) else [value]
     if len(rows) > ENTRIES_MAX:
         raise CardError(f"network: expected {ENTRIES_MAX} entries at most")
@@ -124,7 +126,9 @@ def files_of(networks: Sequence[Network], ports: Callable[[], list[str]]) -> dic
 
 
 def dhcp_by_mac() -> dict[str, str]:
-    """Return drop-ins that make every possible entry, and the image's default, use its MAC address for DHCP."""
+    """Return systemd-networkd drop-ins that set the DHCP client identifier to the MAC address, for every possible entry
+    and the image's default.
+    """
     numbers = (*range(10, 10 + ENTRIES_MAX), 80)
     return {f"network/{number}-forebay.network.d/dhcp.conf": "[DHCPv4]\nClientIdentifier=mac\n" for number in numbers}
 

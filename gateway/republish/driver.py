@@ -164,8 +164,8 @@ class RepublishDriver:
             self._do(self._machine.ask_all(_now()))
 
     async def _count_arrivals(self) -> None:
-        """Count new messages on a clean session. The queue does not show them yet, and the backlog must drain faster
-        than they arrive.
+        """Count new messages using a separate clean session. They are not yet visible through the queue, and the
+        backlog must drain faster than they arrive.
         """
         while self._machine.rate_limited:
             try:

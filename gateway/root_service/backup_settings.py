@@ -50,7 +50,9 @@ def refusal(system: System, descriptor: int, addresses: Collection[str]) -> str:
 
 
 def _held(system: System, new: Settings) -> list[Port]:
-    """List the new ports that are free once the gateway has stopped, or that systemd opens for it."""
+    """List the newly configured ports that become free once the gateway has stopped, or that systemd opens for the
+    gateway.
+    """
     ports = ports_of(new)
     try:
         numbers = {port.number for port in ports_of(load(_sources(system), {}))}

@@ -20,7 +20,9 @@ _KINDS: Final[dict[type, str]] = {str: "a string", bool: "true or false", dict: 
 @final
 @dataclasses.dataclass(frozen=True, slots=True)
 class System:
-    """Paths from the unit file, never from a caller. ``own`` holds a flashed gateway's host settings."""
+    """The system that the root service acts on. Its paths come from the unit file, never from a caller. ``own`` holds a
+    flashed gateway's host settings.
+    """
 
     root: Path
     config: Path

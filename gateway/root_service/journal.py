@@ -65,7 +65,9 @@ def _entry(fields: dict[str, Any]) -> LogEntry:
 
 
 def _text(value: object) -> str:
-    """The journal gives bytes that are not text as a list of numbers, and repeated fields as a list of values."""
+    """Convert a journal field to text. The journal gives binary data as a list of numbers, and repeated fields as a
+    list of values.
+    """
     if isinstance(value, list):
         if all(isinstance(item, int) for item in value):
             return bytes(value).decode(errors="replace")

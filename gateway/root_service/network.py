@@ -65,7 +65,7 @@ def confirm(call: Call) -> dict[str, Any]:
 
 
 def revert(system: System, trial: str = "") -> None:
-    """Go back to the previous settings if the trial is still open."""
+    """Restore the previous network settings if the change is still unconfirmed."""
     if network_trial.pending(system.own) is None:
         return
     before = read_host(system.own)

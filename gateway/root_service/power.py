@@ -1,4 +1,4 @@
-"""Reboot, restart the gateway service, note why it cannot start, and set the clock."""
+"""Reboot, restart the gateway service, record why the service cannot start, and set the clock."""
 
 import contextlib
 import fcntl
@@ -37,7 +37,7 @@ def restart(call: Call) -> dict[str, Any]:
 
 
 def restart_gateway(system: System) -> None:
-    """Restart the service. On a flashed gateway, systemd also takes over changed listeners."""
+    """Restart the service. On a flashed gateway, also update systemd's socket unit if the listeners have changed."""
     held = system.root / HELD.relative_to("/")
     try:
         with contextlib.suppress(SettingsError):  # the broker reports them

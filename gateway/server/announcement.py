@@ -17,7 +17,7 @@ def _folder() -> Path:
 
 
 def control_sockets() -> list[Path]:
-    """List the announced sockets. That of a killed broker may be among them."""
+    """List the control sockets that brokers have registered. The list may include the socket of a killed broker."""
     try:
         return sorted({link.readlink() for link in _folder().iterdir()})
     except OSError:
@@ -26,7 +26,9 @@ def control_sockets() -> list[Path]:
 
 @contextlib.contextmanager
 def announced(control_socket: Path) -> Iterator[None]:
-    """Announce this broker if the folder can be written, which it cannot in the service's sandbox."""
+    """Register this broker in the user's state folder if the folder is writable. It is not writable in the service's
+    sandbox.
+    """
     link = _folder() / str(os.getpid())
     with contextlib.suppress(OSError):
         link.parent.mkdir(parents=True, exist_ok=True)

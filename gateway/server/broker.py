@@ -185,7 +185,9 @@ class Broker:
         return status
 
     async def _start(self) -> ControlServer:
-        """Prepare to accept. Permission and port errors surface before the slow load."""
+        """Prepare the broker to accept connections. Permission and port errors are raised before the slow loading of
+        the store.
+        """
         settings = self._settings
         self._access.listeners.bind(settings, self._systemd.handed)
         try:
@@ -233,7 +235,7 @@ class Broker:
         return self._store.open()
 
     def _with_import(self, snapshot: Snapshot, path: Path) -> Snapshot:
-        """Import mosquitto's database if that is still due, and return the store's new content."""
+        """Import mosquitto's database if it has not been imported yet, and return the store's new content."""
         from gateway.server import state_import  # few gateways need it
 
         if not state_import.is_due(path, snapshot.meta, self._log):

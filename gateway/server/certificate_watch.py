@@ -26,7 +26,9 @@ _RENEW_S: Final = 300
 
 
 def own_names() -> list[str]:
-    """Return the names and addresses of a flashed gateway. Elsewhere the owner chooses them, so there are none."""
+    """Return the host names and addresses for a flashed gateway's certificate. On other installations the owner chooses
+    them, so none are returned.
+    """
     if not facts.PATH.exists():
         return []
     return renewal.machine_names(_HOSTNAME.read_text().strip(), [address.ip for address in addresses()])
@@ -34,7 +36,7 @@ def own_names() -> list[str]:
 
 @final
 class CertificateWatch:
-    """Files are read in a thread, since the disk may hang."""
+    """Renews the gateway's certificate and watches for expiry. Files are read in a thread, since the disk may hang."""
 
     def __init__(self, settings: Callable[[], Settings], log: Log, names: Callable[[], list[str]] = own_names) -> None:
         self._settings = settings
@@ -121,7 +123,7 @@ def _configured(settings: Settings) -> Iterator[tuple[str, Path]]:
 
 
 async def _renew(folder: Path, path: str, names: list[str]) -> str:
-    """Return the error, or ""."""
+    """Run the certificate renewal in a subprocess. Return the error text, or ""."""
     command = [sys.executable, "-P", "-m", renewal.__name__, str(folder), path, *names]
     process = await asyncio.create_subprocess_exec(*command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE)
     try:

@@ -23,7 +23,7 @@ Request = dict[str, Any]
 
 @final
 class Commands:
-    """``answer`` handles control requests on the event loop. ``settings`` are the active settings.
+    """The control commands. ``answer`` handles requests on the event loop, and ``settings`` are the active settings.
 
     The ``reload``, ``reload_users`` and ``leave_safe_mode`` callbacks change nothing if they raise CommandError.
     """

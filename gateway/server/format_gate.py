@@ -17,12 +17,12 @@ PROVEN_MS: Final = 600_000  # without an updater to confirm it, a version must r
 @final
 class FormatGate:
     def __init__(self, meta: Mapping[str, int | str], now: int, root: Path = Path("/")) -> None:
-        """``meta`` is the store's metadata at the time it was opened."""
+        """Initialize from ``meta``, the store's metadata at the time it was opened."""
         self._root = root
         self._proven_at = now + PROVEN_MS if KEY_RUNNING in meta else now  # a new store has no version to return to
 
     def rows(self, setting: str, now: int) -> dict[str, int | str]:
-        """Return the row that switches the format, once it may be committed."""
+        """Return the metadata row that switches the store format, once the switch is allowed."""
         if setting == COMPATIBLE:
             return {}
         if (self._root / facts.PATH.relative_to("/")).exists():

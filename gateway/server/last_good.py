@@ -76,7 +76,7 @@ def left_behind(settings: Settings) -> str:
 
 
 def _locks_out(settings: Settings, good: Values | None, name: str) -> bool:
-    """Return whether the file's change to that setting is what leaves management without an admin."""
+    """Return whether changing setting ``name`` in the file has left the management API without an admin."""
     path, value = settings.sources.config, getattr(settings, TABLE[name].field)
     if path is None or not good or not (settings.http_listen or settings.http_listen_tls):
         return False
@@ -88,7 +88,7 @@ def _locks_out(settings: Settings, good: Values | None, name: str) -> bool:
 
 
 def reverted(path: Path | None) -> str:
-    """Describe the last fallback, until the settings file is changed again."""
+    """Describe the last fallback to the last good settings. It is reported until the settings file changes again."""
     notice = {} if path is None else _record(path).get("reverted", {})
     return str(notice["text"]) if path is not None and notice and notice["digest"] == _digest(path) else ""
 
@@ -100,10 +100,11 @@ def dismiss(path: Path) -> None:
 
 
 def fall_back(sources: Sources, cause: str, own: Collection[Port], root: Path = Path("/")) -> str:
-    """Undo, in the settings file, the changes that keep the broker from starting; describe that, or return "".
+    """Undo the changes in the settings file that keep the broker from starting. Return a description of the fallback,
+    or "".
 
-    The failed version stays in the history. An update on trial changes nothing: it may be the cause itself, and the
-    version that it rolls back to needs the settings as they are. Raises SettingsError and OSError.
+    The failed file stays in the history. Nothing is undone while a software update is unconfirmed: the update may be
+    the cause, and the version that it rolls back to needs the settings unchanged. Raises SettingsError and OSError.
     """
     from gateway.settings.file import planned, stamp, write  # the broker seldom needs tomlkit
 

@@ -19,7 +19,9 @@ SETTINGS: Final = ("http.listen", "http.listen_tls", "tls.cert", "tls.key", "tls
 
 
 def begin(folder: Path, text: str, old: Settings, new: Settings) -> bool:
-    """Remember the values in ``text`` if ``new`` changes the listener, and return whether it does."""
+    """If ``new`` changes the management listener, save the listener's previous values from ``text``. Return whether the
+    listener changes.
+    """
     if all(getattr(old, TABLE[name].field) == getattr(new, TABLE[name].field) for name in SETTINGS):
         return False
     table = tomllib.loads(text)

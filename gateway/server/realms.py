@@ -26,7 +26,7 @@ class UserFiles:
         self._others = {path: Passwords(path, matches) for path in paths if path is not None}
 
     def reread(self) -> None:
-        """Reload all files or none: a new user without its role could do everything."""
+        """Reload all user files or none, because a new user loaded without its role would be unrestricted."""
         files = [self.passwords, *self._others.values()]
         contents = [file.read() for file in files]
         self.access.reload()

@@ -22,7 +22,9 @@ _MANAGEMENT: Final = "management-faults"
 
 @final
 class SettingsFaults:
-    """With ``supervised``, a service manager runs the broker, and settings that work are recorded as good."""
+    """Tracks problems with the settings. With ``supervised``, a service manager runs the broker, and working settings
+    are recorded as the last good ones.
+    """
 
     def __init__(self, log: Log, supervised: bool) -> None:
         self._log = log
@@ -38,7 +40,7 @@ class SettingsFaults:
             threading.Thread(target=note_on_card, args=("",), name="card", daemon=True).start()
 
     def update(self, settings: Settings, pending: Collection[str], is_proven: bool = True) -> None:
-        """Note the settings that are in effect. ``pending`` names those that wait for a restart."""
+        """Record the settings that are in effect. ``pending`` names those that wait for a restart."""
         known, self._pending = self._faults, list(pending)
         self._faults = [{"source": source, "text": text} for source, text in _faults(settings)]
         for fault in self._faults:

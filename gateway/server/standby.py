@@ -36,8 +36,8 @@ RETRY_S_MAX: Final = 900.0
 
 
 def main(told: str, cause: str, held: str) -> int:
-    """Run standby. ``told`` has the sources of the settings, and ``held`` the port numbers that systemd has opened, as
-    JSON.
+    """Run standby. ``told`` is JSON with the sources of the settings, and ``held`` is JSON with the port numbers that
+    systemd has opened.
     """
     config, sets, options = json.loads(told)
     sources = Sources(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
@@ -136,7 +136,9 @@ class Standby:
         return not ports or any(start_check.unavailable(ports, []))
 
     def _state(self) -> tuple[object, list[str]]:
-        """Return the versions of the files that a start reads, and the problems that can be seen."""
+        """Return the versions of the files that the broker reads at start-up, and the problems that
+        checks can detect.
+        """
         files = (self._settings.sources.config, self._settings.passwords, self._settings.access_file)
         versions = [_version(path) for path in files if path is not None]
         try:

@@ -13,7 +13,7 @@ from gateway.util.log import Log
 @final
 @dataclass(slots=True)
 class Context:
-    """What the broker offers to every service. To read a queue and to publish, see ``stream.Stream``."""
+    """The broker facilities available to every service. To read a queue and to publish, see ``stream.Stream``."""
 
     turn: Turn
     log: Log

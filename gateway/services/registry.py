@@ -55,7 +55,10 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
 
 @final
 class Services:
-    """Runs the loaded services. ``rows`` are those of the ``bridge`` table. A service stays loaded until the end."""
+    """Runs the loaded services.
+
+    ``rows`` are the rows of the ``bridge`` table. A service stays loaded until shutdown.
+    """
 
     def __init__(
         self, context: Context, rows: Iterable[tuple[str, bytes]], table: Sequence[Registration] = SERVICES
@@ -90,7 +93,7 @@ class Services:
         self.context.renamed_uplink = None
 
     def release(self) -> None:
-        """Let the services send, at the end of safe mode."""
+        """Allow the services to send again when safe mode ends."""
         self.context.held = False
         self.configure(self._settings)
 

@@ -13,11 +13,13 @@ READ_BYTES: Final = 262_144
 
 
 class StreamError(Exception):
-    """The disk could not read the messages. They are kept, so the read can be repeated."""
+    """The messages could not be read from disk. They are kept, so the read can be repeated."""
 
 
 class Batch(NamedTuple):
-    """All messages in the offsets (``after``, ``upto``]. ``more``: further ones were already on disk."""
+    """All messages in the offset range (``after``, ``upto``]. ``more`` is set if further messages were
+    already on disk.
+    """
 
     records: list[Record]
     after: int
@@ -32,7 +34,7 @@ class Confirmation(NamedTuple):
 
     @property
     def durable(self) -> bool:
-        """Whether every persistent subscriber has acknowledged it or has it on disk."""
+        """Whether the message is acknowledged or stored on disk for every persistent subscriber."""
         return is_durable(self.message)
 
 
@@ -74,7 +76,7 @@ class Stream:
         self._news.set()
 
     async def wait(self, seconds: float) -> None:
-        """Wait until ``wake`` has been called since the last wait, at most this long."""
+        """Wait until ``wake`` has been called since the last wait, or until the timeout."""
         timer = asyncio.get_running_loop().call_later(seconds, self._news.set)
         try:
             await self._news.wait()
@@ -106,7 +108,7 @@ class Stream:
         self._turn.touch()
 
     def has_room(self) -> bool:
-        """Tell whether the store takes messages. While it does not, wait instead of publishing."""
+        """Return whether the store accepts messages. While it does not, wait instead of publishing."""
         return self._port.has_room()
 
     def publish(self, topic: str, payload: bytes, retain: bool = False) -> Confirmation:
@@ -116,7 +118,9 @@ class Stream:
         return Confirmation(message)
 
     def dead_letter(self, record: Record, why: str, keep: bool = True) -> list[Confirmation]:
-        """Count a message as refused, and ``keep`` a copy, which is on disk no later than the original's release."""
+        """Count a message as refused. With ``keep``, store a dead-letter copy, which is on disk before or when the
+        original is released.
+        """
         self._port.refused(self.name)
         copies = []
         if keep:

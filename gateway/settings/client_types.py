@@ -1,4 +1,4 @@
-"""The ``client_type`` rows: client patterns, their type, and the log settings of an APPLICATION."""
+"""The ``client_type`` rows: client patterns, their type, and the log settings of an APPLICATION-type client."""
 
 from typing import Final, final
 

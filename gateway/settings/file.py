@@ -68,7 +68,7 @@ def changed_lines(before: str, after: str, path: Path) -> list[str]:
 
 
 def diffable(text: str) -> list[str]:
-    """Split into lines, keeping a password that is written over several lines on one, where it can be masked."""
+    """Split text into lines for a diff. A multi-line password is joined into one line so that it can be masked."""
     return _LONG_PASSWORD.sub(lambda found: found[0].replace("\n", " "), text).splitlines()
 
 
@@ -108,7 +108,7 @@ def write(path: Path, text: str, stamp: str) -> Settings:
 def create(path: Path, text: str, replacing: bool, is_secret: bool = False) -> None:
     """Write a generated file, without checking it, since it may be meant for another machine.
 
-    Raises SettingsError and OSError, which is a FileExistsError unless it may be ``replacing`` an existing file.
+    Raises SettingsError and OSError. An existing file raises FileExistsError unless ``replacing`` is set.
     """
     refuse_planted_links(path)
     if os.path.lexists(path) and not replacing:

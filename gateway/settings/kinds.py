@@ -105,7 +105,7 @@ def _quantity(text: str, units: dict[str, int]) -> float:
 
 @final
 class Integer:
-    """A whole number; a word may stand for one ("unlimited" for 0)."""
+    """An integer setting. A keyword may stand for a number ("unlimited" for 0)."""
 
     def __init__(self, low: int | None = None, high: int | None = None, words: dict[str, int] | None = None) -> None:
         self.low, self.high = low, high
@@ -280,7 +280,7 @@ class Choice:
 
 @final
 class FilePath:
-    """A path; a relative one starts at the working directory. Empty = none, unless one is required."""
+    """A file path; a relative path starts at the working directory. Empty = none, unless the setting is required."""
 
     def __init__(self, required: bool = False) -> None:
         self.required = required
@@ -358,7 +358,9 @@ class Addresses:
 
 @final
 class Expiries:
-    """A list of tables {client_id = pattern with * and ?, seconds = duration}; as text: PATTERN=7d,PATTERN=30d."""
+    """Session expiries: a list of tables {client_id = pattern with * and ?, seconds = duration}. As text:
+    PATTERN=7d,PATTERN=30d.
+    """
 
     allowed = 'tables with client_id (a pattern with * and ?) and seconds (such as 3600 or "7d")'
 
@@ -393,7 +395,7 @@ class Expiries:
 
 @final
 class Priorities:
-    """A table of topic filters with a whole number from 1 to 255 each, in its order; as text: FILTER=200,FILTER=5."""
+    """An ordered table that maps topic filters to priorities from 1 to 255. As text: FILTER=200,FILTER=5."""
 
     allowed = (
         'a table of topics or filters with a priority from 1 to 255 each, such as { "plant/+/alarm" = 200 }; '

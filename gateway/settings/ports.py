@@ -20,7 +20,10 @@ class Port(NamedTuple):
         return self.key in MANAGEMENT_KEYS
 
     def overlaps(self, other: "Port") -> bool:
-        """Return whether the two cannot both listen. A host name other than localhost only overlaps itself."""
+        """Return whether two listener addresses conflict.
+
+        A host name other than localhost conflicts only with itself.
+        """
         if self.number != other.number or not self.number:
             return False
         pairs = [(one, two) for one in _addresses(self.host) for two in _addresses(other.host)]
@@ -34,13 +37,13 @@ class Port(NamedTuple):
 
 
 def ports_of(settings: Settings) -> list[Port]:
-    """List all listeners, those of management first."""
+    """List all listeners, the management listeners first."""
     keys = (*MANAGEMENT_KEYS, *MQTT_KEYS)
     return [Port(key, *address) for key in keys for address in getattr(settings, TABLE[key].field)]
 
 
 def displaced(settings: Settings) -> list[Port]:
-    """List the MQTT listeners that stay closed, because management has their port."""
+    """List the MQTT listeners that stay closed because a management listener uses their port."""
     ports = ports_of(settings)
     management = [port for port in ports if port.is_management]
     return [port for port in ports if not port.is_management and any(map(port.overlaps, management))]

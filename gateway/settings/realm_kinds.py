@@ -62,7 +62,7 @@ class RealmRow:
         return zlib.crc32(self.name.encode()) + UNKNOWN_REALM + 1
 
     def has_other_users(self, passwords: Path) -> bool:
-        """Tell whether its user names come from elsewhere than the gateway's password file."""
+        """Return whether the realm's user names come from a source other than the gateway's password file."""
         return self.check_passwords is False or self.password_file not in (None, passwords)
 
 

@@ -260,7 +260,9 @@ def _check_realms(settings: Settings, plain: list[object]) -> None:
 
 
 def _check_replay(settings: Settings) -> None:
-    """Validate the Sparkplug replay: it needs the bridge, and each host's STATE must have one origin."""
+    """Validate the Sparkplug replay settings: the bridge must be enabled, and each host's STATE must have only one
+    publisher.
+    """
     local, uplinks = settings.primary_host_id, settings.sparkplug_uplinks
     if (local or uplinks) and not settings.bridge_enabled:
         raise SettingsError("bridge.enabled = false: expected true, since primary_host.id or uplink.sparkplug is set")

@@ -62,7 +62,10 @@ class Text:
 
 @final
 class DeadLetters:
-    """True for the private queue, or a topic prefix. False is the same as the empty prefix."""
+    """The dead-letter setting: true for the uplink's private queue, or a topic prefix.
+
+    False equals the empty prefix.
+    """
 
     def __init__(self, topic: Text) -> None:
         self.allowed = f"{topic.allowed}, or true"

@@ -4,7 +4,7 @@ from typing import Literal, TypedDict, final
 
 
 class EngineLog(TypedDict, total=False):
-    """The figures of an external engine; empty until it has answered."""
+    """The statistics of an external log engine; empty until the engine has responded."""
 
     messages: int
     replicas: int

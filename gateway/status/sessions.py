@@ -20,7 +20,7 @@ class PriorityRow(TypedDict):
 
 
 class SessionFields(TypedDict):
-    """The state and queue of a session. A shared subscription group lacks the keys that are not required."""
+    """The state and queue of a session. A shared subscription group has only the required keys."""
 
     user: NotRequired[str | None]
     version: str  # of MQTT

@@ -32,7 +32,9 @@ class Committer:
     """
 
     def __init__(self, connection: sqlite3.Connection, path: Path, syncs: bool, replay: Replay) -> None:
-        """``replay`` holds the commits that start-up could not move from the journal to the database."""
+        """Create the committer. ``replay`` holds the commits that start-up could not move from the journal to the
+        database.
+        """
         self.format = versions(connection)[1]
         self.live = LiveDictionaries()
         self.pending = replay.pending
@@ -145,7 +147,10 @@ class Committer:
         )
 
     def maintain(self, connection: sqlite3.Connection, idle: bool) -> None:
-        """Do one round of work between commits, with none pending. No acknowledged data depends on it."""
+        """Do one round of maintenance between commits, while no commit is pending.
+
+        No acknowledged data depends on it.
+        """
         if self._retained_log:
             self._checkpoint_retained(connection)
         ranges, goal = [], self._span_rows - _SPAN_ROWS
@@ -179,7 +184,7 @@ class Committer:
 
 
 def _messages(batch: Batch, rows: list[SegmentRow]) -> int:
-    """Count the retained and delayed messages of a commit, and the others once for each queue."""
+    """Count a commit's messages: retained and delayed messages once each, and other messages once per queue."""
     count = sum([deliveries(row.targets) for row in rows])
     if batch.retained or batch.delayed:
         count += sum(data is not None for data in (*batch.retained.values(), *batch.delayed.values()))

@@ -21,7 +21,9 @@ class Damage:
         self._warned = False
 
     def found(self, error: Exception) -> None:
-        """Request a salvage. Without disk space for one, the store keeps running and keeps its unreachable rows."""
+        """Request a salvage of the database. Without disk space for a salvage, the store keeps running and keeps its
+        unreachable rows.
+        """
         with suppress(OSError):
             if can_salvage(self._path):
                 beside(self._path, SUSPECT).touch()

@@ -70,7 +70,7 @@ class StoreDriver:
 
     @property
     def idle(self) -> bool:
-        """Return whether no commit is in progress."""
+        """Return whether the store is idle, with no commit in progress."""
         return self._flying is None
 
     def run(self, now: int) -> None:
@@ -115,7 +115,7 @@ class StoreDriver:
         self._answered()
 
     def tick(self, now: int) -> None:
-        """Report disk usage to the router about once a second, and log when pacing begins or ends."""
+        """Report disk usage to the router about once a second, and log when commit rate limiting begins or ends."""
         self.fatal = self.fatal or self._store.damage()
         if notice := self.pacer.take_notice(now):
             self._log.warning(notice)

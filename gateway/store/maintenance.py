@@ -104,7 +104,10 @@ class Maintenance:
                     self._db.journal.delete()
 
     def open_journal(self) -> None:
-        """Open the journal. Without room for it, or while it cannot be written, commits go straight to SQLite."""
+        """Open the journal.
+
+        If there is no room for it, or while it cannot be written, commits go straight to SQLite.
+        """
         if self._db.journal.is_open or self._db.committer.format < JOURNALED or time.monotonic() < self._journal_at:
             return
         self._journal_at = time.monotonic() + _JOURNAL_RETRY_S

@@ -46,7 +46,7 @@ def read_only_reason(folder: Path) -> str:
 
 @final
 class ReadOnlyStore:
-    """As ``Store``, but each commit fails with the reason."""
+    """A store with the interface of ``Store``, in which each commit fails with the reason why the disk is read-only."""
 
     def __init__(self, path: Path, reason: str, on_done: OnDone, on_read: OnRead) -> None:
         self._path = path

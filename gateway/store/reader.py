@@ -40,12 +40,12 @@ class WriterLink(NamedTuple):
 
 @final
 class SegmentReader:
-    """Returns a ReadRow for every segment that was asked for, in that order."""
+    """Reads log segments, and returns one ReadRow for each in the order requested."""
 
     def __init__(
         self, connect: Connect, on_read: OnRead, pending: Callable[[], Pending], writer: WriterLink | None
     ) -> None:
-        """``writer`` is None if the store is read-only."""
+        """Create a reader. ``writer`` is None if the store is read-only."""
         self.damaged = 0
         self._on_read = on_read
         self._pending = pending
@@ -65,7 +65,7 @@ class SegmentReader:
         self._thread.start()
 
     def submit(self, token: int, ids: list[int]) -> None:
-        """Ask for segments; ``on_read`` gets them on the reader's thread."""
+        """Request segments; ``on_read`` receives them on the reader's thread."""
         self._jobs.put((token, ids))
 
     def close(self) -> None:

@@ -1,5 +1,5 @@
-"""The disk space policy for operations beside the store, and for the files that recoveries and killed operations leave
-there.
+"""The disk space policy for operations that share the store's disk, and for files left by recoveries and killed
+operations.
 
 A running operation leaves ``store.min_free_bytes`` and room for the store's logs free. The files that it keeps must
 also leave room for a salvage. Copies of damaged or replaced databases are deleted when messages or a salvage need the
@@ -42,7 +42,9 @@ class Room(NamedTuple):
     quota_bytes: int = 0
 
     def require(self, folder: Path, peak: int, kept: int = 0) -> None:
-        """Raise NoRoomError unless an operation may take ``peak`` bytes in ``folder``, and keep ``kept`` of them."""
+        """Raise NoRoomError unless ``folder`` has room for an operation that uses ``peak`` bytes and keeps ``kept`` of
+        them afterwards.
+        """
         free, spared = free_bytes(folder), 0
         if not self.data_dir.is_dir() or self.data_dir.stat().st_dev == folder.stat().st_dev:
             spared = self.min_free_bytes + _LOGS_BYTES

@@ -1,6 +1,6 @@
 """The embedded database: one thread that commits a batch at a time, and one that reads the message log.
 
-The event loop only submits and is called back on the store's threads. No thread of the store knows a session.
+The event loop only submits work; its callbacks run on the store's threads. These threads never access session objects.
 """
 
 import sqlite3
@@ -39,9 +39,9 @@ class Store:
         on_done: OnDone,
         on_read: OnRead,
     ) -> None:
-        """``durability``: "fsync" or "os". Callbacks come on the store's threads.
+        """Create a store. ``durability`` is "fsync" or "os". Callbacks run on the store's threads.
 
-        ``min_free_bytes``: a batch with messages is refused when it would leave less on the file system.
+        A batch with messages is refused if it would leave less than ``min_free_bytes`` free on the file system.
         """
         assert durability in ("fsync", "os")
         self._path = path
@@ -59,9 +59,9 @@ class Store:
         self._start_damage: list[str] = []
 
     def open(self) -> Snapshot:
-        """Open or create, migrate, salvage if damaged, and read everything but the records.
+        """Open or create the database, migrate it, salvage it if damaged, and read everything except the log records.
 
-        Raises StoreError with one line: not writable, in use, newer schema, no space to salvage.
+        Raises StoreError with a one-line message: not writable, in use, newer schema, or no space to salvage.
         """
         try:
             self._path.parent.mkdir(parents=True, exist_ok=True)
@@ -107,7 +107,7 @@ class Store:
         return self._reader.fetch_retrying(ids)
 
     def start(self) -> None:
-        """Start the threads; after ``open``."""
+        """Start the threads. Call after ``open``."""
         assert self._reader is not None and self._writer is not None and not self._running
         self._running = True
         self._reader.start()
@@ -123,12 +123,16 @@ class Store:
         self._writer.submit(batch)
 
     def set_quota(self, quota_bytes: int) -> None:
-        """Refuse messages while another program's read transaction holds more write-ahead log than this."""
+        """Set a size limit: messages are refused while another program's read transaction keeps the write-ahead log
+        above it.
+        """
         assert self._writer is not None
         self._writer.set_quota(quota_bytes)
 
     def format(self) -> int:
-        """Return the database's ``min_reader``. A batch that raises it starts the newer format."""
+        """Return the database's format version, ``min_reader``. A batch that raises this version switches to the newer
+        format.
+        """
         return 0 if self._writer is None else self._writer.format
 
     def call(self, answer: Callable[[], None]) -> None:

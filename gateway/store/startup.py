@@ -53,7 +53,7 @@ class Startup:
         self._skip_journal_sectors = False
 
     def open(self, keep_pending: bool) -> Opened:
-        """With ``keep_pending``, the journal's commits stay there if the disk is full.
+        """Open the database. With ``keep_pending``, commits stay in the journal if the disk is full.
 
         Raises sqlite3.Error, OSError or StoreError.
         """
@@ -156,7 +156,7 @@ class Startup:
             raise
 
     def _replay(self, connection: sqlite3.Connection) -> Replay:
-        """Move the journal's commits to the database, and return those that are left."""
+        """Move the journal's commits to the database, and return the commits that remain in the journal."""
         position = read_position(connection)
         replay = JournalContent(self._path, self._skip_journal_sectors).replay(position)
         if not replay.pending.commits and not replay.damage:

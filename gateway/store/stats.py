@@ -82,7 +82,7 @@ class WriteMeter:
             self._fd = -1
 
     def read(self) -> int:
-        """Bytes since ``attach``."""
+        """Return the bytes written since ``attach``."""
         if self._fd >= 0:
             try:
                 lines = os.pread(self._fd, 512, 0).splitlines()

@@ -33,10 +33,10 @@ _READERS_MS: Final = 50  # that a checkpoint waits for the reader thread
 
 @final
 class WriteConnection:
-    """Reopens the connection after any failure other than a read error."""
+    """The SQLite write connection, which is reopened after any failure other than a read error."""
 
     def __init__(self, connection: sqlite3.Connection, connect: Connect, path: Path, committer: Committer) -> None:
-        """``connection`` is a fresh one; ``connect`` opens another. Raises sqlite3.Error."""
+        """Take over the new ``connection``; ``connect`` opens a replacement when needed. Raises sqlite3.Error."""
         self.connection: sqlite3.Connection | None = connection
         self.connect = connect
         self.path = str(path)
@@ -59,7 +59,7 @@ class WriteConnection:
         retrying(lambda: write_batch.prepare(connection))
 
     def lost(self) -> Failure | None:
-        """Detect a deleted or replaced database file, whose further writes no restart would see."""
+        """Detect a deleted or replaced database file, since further writes to it would be lost at the next restart."""
         try:
             if _identity(self.path) == self._file:
                 return None

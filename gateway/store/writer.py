@@ -37,7 +37,7 @@ class Writer:
         spare: ReserveFile,
         on_done: OnDone,
     ) -> None:
-        """``connection`` is a fresh one; ``connect`` opens another. Raises sqlite3.Error."""
+        """Take over the new ``connection``; ``connect`` opens a replacement when needed. Raises sqlite3.Error."""
         self._on_done = on_done
         self._jobs: SimpleQueue[Batch | Callable[[], None] | None] = SimpleQueue()
         self._thread: threading.Thread | None = None

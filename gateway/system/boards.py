@@ -23,7 +23,10 @@ TYPICAL: Final = {"sd": "pi-4", "emmc": "cm4", "cf": "x86-cf"}  # the profiles t
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Image:
-    """The board's image, for display. A test compares it with ``images/``, which is not installed."""
+    """A description of the board's OS image, for display.
+
+    A test compares it with ``images/``, which is not installed.
+    """
 
     name: str
     kernel_package: str
@@ -60,7 +63,7 @@ class Board:
 
     @property
     def paced_interval_ms(self) -> int:
-        """The default for the longest time between commits while the wear allowance is spent."""
+        """The default maximum time between commits while the write allowance is used up."""
         interval = self.settings["store"]["paced_interval_ms"]
         assert isinstance(interval, int)
         return interval

@@ -99,8 +99,8 @@ def ntp_synchronised() -> bool:
 
 
 def offset_at_start(meta: Mapping[str, int | str], now: Reading) -> int:
-    """Return the offset in ms to add to CLOCK_BOOTTIME, from the clock state saved in ``meta``. Without one, gateway
-    time starts here.
+    """Return the offset in ms to add to CLOCK_BOOTTIME, from the clock state saved in ``meta``. Without a saved state,
+    gateway time starts now.
 
     Within one boot the stored offset is exact. After a reboot, gateway time continues from the last saved time. The
     wall-clock gap is added only if both readings were synchronised and the gap is neither negative nor implausibly

@@ -1,8 +1,9 @@
-"""Pace commits by a wear allowance: a token bucket of bytes that the storage can take and still last ten years.
+"""Pace commits with a write allowance: a token bucket of the bytes that can be written if the storage is to last ten
+years.
 
-All writes to the disk are charged, paced or not. A second bucket, the reserve, pays only while messages are stored for
-a subscriber that is offline, so steady traffic cannot spend it. Only running time earns allowance, so restarts and the
-wall clock cannot add any.
+All writes to the disk are charged, paced or not. A second bucket, the reserve, is used only while messages are stored
+for an offline subscriber, so steady traffic cannot spend it. The allowance grows only while the gateway runs, so
+restarts and wall clock changes cannot add to it.
 """
 
 import math
@@ -51,7 +52,7 @@ class Allowance:
     """The write allowance: its balance and its reserve, in bytes. ``now`` is gateway time in ms."""
 
     def __init__(self, board: Board, wear: Wear, meta: Meta, now: int) -> None:
-        """``wear`` must have been restored from the same ``meta``."""
+        """Restore the allowance from ``meta``. ``wear`` must have been restored from the same ``meta``."""
         self.per_s = earned_per_s(board)
         self.most = math.inf
         self._lifetime = board.lifetime_bytes
@@ -83,7 +84,9 @@ class Allowance:
         return self.balance > 0 or (outage and self.reserve > 0)
 
     def update(self, now: int) -> int:
-        """Add what was earned and charge what was written since the last call; return the latter."""
+        """Add the allowance earned since the last call, subtract the bytes written meanwhile, and return
+        those bytes.
+        """
         total, passed_ms = self._wear.total(now), max(0, now - self._at)
         written, earned = total - self._total, self.per_s * passed_ms / 1000
         refill = min(earned / 2, self._reserve_most - self.reserve)
@@ -120,7 +123,7 @@ class Allowance:
 
 @final
 class CommitPacer:
-    """Decides the time from one commit to the next, and notes the publishers that it limits."""
+    """Decides the time from one commit to the next, and records which publishers this slows down."""
 
     def __init__(self) -> None:
         self.allowance: Allowance | None = None  # None without a board
@@ -145,9 +148,10 @@ class CommitPacer:
         self._choose(False)
 
     def started(self, now: int, outage: bool = False, retained: bool = False) -> int:
-        """Note the start of a commit; return the earliest time for the next.
+        """Record the start of a commit; return the earliest time for the next.
 
-        ``outage``: it has messages for an offline subscriber. ``retained``: a PUBACK waits for its retained values.
+        ``outage``: the commit has messages for an offline subscriber. ``retained``: a PUBACK waits for the commit's
+        retained values.
         """
         if self.allowance is not None:
             self._commits += 1
@@ -161,7 +165,9 @@ class CommitPacer:
         return now + self.interval_ms
 
     def _choose(self, outage: bool) -> None:
-        """Without allowance, wait until a commit's bytes have been earned, but not beyond the longest interval."""
+        """Choose the commit interval. With no allowance left, wait until it has refilled by one commit's bytes, up to
+        the maximum interval.
+        """
         allowance = self.allowance
         if allowance is None or self.fixed:
             return
@@ -191,7 +197,7 @@ class CommitPacer:
         return self.allowance is not None and self.allowance.unsaved()
 
     def rows(self, now: int) -> dict[str, int | str]:
-        """Return the rows to store together with those of ``Wear``."""
+        """Return the allowance's state as rows, to be stored together with the rows of ``Wear``."""
         return {} if self.allowance is None else self.allowance.rows(now)
 
     def report(self, now: int) -> PacingStatus:

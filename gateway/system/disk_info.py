@@ -67,7 +67,7 @@ class Disk:
         return min(10 * used, 100) if used > 0 else -1
 
     def spares_low(self) -> bool:
-        """Whether an eMMC says that most of its spare blocks are used."""
+        """Tell whether an eMMC reports that most of its spare blocks are used."""
         return _number(_text(self._folder / "device/pre_eol_info")) in (2, 3)
 
 

@@ -76,7 +76,7 @@ class Wear:
         return self._total
 
     def rows(self, now: int) -> dict[str, int | str]:
-        """Return the rows to store at least once a minute."""
+        """Return the write totals as rows, to be stored at least once a minute."""
         self._count(now)
         return {
             KEY_DISK: self._name,
@@ -129,7 +129,9 @@ class Wear:
         self._days[-1] += grown
 
     def _life(self) -> tuple[float | None, str | None]:
-        """Return the remaining fraction of life and its source: the device, or writes against rated endurance."""
+        """Return the remaining fraction of life and its source: the device's own report, or the bytes written versus
+        the rated endurance.
+        """
         if self._disk is None:
             return None, None
         used = self._disk.life_used_percent()

@@ -21,8 +21,8 @@ def is_root() -> bool:
 def as_owner_of(folder: Path) -> Iterator[None]:
     """Run the block with the effective user and group of the folder's owner.
 
-    A link that the owner planted then leads nowhere that the owner could not go. This affects the whole process. It
-    does nothing unless the process is root and the folder belongs to another user.
+    A link that the owner planted then gives no access beyond the owner's own. This affects the whole process. It does
+    nothing unless the process is root and the folder belongs to another user.
     """
     owner = folder.stat() if is_root() and folder.is_dir() else None
     with as_user(0, 0) if owner is None else as_user(owner.st_uid, owner.st_gid):
@@ -52,7 +52,7 @@ def as_user(uid: int, gid: int) -> Iterator[None]:
 
 @contextmanager
 def as_root_for(file: Path) -> Iterator[None]:
-    """Suspend an impersonation if only root can replace this file. The block must not follow links."""
+    """Switch back to root for the block if only root can replace this file. The block must not follow links."""
     if sys.platform == "win32" or os.getuid() != 0 or is_root():
         yield
         return

@@ -16,7 +16,9 @@ def quota_for(partition_bytes: int) -> int:
 
 
 def appliance_quota(data_dir: Path) -> int:
-    """Return the quota for the file system of ``data_dir``; 0 if this is no appliance or its size is unknown."""
+    """Return the quota for the file system of ``data_dir``; 0 if this machine is not an appliance or the size is
+    unknown.
+    """
     try:
         if not BOOT_FACTS.exists():
             return 0

@@ -24,7 +24,7 @@ class InheritedSockets:
     """Listening sockets inherited from systemd, which stay open across restarts."""
 
     def __init__(self, sockets: list[tuple[str, socket.socket]]) -> None:
-        """Each socket comes with its name in the socket unit (``FileDescriptorName``)."""
+        """Take the sockets, each paired with its name in the socket unit (``FileDescriptorName``)."""
         self._sockets = sockets
 
     def take(self, family: int, address: object) -> socket.socket | None:
@@ -49,7 +49,7 @@ class InheritedSockets:
 
 @final
 class Systemd:
-    """The service manager, as a unit of ``Type=notify`` sees it."""
+    """The interface to systemd for a unit of ``Type=notify``."""
 
     def __init__(self, environ: MutableMapping[str, str]) -> None:
         """Remove systemd's variables from ``environ``, so that child processes do not use them."""
@@ -88,8 +88,8 @@ class Systemd:
         self.tell("STOPPING=1", f"STATUS={status}")
 
     def beat(self, through: Callable[[Callable[[], None]], None]) -> None:
-        """Feed the watchdog via the event loop and the thread that ``through`` calls, so that a hang in either trips
-        it.
+        """Send a watchdog keep-alive via the event loop and the thread that ``through`` calls, so that a hang in either
+        triggers the watchdog.
         """
         if self.beat_s:
             through(self._alive)
@@ -105,7 +105,7 @@ def is_supervised(environ: Mapping[str, str]) -> bool:
 
 
 def inherited_ports(environ: Mapping[str, str]) -> list[int]:
-    """List the TCP ports of the inherited sockets, and leave these open."""
+    """List the TCP ports of the inherited sockets, without closing the sockets."""
     sockets = [sock for _, sock in _sockets(environ)]
     ports = [sock.getsockname()[1] for sock in sockets if sock.family != socket.AF_UNIX]
     for sock in sockets:

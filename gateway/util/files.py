@@ -56,7 +56,7 @@ def copy_owner(new: Path | int, like: Path) -> None:
 
 
 def set_owner(new: Path | int, uid: int, gid: int) -> None:
-    """Change the owner of a file or folder, but never of one that a symbolic or hard link has put in its place."""
+    """Change the owner of a file or folder, unless it has been replaced by a symbolic or hard link."""
     descriptor = os.dup(new) if isinstance(new, int) else os.open(new, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
         found = os.fstat(descriptor)
@@ -84,7 +84,10 @@ def replace_durably(path: Path, data: bytes, mode: int = 0o666) -> None:
 
 
 def stage(path: Path, data: bytes, mode: int, sync: bool = True, like: Path | None = None) -> Path:
-    """Write the replacement next to ``path``, as root for the owner of ``like``, and return its name."""
+    """Write a replacement file next to ``path`` and return its name.
+
+    When run as root, give it the owner of ``like``.
+    """
     new = path.with_name(path.name + ".new")
     new.unlink(missing_ok=True)  # a leftover would keep its mode
     with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL | BINARY, mode), "wb") as out:

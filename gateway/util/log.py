@@ -1,4 +1,4 @@
-"""The broker's log: plain or JSON lines, with rate limiting for those that peers can trigger."""
+"""The broker's log: plain or JSON lines, with rate limiting for the lines that peers can trigger."""
 
 import json
 import logging
@@ -70,7 +70,7 @@ class Log:
         self._line("error", text)
 
     def noise(self, kind: str, text: str, level: str = "info") -> None:
-        """Log with a rate limit of NOISE_LINES per kind and window."""
+        """Log a line, limited to NOISE_LINES per kind in each time window."""
         if self._counts(kind):
             self._line(level, text, kind=kind)
 
@@ -87,12 +87,12 @@ class Log:
             self._line("error", line)
 
     def sweep(self) -> None:
-        """Flush if the window has expired."""
+        """Call ``flush`` if the rate limit window has expired."""
         if self._noise and self._clock() >= self._window_end_ms:
             self.flush()
 
     def flush(self) -> None:
-        """End the window, and log how many lines were suppressed."""
+        """End the rate limit window, and log how many lines were suppressed."""
         for kind, count in self._noise.items():
             if count > NOISE_LINES:
                 more = count - NOISE_LINES

@@ -34,7 +34,7 @@ class PemError(ValueError):
 
 @dataclasses.dataclass(slots=True)
 class Bundle:
-    """The content of a file. Keys are PEM blocks, the others DER."""
+    """The content of a certificate or key file. Keys are PEM blocks; certificates and revocation lists are DER."""
 
     certificates: list[bytes] = dataclasses.field(default_factory=list)
     keys: list[str] = dataclasses.field(default_factory=list)

@@ -42,7 +42,7 @@ class Text(NamedTuple):
         return self.encoding == ANSI
 
     def encode(self, content: str) -> bytes:
-        """Encode other content the way this file was saved."""
+        """Encode new content in the format in which this file was saved."""
         return self.mark + content.replace("\n", self.newline).encode(self.encoding, "surrogateescape")
 
 
@@ -68,7 +68,9 @@ def decode(data: bytes) -> Text:
 
 
 def without_mark(data: bytes) -> bytes:
-    """Return text with a byte order mark as UTF-8 without one. Other bytes may be a secret, and stay as they are."""
+    """Convert text that has a byte order mark to UTF-8 without one. Data without a mark is unchanged, since it may be a
+    binary secret.
+    """
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             rest = data[len(mark) :]
@@ -82,7 +84,7 @@ def first_line(data: bytes) -> bytes:
 
 
 def require_utf8(text: Text) -> str:
-    """Return the content, unless a line other than a comment depends on a guessed encoding. Raises TextError."""
+    """Return the content. Raises TextError if a line other than a comment depends on a guessed encoding."""
     for number, line in enumerate(text.content.split("\n") if text.is_guessed else (), 1):
         if not re.split(r"(?:^|\s)(?:#|//)\s", line, maxsplit=1)[0].isascii() and not line.lstrip().startswith("#"):
             raise TextError(f"line {number} {NOT_UTF8}")

@@ -1,4 +1,4 @@
-"""Run blocking work beside the event loop."""
+"""Run blocking work in a thread, off the event loop."""
 
 import asyncio
 import threading

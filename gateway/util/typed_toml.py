@@ -1,7 +1,7 @@
 """Read TOML that a person typed in an ordinary editor.
 
-Valid TOML keeps its meaning. Elsewhere these are repaired: curly quotes, no-break and zero-width spaces, ``True`` and
-``False``, and backslashes that are not escapes. Errors never quote a value, since it may be a password.
+Valid TOML keeps its meaning. In invalid TOML, these are repaired: curly quotes, no-break and zero-width spaces,
+``True`` and ``False``, and backslashes that are not escapes. Errors never quote a value, since it may be a password.
 """
 
 import contextlib

@@ -164,8 +164,8 @@ class Access:
         return self._passwords.mark(user) if user and not self._is_spent_code(user) else ""
 
     def _is_spent_code(self, user: str) -> bool:
-        """Tell whether this is the setup code's user and another admin exists, even one added to the files by hand. The
-        code is then invalid.
+        """Tell whether this is the setup code's user and the code is no longer valid, because another admin exists
+        (even one added by hand).
         """
         if user != setup_code.USER or self.role_of(user) != ADMIN:
             return False

@@ -1,4 +1,4 @@
-"""Deadlines and limits for HTTP connections, so that clients without a login cannot hold the management port."""
+"""Deadlines and limits for HTTP connections, so that unauthenticated clients cannot block the management port."""
 
 import asyncio
 import contextlib
@@ -57,7 +57,9 @@ class Connections:
         self._open: dict[Connection, None] = {}  # oldest first
 
     def admit(self, sock: socket.socket, host: str) -> Connection | None:
-        """Make room for a new connection; None if all the others are authenticated."""
+        """Make room for a new connection. Return None if the limit is reached and all open connections are
+        authenticated.
+        """
         strangers = [one for one in self._open if not one.is_trusted]
         counts, address = Counter(one.address for one in strangers), network_of(host)
         if len(self._open) >= CONNECTIONS_MAX or counts[address] >= PER_ADDRESS_MAX:
@@ -70,7 +72,9 @@ class Connections:
 
 @final
 class Protocol(H11Protocol):
-    """uvicorn's protocol with a deadline for every request. Its own timer stops at a request's first byte."""
+    """uvicorn's HTTP protocol with a deadline for every request, because uvicorn's own timer stops at a request's first
+    byte.
+    """
 
     def __init__(self, connection: Connection, head_s: float, **arguments: Any) -> None:
         super().__init__(app_state={_STATE: connection}, **arguments)

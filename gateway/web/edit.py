@@ -139,7 +139,7 @@ def groups(settings: Settings, form: Form) -> list[dict[str, Any]]:
 
 
 def words(entry: Entry) -> list[str]:
-    """Return the choices as TOML, or none for a free-text setting."""
+    """Return a setting's allowed values as TOML; a free-text setting has none."""
     kind = entry.kind
     if isinstance(kind, Choice):
         return [kind.show(word) for word in kind.words]

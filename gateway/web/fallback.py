@@ -44,7 +44,7 @@ class Fallback:
             settings_faults.note_management([f"{key}: {text}" for key, text in self._faults.items() if text])
 
     async def _watch_users(self) -> None:
-        """Report that ``last_good`` chose the previous password file, for as long as that choice applies."""
+        """Report that ``last_good`` fell back to the previous password file, for as long as that file is in use."""
         own = self._settings
         while True:
             with contextlib.suppress(SettingsError):
@@ -77,7 +77,9 @@ class Fallback:
             served_https.record(settings.sources.config, settings.http_listen_tls)
 
     async def _serve_meanwhile(self, earlier: list[served_https.Address]) -> None:
-        """Serve on the earlier addresses until a configured one is open, or until they may be blocking its port."""
+        """Serve on the previous addresses until a configured address is open, or until they may be blocking that
+        address's port.
+        """
         rivals = [one for one in self._settings.http_listen_tls if one[1] in {port for _, port in earlier}]
         tasks = [asyncio.create_task(self._serving.serve(*address, self._serving.context)) for address in earlier]
         try:

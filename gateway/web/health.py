@@ -62,7 +62,7 @@ class Health:
 
 
 def _public(error: NoBrokerError, request: Request) -> str:
-    """Return the error text for this client. The cause of a failed start quotes the settings, so remote clients must
+    """Return the error text for this client. The error of a failed start quotes the settings, so remote clients must
     log in to see it.
     """
     is_private = str(error).startswith(NOT_STARTED) and not is_local(request)

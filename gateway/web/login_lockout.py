@@ -56,7 +56,9 @@ class LoginLockout:
             failures.remove(own[-1])
 
     def right(self, address: str, user: str = "") -> None:
-        """Forget this user's failures after an interactive login. Those for other names still count."""
+        """Clear this user's failed attempts after an interactive login. Failed attempts for other user names still
+        count.
+        """
         failures = self._current(address)
         failures[:] = [failure for failure in failures if failure[0] != user]
 

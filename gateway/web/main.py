@@ -1,4 +1,4 @@
-"""The web process: ``python -m gateway.web.main``, with the sources of the settings as JSON.
+"""The web process: ``python -m gateway.web.main``, which is given the sources of the settings as JSON.
 
 The broker starts it as a child process, and stops it by closing its standard input.
 """

@@ -37,7 +37,7 @@ ROWS_MAX: Final = 200  # of a list on a page
 
 
 class Action(NamedTuple):
-    """A form: its operation, the arguments from its fields, and the notice after success."""
+    """The action of a form: its operation, the arguments from its fields, and the notice after success."""
 
     operation: Operation[Any, Any]
     arguments: Callable[[Form], Values] = lambda _: {}

@@ -250,7 +250,10 @@ class Exposition(Collector):
         yield dropped
 
     def _replays(self) -> Iterator[Metric]:
-        """Yield the metrics of the Sparkplug replays, if any. The uplink is empty for a directly connected host."""
+        """Yield the metrics of the Sparkplug replays, if any.
+
+        The uplink label is empty for a directly connected host.
+        """
         rows = self._status.get("replays", ())
         for kind, name, help, key in REPLAY_METRICS if rows else ():
             family = kind(f"{PREFIX}sparkplug_replay_{name}", help, labels=["uplink", "primary_host"])
@@ -345,7 +348,9 @@ def encode(report: Report, accept: str, sessions: int) -> tuple[bytes, str]:
 
 
 def _at(record: Mapping[str, object], path: str) -> float | None:
-    """Return the number at a dotted path, or None if it is absent. A test checks the paths against the records."""
+    """Return the number at a dotted path, or None if it is absent. A test checks the paths against the status record
+    types.
+    """
     value: Any = record
     for key in path.split("."):
         if (value := value.get(key)) is None:

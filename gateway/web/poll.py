@@ -63,7 +63,7 @@ class Poll:
             self._told.notify_all()
 
     async def fresh(self) -> Report:
-        """A report that is not older than a second. Raises NoBrokerError."""
+        """Return a broker report that is at most one second old. Raises NoBrokerError."""
         if self.report is None or _now() - self._asked >= BUSY_S:
             await self.ask()
         if self.report is None:
@@ -71,7 +71,7 @@ class Poll:
         return self.report
 
     async def next(self, number: int) -> int:
-        """Wait for a poll after ``number`` and return its number."""
+        """Wait for a poll later than poll ``number``, and return the new poll's number."""
         async with self._told:
             await self._told.wait_for(lambda: self.number > number)
             return self.number

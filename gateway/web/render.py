@@ -74,5 +74,5 @@ class Pages:
 
 
 def _pairs(items: Iterable[Any], value: str = "", text: str = "") -> list[tuple[str, str]]:
-    """Return the options of a select element from words, or from two keys of each row."""
+    """Return the options of a select element, built from a list of words or from two keys of each row."""
     return [(item[value], item[text]) if value else (item, item) for item in items]

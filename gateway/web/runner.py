@@ -35,7 +35,7 @@ class Runner:
         self._trial = listener_trial.pending(settings.data_dir)  # the change that this process started with
 
     def reached(self) -> None:
-        """Note an authenticated request, which confirms a change to the management listener."""
+        """Record an authenticated request, which confirms a change to the management listener."""
         if self._trial and self._trial == listener_trial.pending(self._settings.data_dir):
             with contextlib.suppress(OSError):  # then the change cannot be reverted either
                 listener_trial.end(self._settings.data_dir)

@@ -40,7 +40,7 @@ class Serving:
     """The configured HTTP listeners. Each address is served as soon as it can be bound."""
 
     def __init__(self, settings: Settings, app: ASGIApp, log: Log) -> None:
-        """Raises TlsError."""
+        """Set up the listeners. Raises TlsError."""
         self._settings = settings
         self._log = log
         self._connections = Connections()
@@ -125,7 +125,7 @@ class Serving:
             connection.sock.close()
 
     async def _watch_certificate(self, context: ssl.SSLContext) -> None:
-        """Reload a renewed certificate for new handshakes. Log an invalid one once."""
+        """Reload a renewed certificate for new handshakes. An invalid certificate is logged once."""
         cert, key = self._settings.tls_cert, self._settings.tls_key
         assert cert is not None and key is not None
         seen = list(_stamps(cert, key))

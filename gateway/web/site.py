@@ -77,7 +77,7 @@ class Site:
         return self.pages.fragment("live/state", status.state(self.poll.report, self.poll.error, self._errors))
 
     async def check_findings(self) -> None:
-        """Refresh doctor's errors for the header, at most every FINDINGS_S."""
+        """Refresh the ``forebay doctor`` errors in the page header, at most every FINDINGS_S."""
         if time.monotonic() >= self._errors_until:
             with contextlib.suppress(NoBrokerError, RefusedError):  # the header reports a missing broker itself
                 findings = (await self.ask({"cmd": "doctor"}, _judged))["findings"]
@@ -85,7 +85,9 @@ class Site:
             self._errors_until = time.monotonic() + FINDINGS_S
 
     async def ask(self, question: dict[str, Any], made: Callable[[Any], Any] | None = None) -> Any:
-        """Send a request, optionally transform the result, and cache it in proportion to its cost."""
+        """Send a request to the broker, optionally transform the result, and cache it for a time proportional to the
+        request's cost.
+        """
         key = repr(question)
         until, answer = self._answers.get(key, (0.0, None))
         began = time.monotonic()

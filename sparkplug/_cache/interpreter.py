@@ -27,8 +27,8 @@ class Kind(Enum):
 
 
 class Interpreted(NamedTuple):
-    """An interpreted message. ``birth`` defines the metrics of ``message``. ``fault`` says why all or part of it was
-    left out.
+    """An interpreted message. ``birth`` defines the metrics of ``message``. ``fault`` says why all or part of the
+    message was left out.
 
     ``doubt`` says why a birth makes the metric names of earlier messages uncertain.
     """
@@ -88,14 +88,16 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
 
 
 def is_late(record: Record, message: Pb) -> bool:
-    """Tell whether a message is late. A late flag that is due only to a historical first metric does not count."""
+    """Tell whether a message is late. The late flag is ignored if its only cause is a historical first metric."""
     if record.origin is not Origin.UNKNOWN:
         return True
     return record.late and not (message.metrics and message.metrics[0].is_historical)
 
 
 def resolve(birth: Birth, epoch: Birth, message: Pb, record: Record, historical: bool) -> tuple[list[int], list[str]]:
-    """Call ``birth.resolve``, after translating late data. ``epoch`` is the first birth of this shape."""
+    """Call ``birth.resolve``, after translating late data. ``epoch`` is the first birth with the same metric
+    definitions.
+    """
     unknown = translate(birth, epoch, message, record) if record.late and is_late(record, message) else []
     indexes, others = birth.resolve(message, message.timestamp or record.received, historical)
     return indexes, unknown + others
@@ -119,8 +121,8 @@ def describe(unknown: list[str]) -> str:
 
 
 def _doubt(source: SourceCache, birth: Birth, topic: str) -> str:
-    """Check whether a node may have changed its aliases offline, and sent its queue before the birth that shows the
-    change.
+    """Check whether a node may have changed its aliases while offline, and sent its queued data before the birth that
+    announces the change.
     """
     count, source.unverified = source.unverified, 0
     if not count or agree([source.values.birth, birth]):

@@ -29,8 +29,8 @@ TOTAL_BYTES_MAX: Final = 16_777_216
 
 @final
 class Budget:
-    """Limits the memory for updated values across sources. Sources that have grown most beyond their births lose values
-    first.
+    """Limits the memory for updated values across sources. The sources whose values exceed their birth's size the most
+    lose values first.
     """
 
     def __init__(self) -> None:
@@ -106,7 +106,9 @@ class Values:
         return len(self._whole[index])
 
     def shrink(self, limit: int) -> int:
-        """Replace the largest values by null until at most ``limit`` bytes exceed the birth; return how many do."""
+        """Replace the largest values by null until the values exceed the birth's size by at most ``limit`` bytes;
+        return the remaining excess.
+        """
         sizes = Counter({index: len(data) for index, data in enumerate(self._whole)})
         sizes.update({index: len(data) for index, data in self._plain.items()})
         self._bytes, most = sizes.total(), limit + len(self.birth.data)
@@ -150,12 +152,12 @@ class SourceCache:
 
     @property
     def defined(self) -> bool:
-        """Whether its last birth is known."""
+        """Whether the source's last birth is known."""
         return self.epochs[-1][1] is not None
 
     @property
     def epoch(self) -> Birth:
-        """The first birth of the current shape."""
+        """The first birth that has the current metric definitions."""
         return self.epochs[-1][1] or self.values.birth
 
     def birth_at(self, offset: int) -> Birth | None:
@@ -167,7 +169,7 @@ class SourceCache:
 
     @property
     def incomplete(self) -> bool:
-        """Whether the history cursor has births to reread."""
+        """Whether some births were dropped from the cache, and must be reread by the history cursor."""
         return any(birth is None for _, birth in self.epochs[:-1])
 
     def at_cursor(self, offset: int) -> Birth | None:
@@ -187,7 +189,9 @@ class SourceCache:
             self._split(birth.offset, succeeded(before, birth))
 
     def skip(self, offset: int, birth: Birth | None = None) -> None:
-        """Note that the messages up to an offset cannot be reread. ``birth`` is the one in force there, if known."""
+        """Record that the messages up to an offset cannot be reread. ``birth`` is the birth that applied at that
+        offset, if known.
+        """
         before = self.at_cursor(offset)
         if (before and before.shape) != (birth and birth.shape):
             self._split(offset, birth)
@@ -201,9 +205,10 @@ class SourceCache:
 
 @final
 class NodeCache:
-    """An edge node (source None) and its devices. ``changed_at``: the offset of the last change of a shape.
+    """The cache of an edge node (source None) and its devices. ``changed_at`` is the offset of the last change of
+    metric definitions.
 
-    Only births after the offset ``cursor`` can be reread, so no others are dropped.
+    Only births after the offset ``cursor`` can be reread, so only those are ever dropped from the cache.
     """
 
     def __init__(self, budget: Budget | None = None) -> None:
@@ -258,14 +263,16 @@ class NodeCache:
                 source.alive = False
 
     def undefine(self, device: str | None, offset: int) -> None:
-        """Note that a source's birth at this offset is unknown. It counts as dead until its next one."""
+        """Record that a source's birth at this offset is unknown. The source counts as dead until its next birth."""
         self.died(device)
         source = self.sources[device]
         if source.defined:
             source.epochs += [(offset, None), (offset + 1, None)]
 
     def prune(self, offset: int) -> None:
-        """Drop the entries that only messages up to ``offset`` needed, and devices that have missed two NBIRTHs."""
+        """Drop the entries that are needed only for messages up to ``offset``, and the devices that were not born again
+        after two NBIRTHs.
+        """
         for device, source in list(self.sources.items()):
             epochs = source.epochs
             while len(epochs) > 1 and epochs[1][0] <= offset:
@@ -328,7 +335,9 @@ def _births(source: SourceCache) -> dict[int, Birth]:
 
 
 def _pack_lineage(source: SourceCache) -> dict[str, Any]:
-    """Serialize the fields that version 0.2.0 lacks: each epoch's own offset and earlier births."""
+    """Serialize the fields that version 0.2.0 lacks: the birth offset and the earlier births of each entry in
+    ``epochs``.
+    """
     earlier = {one.offset: one for _, birth in source.epochs if birth for one in birth.earlier}
     return {
         "earlier": [[one.offset, one.late, _pack(one)] for one in earlier.values()],

@@ -1,7 +1,7 @@
 """Find the birth that defines a late message's metrics, and rewrite the message for the current birth.
 
-Each birth of a source records the few before it, and the late ones after it. Nothing is guessed: if the candidate
-births disagree about an alias, only the metrics that carry their names are kept.
+Each birth of a source records the few births before it, and the late births that arrive after it. Nothing is guessed:
+if the candidate births disagree about an alias, only the metrics that carry their names are kept.
 """
 
 from copy import copy
@@ -17,8 +17,8 @@ AMBIGUOUS: Final = "it arrived late, and it is not certain which birth defines i
 
 
 def succeeded(previous: Birth, birth: Birth) -> Birth:
-    """Return the current birth after ``birth`` arrives: ``birth``, or ``previous`` if ``birth`` is late. The other is
-    added to its earlier births.
+    """Return the current birth after ``birth`` arrives: ``birth``, or ``previous`` if ``birth`` is late. The birth not
+    returned is added to the returned one's earlier births.
     """
     current, other = (copy(previous), birth) if birth.late else (birth, copy(previous))
     other.earlier = []
@@ -27,9 +27,10 @@ def succeeded(previous: Birth, birth: Birth) -> Birth:
 
 
 def translate(birth: Birth, epoch: Birth, message: Pb, record: Record) -> list[str]:
-    """Rewrite late data for ``birth``, in place; ``epoch`` is the first birth of its shape.
+    """Rewrite late data for ``birth``, in place; ``epoch`` is the first birth with the same metric definitions.
 
-    Return the labels of the metrics that it does not define, or AMBIGUOUS if any were removed as such.
+    Return the labels of the metrics that ``birth`` does not define, or AMBIGUOUS if any metric was removed as
+    ambiguous.
     """
     unknown = record.origin is Origin.UNSEEN or (record.origin is Origin.EARLIER and epoch.offset > record.since)
     if record.origin is Origin.CURRENT or not (epoch.earlier or unknown):
@@ -52,7 +53,7 @@ def translate(birth: Birth, epoch: Birth, message: Pb, record: Record) -> list[s
 
 
 def agree(births: list[Birth]) -> bool:
-    """Tell whether no alias has two meanings in these births, and no metric two aliases."""
+    """Tell whether these births agree: no alias refers to two metrics, and no metric has two aliases."""
     if all(birth.shape == births[0].shape for birth in births):
         return True
     meanings: dict[int, tuple[str, int]] = {}
@@ -65,8 +66,8 @@ def agree(births: list[Birth]) -> bool:
 
 
 def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
-    """Return the births that may define a message with this timestamp; none if the right one may have
-    been discarded.
+    """Return the births that could define a message with this timestamp; none if the correct birth may have been
+    discarded.
     """
     if record.origin is Origin.UNSEEN:
         return []

@@ -42,7 +42,9 @@ def _unwrap(outer: Pb) -> Pb:
 
 
 def uncompressed(data: bytes) -> bytes:
-    """Return the bytes of the wrapped payload, or ``data`` if it is not compressed. Raises PayloadError."""
+    """Return the bytes of the wrapped payload, or ``data`` itself if the payload is not compressed. Raises
+    PayloadError.
+    """
     if _MARK not in data or parse(data).uuid != COMPRESSED:
         return data
     return read(data).SerializeToString()

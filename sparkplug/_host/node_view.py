@@ -127,7 +127,7 @@ class NodeView:
         return actions
 
     def _doubt(self, at: int, bd_seq: int | None, digest: int, seq: int) -> str | None:
-        """Return the reason to reject this birth. A new birth that answers a rebirth request is accepted."""
+        """Return the reason to reject this birth, if any. A new birth that answers a rebirth request is accepted."""
         if seq >= SEQ_COUNT:
             return f"seq {seq} is out of range"
         if self.node.online and at < self._birth_at:

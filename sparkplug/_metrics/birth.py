@@ -1,4 +1,4 @@
-"""A birth as a dictionary for the data that follows it: names, aliases and datatypes."""
+"""Use a birth as a lookup table of the names, aliases and datatypes in the data that follows it."""
 
 from collections.abc import Iterable
 from hashlib import blake2b
@@ -24,7 +24,9 @@ class Birth:
     __slots__ = ("_meanings", "at", "by_alias", "by_name", "data", "earlier", "late", "offset", "shape", "templates")
 
     def __init__(self, message: Pb, offset: int, of_node: bool, received: int = 0, late: bool = False) -> None:
-        """Metrics without a timestamp get that of the payload, or else ``received``; this changes ``message``."""
+        """Index a birth. Metrics without a timestamp get the payload's timestamp, or else ``received``; this modifies
+        ``message``.
+        """
         self.offset = offset
         self.at = message.timestamp = message.timestamp or received
         self.late = late
@@ -73,7 +75,7 @@ class Birth:
         return self.by_name.get(metric.name, UNKNOWN) if found is None else found
 
     def resolve(self, message: Pb, at: int, historical: bool) -> tuple[list[int], list[str]]:
-        """Prepare data for forwarding, in place. Return the metrics' indexes, and the labels of those it removed.
+        """Prepare data for forwarding, in place. Return the metrics' indexes, and the labels of the removed metrics.
 
         Metrics without a timestamp get ``at``. This loop is the main cost of a replay.
         """
@@ -107,7 +109,9 @@ class Birth:
             add_member_datatypes(metric.template_value, Pb.Template.FromString(born))
 
     def adopt(self, message: Pb, other: "Birth") -> list[str]:
-        """Rewrite data of another birth for this one, by name and in place. Return the labels of removed metrics."""
+        """Rewrite data that follows another birth to match this birth, by metric name and in place. Return the labels
+        of removed metrics.
+        """
         theirs, ours = other.message().metrics, self.message().metrics
         kept, unknown = [], []
         for metric in message.metrics:
@@ -133,7 +137,7 @@ def as_data(birth: Pb) -> None:
 
 
 def as_offline(birth: Birth, at: int) -> Pb:
-    """Return historical data that says that the metrics of a birth have no value from this time on."""
+    """Return historical data that sets the metrics of a birth to null from this time on."""
     message = birth.message()
     as_data(message)
     names = {index: name for name, index in birth.by_name.items()}

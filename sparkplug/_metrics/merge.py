@@ -50,7 +50,9 @@ def merged(whole: PbMetric, part: PbMetric) -> PbMetric:
 
 
 def add_member_datatypes(part: Pb.Template, whole: Pb.Template) -> None:
-    """Fill in the types of the birth. Some nodes omit them in data, which Eclipse Tahu cannot decode."""
+    """Fill in the template members' datatypes from the birth. Some nodes omit them in data, which Eclipse Tahu then
+    cannot decode.
+    """
     if not part.template_ref and whole.template_ref and isinstance(whole.template_ref, str):
         part.template_ref = whole.template_ref
     known = {member.name: member for member in whole.metrics}
@@ -89,7 +91,9 @@ def _keep_value(whole: PbMetric, result: PbMetric) -> None:
 
 
 def _properties(whole: Pb.PropertySet, part: Pb.PropertySet) -> Pb.PropertySet:
-    """Merge by key. A value without a quality is good, whatever the previous quality was."""
+    """Merge properties by key. A value that arrives without a quality property has good quality, whatever the previous
+    quality was.
+    """
     result = Pb.PropertySet()
     result.CopyFrom(whole)
     if VENDOR_QUALITY in whole.keys and QUALITY in whole.keys:  # it describes the previous quality

@@ -65,7 +65,7 @@ def asks_rebirth(metrics: Iterable[Metric]) -> bool:
 
 
 def name_fault(metrics: Iterable[Metric]) -> str | None:
-    """Return why the metrics of a birth have no unique names, or None if they have."""
+    """Return why the metrics of a birth lack unique names, or None if their names are unique."""
     names: set[str] = set()
     for metric in metrics:
         if not metric.name:
@@ -89,7 +89,9 @@ def update(current: Metric, metric: Metric, at: int | None) -> None:
 
 
 def _merged_properties(whole: PropertySet | None, part: PropertySet | None) -> PropertySet | None:
-    """Merge by key. A value without a quality is good, whatever the previous quality was."""
+    """Merge properties by key. A value that arrives without a quality property has good quality, whatever the previous
+    quality was.
+    """
     if whole is None or (part is None and QUALITY not in whole.values):
         return whole or part
     values = {key: value for key, value in whole.values.items() if key != VENDOR_QUALITY}

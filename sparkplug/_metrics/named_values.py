@@ -40,7 +40,7 @@ class Dictionary:
         self._definitions = [_define(metric, None, templates) for metric in metrics]
 
     def values(self, message: Pb, historical: bool) -> tuple[list[dict[str, Any]], str]:
-        """Return one row for each metric or template member, and why any had to be left out ("" = none was)."""
+        """Return one row for each metric or template member, and the reason if any were left out ("" otherwise)."""
         if len(message.metrics) > ITEMS_MAX:
             return [], TOO_MANY
         rows: list[dict[str, Any]] = []
@@ -77,7 +77,7 @@ class _Inherited(NamedTuple):
 
 
 def _define(metric: PbMetric, declared: PbMetric | None, templates: dict[str, PbMetric]) -> _Definition:
-    """``declared`` is the same member in the template's definition."""
+    """Build the definition of a metric or member. ``declared`` is the same member in the template's definition."""
     members = {}
     if metric.HasField("template_value"):
         template = templates.get(metric.template_value.template_ref)

@@ -12,8 +12,8 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 @final
 class BirthSelector:
-    """Selects the births for one session. It is ``live`` while the host has the current births; otherwise the host has
-    those of the history.
+    """Selects the births for one session. ``live`` is set while the host has the current births, rather than the births
+    for historical data.
 
     ``told`` has the offsets of the stored births whose values were sent. ``too_large`` is called for a birth that
     cannot be sent.
@@ -61,7 +61,9 @@ class BirthSelector:
                 self._add_past(device, birth, now)
 
     def prepare(self, device: str | None, birth: Birth, node: Birth, offset: int, now: int) -> None:
-        """Make a historical message decodable; ``node`` is the NBIRTH of its time. This may end the live session."""
+        """Send the births needed to decode a historical message; ``node`` is the NBIRTH that applied to it. This can
+        end the live session.
+        """
         announcer = self.announcer
         if device is None:
             if not announcer.knows(None, birth):
@@ -96,7 +98,7 @@ class BirthSelector:
         return source is not None and source.alive and self.announcer.knows(device, source.values.birth)
 
     def history_sent(self, position: int, now: int) -> None:
-        """Report the death of the devices that were announced only for the history up to a position."""
+        """Send deaths for the devices whose births were sent only for the history up to a position."""
         for device in list(self._borrowed):
             source = self._cache.sources.get(device)
             if source is None or source.last <= position:

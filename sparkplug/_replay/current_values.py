@@ -1,7 +1,7 @@
 """Resend current values after historical ones were sent, because many hosts show whichever value they received last.
 
-A repeat has its original timestamp and is flagged historical, so it is a duplicate to a historian, and a host that
-ignores history keeps the value that it has.
+A resent value has its original timestamp and is flagged historical. A historian therefore sees a duplicate, and a host
+that ignores history keeps the value that it has.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,7 +15,7 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 @final
 class Overtaken:
-    """The metrics of one node and its devices for which a live session has sent history."""
+    """The metrics of one node and its devices for which historical values were sent during a live session."""
 
     def __init__(self) -> None:
         self._indexes: dict[tuple[str | None, Birth], set[int]] = {}
@@ -25,7 +25,7 @@ class Overtaken:
         return bool(self._indexes)
 
     def add(self, device: str | None, birth: Birth, message: Pb, indexes: Iterable[int] | None = None) -> None:
-        """Note a message that was sent; ``indexes`` are those of its metrics, if known."""
+        """Record a message that was sent; ``indexes`` are the indexes of its metrics, if known."""
         found = self._indexes.setdefault((device, birth), set())
         found.update(map(birth.index, message.metrics) if indexes is None else indexes)
         self._last[device] = birth, message

@@ -1,4 +1,6 @@
-"""Date a node's offline periods by the node's own clock, so that they fall between its values."""
+"""Timestamp a node's offline periods by the node's own clock, so that they fall between the timestamps
+of its values.
+"""
 
 from typing import Any, Final, final
 
@@ -26,12 +28,12 @@ class Downtime:
         self._skews: dict[int, int] = {}  # the same at each NDEATH, by offset, unless it was 0
 
     def heard(self, record: Record, message: Pb) -> None:
-        """Note a new message that is not late."""
+        """Record a new message that is not late."""
         skew = message.timestamp - record.received if message.timestamp and record.received else 0
         self._skew = skew if SKEW_MS_MIN <= abs(skew) < 2**62 else 0
 
     def died(self, offset: int) -> None:
-        """Note a new NDEATH."""
+        """Record a new NDEATH."""
         if self._skew and len(self._skews) < PERIODS_MAX:
             self._skews[offset] = self._skew
 

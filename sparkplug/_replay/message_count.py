@@ -8,8 +8,8 @@ from typing import final
 
 @final
 class MessageCount:
-    """Counts of messages ``taken`` from the stream, ``sent``, and ``safe`` (delivered). ``end`` is ``taken`` when the
-    session went live.
+    """Counts of messages ``taken`` from the stream, ``sent``, and ``safe`` (delivered). ``end`` is the value of
+    ``taken`` when the session went live.
     """
 
     __slots__ = ("_marks", "end", "safe", "sent", "taken")
@@ -25,7 +25,7 @@ class MessageCount:
         self._marks.append((position, sent))
 
     def delivered(self, position: int) -> None:
-        """Note that the host has everything up to a confirmed position."""
+        """Record that the host has received all messages up to a confirmed position."""
         while self._marks and self._marks[0][0] <= position:
             self.safe = max(self.safe, self._marks.popleft()[1])
 
@@ -35,6 +35,6 @@ class MessageCount:
             self._marks.clear()
 
     def drop(self, count: int) -> None:
-        """Note that the oldest messages are no longer stored."""
+        """Record that the oldest messages are no longer stored."""
         self.safe = min(self.safe + count, self.taken)
         self.sent = max(self.sent, self.safe)

@@ -1,10 +1,10 @@
 """The replay state machine of one edge node: it presents the node's stored messages as a conforming session.
 
-The owner feeds every stored message to ``take``, and feeds those of the backlog to ``recall`` again. Live values go
-out as they are; history is flagged ``is_historical`` and keeps its timestamps. Three offsets track the progress:
+The caller passes every stored message to ``take``, and later passes the backlog's messages to ``recall``. Live values
+are sent unchanged; history is flagged ``is_historical`` and keeps its timestamps.
 
-    safe  <=  position  <=  last
-    the host has it;  it was sent;  the newest values
+Three offsets track the progress, with ``safe <= position <= last``: the host has received everything up to ``safe``,
+everything up to ``position`` was sent, and ``last`` is the offset of the newest values.
 
 ``now`` is UTC in ms, and ``clock`` is monotonic time in ms.
 """
@@ -46,12 +46,13 @@ Input = tuple[Record, MessageType, str | None]
 
 @final
 class NodeReplay:
-    """``live_first``: live values overtake the backlog, unless that needs other births.
+    """The replay of one edge node. With ``live_first``, live values overtake the backlog, unless the backlog needs
+    different births.
 
-    The owner takes the messages to dead-letter from ``refused``, and asks the source for a rebirth on ``needs_birth``.
-    ``host_missed`` is set by a rebirth request, and ``unrepeated`` counts the data messages that the host may have
-    missed, but does not get again. ``next_server`` is set by that command. ``doubts`` has warnings to log.
-    The owner resets all six. ``pinned``: see ``saved``.
+    The caller takes the messages to dead-letter from ``refused``, and asks the source for a rebirth on ``needs_birth``.
+    ``host_missed`` is set by a rebirth request. ``unrepeated`` counts the data messages that the host may have missed
+    and that are not resent. ``next_server`` is set by the Next Server command. ``doubts`` has warnings to log. The
+    caller resets all six. For ``pinned``, see ``saved``.
     """
 
     def __init__(self, id: NodeId, live_first: bool, window_ms: int, cache: NodeCache | None = None) -> None:
@@ -101,7 +102,7 @@ class NodeReplay:
 
     @property
     def backlog_end(self) -> int:
-        """The backlog is the messages after ``position``, up to this offset."""
+        """The offset at which the backlog ends. The backlog starts after ``position``."""
         return max(self._end, self.position) if self.live else self.last
 
     @property
@@ -123,7 +124,7 @@ class NodeReplay:
 
     @property
     def needed_from(self) -> int | None:
-        """The offset after which its messages must stay stored; None if it needs none."""
+        """The offset after which the node's messages must stay stored; None if no stored message is needed."""
         if self.pinned is not None:
             return self.pinned
         if self.safe < self.last:
@@ -156,7 +157,9 @@ class NodeReplay:
     # The stored stream
 
     def take(self, record: Record, type: MessageType, device: str | None, now: int, expected: bool = False) -> None:
-        """Handle the node's next message. ``expected``: a session can start at once, so an NBIRTH may wait for it."""
+        """Handle the node's next message. ``expected`` means that a session can start at once, so an NBIRTH can be held
+        for that session.
+        """
         if record.offset <= self.seen:
             return
         fresh = type is MessageType.NBIRTH and not record.late and self.position >= self.last
@@ -212,11 +215,13 @@ class NodeReplay:
         return self.sent_history > before
 
     def expect_loss(self, now: int) -> None:
-        """Note that the broker may have dropped the history so far. Only later messages can show that to the host."""
+        """Record that the broker may have dropped the history sent so far. The host can detect that loss only from
+        later messages.
+        """
         self._burst_at, self._probes = now, 0
 
     def passed(self, offset: int) -> None:
-        """Note that the whole backlog up to an offset has been passed to ``recall``."""
+        """Record that the whole backlog up to an offset has been passed to ``recall``."""
         if self._session is None or self._dying:
             return
         self.position = max(self.position, min(offset, self.backlog_end))
@@ -224,7 +229,7 @@ class NodeReplay:
             self.position = self.last
 
     def dropped(self, offset: int, stored: Callable[[str | None, int], Record | None] | None = None) -> None:
-        """Note that the store no longer has the messages up to an offset.
+        """Record that the store no longer has the messages up to an offset.
 
         ``stored`` returns the birth of a source that was in force at an offset, if it is known elsewhere.
         """
@@ -240,7 +245,9 @@ class NodeReplay:
             self._prune()
 
     def saved(self) -> None:
-        """Note that a snapshot was stored. The births that it lacks must stay in the stream until the next one."""
+        """Record that a snapshot was stored. Births that are not in this snapshot must stay in the stream until the
+        next snapshot.
+        """
         self.pinned = self.safe if any(source.incomplete for source in self.cache.sources.values()) else None
 
     def birth_refused(self, device: str | None, offset: int, now: int) -> None:
@@ -252,9 +259,9 @@ class NodeReplay:
             self._on_death(device, now)
 
     def source_lost(self, now: int, left: bool = False) -> None:
-        """Treat the node as dead, although no NDEATH has come. Its next live message revives it.
+        """Treat the node as dead, although no NDEATH has arrived. Its next live message revives it.
 
-        ``left``: it has just disconnected, so its offline period begins now.
+        ``left`` means that the node has just disconnected, so its offline period begins now.
         """
         if self.cache.alive and not self._held:
             if left:
@@ -276,7 +283,7 @@ class NodeReplay:
     # The session
 
     def start(self, bd_seq: int, now: int, max_bytes: int = 0) -> None:
-        """Begin a session with an online host. ``bd_seq`` is that of its will."""
+        """Begin a session with an online host. ``bd_seq`` is the bdSeq in the session's will."""
         self.bd_seq = bd_seq
         announcer = OutboundSession(self.id, bd_seq, max_bytes, self.keep_timestamps)
         session = self._session = BirthSelector(self.cache, announcer, self._birth_too_large)
@@ -291,7 +298,9 @@ class NodeReplay:
             self._open(session, now)
 
     def advance(self, now: int) -> None:
-        """Return to live values if the backlog allows it. Call only when the stream is read and the link is clear."""
+        """Switch back to live values if the backlog allows it. Call only when the stream is fully read and the link is
+        not congested.
+        """
         session = self._session
         if session is None or self._dying:
             return
@@ -315,16 +324,16 @@ class NodeReplay:
         return self._session is not None and (self._dying or sent)
 
     def end(self) -> bool:
-        """End the session without a rewind; return whether the host has seen its birth."""
+        """End the session without scheduling any resend; return whether the host has seen the session's birth."""
         session, self._session = self._session, None
         self._dying, self._probes = False, len(PROBES_MS)
         self._overtaken.clear()
         return session is not None and session.announcer.is_born
 
     def rewind(self, host_lost: bool) -> None:
-        """End the session; the next one repeats what the host may have missed.
+        """End the session, so that the next session resends the messages that the host may have missed.
 
-        Earlier confirmations still count after a mere loss of the link, so that short sessions make progress.
+        If only the link was lost, earlier confirmations still count, so that short sessions make progress.
         """
         self.end()
         self.position = self._confirmed = self.safe
@@ -335,11 +344,13 @@ class NodeReplay:
             self.window.clear()
 
     def allow_rewinds(self) -> None:
-        """Repeat the window for further rebirth requests, because the cause of the last ones may be gone."""
+        """Let further rebirth requests resend the replay window again, because the cause of the previous requests may
+        be gone.
+        """
         self._rewinds = 0
 
     def ask(self) -> None:
-        """Note the position before the owner asks the broker for a confirmation."""
+        """Record the send position before the caller asks the broker for a confirmation."""
         self._count()
         self._asked, self._asked_count = self.position if self.unconfirmed else None, self.tally.sent
 
@@ -348,13 +359,13 @@ class NodeReplay:
         return self.position > max(self._confirmed, self.safe)
 
     def confirmed(self, clock: int) -> None:
-        """Note that the broker has read everything that was sent before ``ask``."""
+        """Record that the broker has read everything that was sent before ``ask``."""
         if self._asked is not None:
             self.tally.confirmed(self._asked, self._asked_count, self.window.confirmed(self._asked, clock))
             self._confirmed, self._asked = self._asked, None
 
     def host_seen(self, clock: int) -> None:
-        """Note that the host was online at this time."""
+        """Record that the host was online at this time."""
         safe = min(self.window.host_seen(clock), self.position)
         if safe > self.safe:
             self.safe, self._rewinds = safe, 0
@@ -364,9 +375,10 @@ class NodeReplay:
             self._prune()
 
     def command(self, device: str | None, payload: bytes, now: int) -> bytes | None:
-        """Handle Rebirth and Next Server, which concern this session. Return the rest, for the source, or None.
+        """Handle the Rebirth and Next Server metrics of a command. Return the rest of the command for the source node,
+        or None.
 
-        Raises PayloadError if it must not be delivered.
+        Raises PayloadError if the command must not be delivered.
         """
         session = self._session
         message = compression.read(payload)
@@ -428,7 +440,7 @@ class NodeReplay:
             self._extend(record.offset)
 
     def _extend(self, offset: int) -> bool:
-        """Note a message that the host must receive; return True if it can be sent at once."""
+        """Record a message that the host must receive; return True if it can be sent at once."""
         if self.safe >= self.last:
             self.safe = offset - 1
         if self.position >= self.last:
@@ -518,7 +530,10 @@ class NodeReplay:
         self, record: Record, device: str | None, birth: Birth, message: Pb | None, now: int,
         indexes: list[int] | None = None, always: bool = False,
     ) -> None:  # fmt: skip
-        """Send a record as historical data. With ``always``, send it even if a birth has carried its values."""
+        """Send a record as historical data.
+
+        With ``always``, send it even if its values were already sent in a birth.
+        """
         session = self._session
         assert session is not None
         sources, was_live = self.cache.sources, session.live

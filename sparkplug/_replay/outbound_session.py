@@ -15,7 +15,8 @@ _PACKET_OVERHEAD: Final = 8  # of a PUBLISH at QoS 0, beyond its topic and paylo
 
 @final
 class OutboundSession:
-    """Appends (topic, payload) to ``out``; all are for QoS 0. ``max_bytes`` limits a packet; 0 = no limit.
+    """One outbound Sparkplug session, which appends QoS 0 messages to ``out`` as (topic, payload). ``max_bytes`` limits
+    a packet; 0 = no limit.
 
     ``announced`` has the sources that are online at the host, each with its birth. With ``keep_timestamps``, data and
     the births of the history keep their payload's timestamp.
@@ -38,12 +39,14 @@ class OutboundSession:
         return None in self.announced and None not in self._muted
 
     def knows(self, device: str | None, birth: Birth) -> bool:
-        """Tell whether the host can decode data of this birth."""
+        """Tell whether the host can decode the data that this birth defines."""
         known = self.announced.get(device)
         return known is not None and known.shape == birth.shape
 
     def can_add(self, device: str, birth: Birth) -> bool:
-        """Tell whether a DBIRTH can follow without an NBIRTH. Eclipse Tahu rejects an alias that it has seen."""
+        """Tell whether a DBIRTH can be sent without a new NBIRTH. Eclipse Tahu rejects a DBIRTH with an alias that is
+        already in use.
+        """
         return device not in self._born and self._aliases.isdisjoint(birth.by_alias)
 
     def birth(self, device: str | None, birth: Birth, message: Pb, now: int) -> bool:
@@ -65,7 +68,7 @@ class OutboundSession:
         return self._send("DATA", device, message, (self.keep_timestamps and message.timestamp) or now)
 
     def probe(self, now: int) -> None:
-        """Send data that changes nothing, so that the host can notice a gap before it."""
+        """Send a data message that changes no value, so that the host can detect a sequence gap before it."""
         self._send("DATA", None, Pb(metrics=[PbMetric(name=REBIRTH, timestamp=now, boolean_value=False)]), now)
 
     def death(self, device: str, now: int) -> None:

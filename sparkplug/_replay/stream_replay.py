@@ -1,7 +1,7 @@
 """The replay of a stored Sparkplug stream for one host: all edge nodes, with a live and a history cursor.
 
-The owner reads the stream twice. It passes new messages to ``take``, and those after ``history_start()`` to
-``recall``. It gives each node that is ``wanted`` a session, and may delete the stream up to ``floor()``.
+The caller reads the stream twice. It passes new messages to ``take``, and the messages after ``history_start()`` to
+``recall``. It starts a session for each node that is ``wanted``, and can delete the stream up to ``floor()``.
 """
 
 from collections.abc import Callable, Sequence
@@ -26,11 +26,11 @@ _FULL: Final = "the replay has reached its limit of nodes, devices or birth data
 
 @final
 class Replay:
-    """The replay for one host. ``head`` is the live cursor. ``expecting``: a node can get a session at once. ``burst``:
-    so much history is being sent that the broker may drop some.
+    """The replay for one host. ``head`` is the live cursor. ``expecting`` means that a node's session can start at
+    once. ``burst`` means that so much history is being sent that the broker may drop some.
 
-    ``touched`` collects the nodes that may have output or refusals, or need a session; the owner empties it,
-    as well as ``refused``, ``failed``, ``forgotten`` and ``unknown``.
+    ``touched`` collects the nodes that may have output or refusals, or need a session. The caller empties ``touched``,
+    ``refused``, ``failed``, ``forgotten`` and ``unknown``.
     """
 
     def __init__(self, live_first: bool, window_ms: int) -> None:
@@ -66,7 +66,7 @@ class Replay:
         return self._sent[1] + sum(node.sent_history for node in self.nodes.values())
 
     def take(self, record: Record, now: int) -> NodeReplay | None:
-        """Handle the next new message, and return its node. The owner then advances ``head``."""
+        """Handle the next new message, and return its node. The caller then advances ``head``."""
         topic = self._topic(record.topic)
         if topic is None:
             self.refused.append((record, "the topic is not that of a Sparkplug birth, data or death"))
@@ -126,7 +126,9 @@ class Replay:
         return min([self.head, *(offset for offset in needs if offset is not None)])
 
     def seed(self, topic: str, payload: bytes, received: int, offset: int = 0) -> None:
-        """Add a birth that the stream has missed, NBIRTH first. Its values may be old, so they are historical."""
+        """Add a birth that is not in the stream; add the NBIRTH first. Its values may be old, so they count as
+        historical.
+        """
         found = self._topic(topic)
         if found is None or found.type not in BIRTHS:
             return
@@ -150,8 +152,8 @@ class Replay:
         self.touched.add(node)
 
     def missed(self, birth: Record, now: int) -> None:
-        """Insert a birth that the stream has lost, at its original offset. If it has no payload, the data after it is
-        refused.
+        """Insert a birth that was dropped from the stream, at its original offset. If its payload is unknown, the data
+        after it is refused.
         """
         topic = self._topic(birth.topic)
         node = None if topic is None else self.nodes.get(topic.id)
@@ -201,7 +203,9 @@ class Replay:
         return self._topics[name]
 
     def _has_room(self, node: NodeReplay | None, device: str | None, birth: bytes) -> bool:
-        """Account for a birth. At a limit, forget the dead nodes whose data was delivered, and count again."""
+        """Count a birth against the limits. At a limit, forget the dead nodes whose data was delivered, and check
+        again.
+        """
         try:
             size = read(birth).ByteSize()
         except PayloadError:
@@ -230,7 +234,7 @@ class Replay:
 
 
 def snapshot_of(node: NodeReplay) -> dict[str, Any]:
-    """Return what a node needs after a restart, as JSON values. Its bdSeq is stored separately."""
+    """Return the state that a node's replay needs after a restart, as JSON values. The bdSeq is stored separately."""
     return {
         "safe": node.safe, "last": node.last, "seen": node.seen, "cache": node.cache.snapshot(), "stored": node.stored,
         "downtime": node.downtime.snapshot(),

@@ -1,7 +1,8 @@
-"""The replay window: data that a broker has confirmed counts as delivered only once the host has stayed online for the
-length of the window.
+"""The replay window: confirmed data counts as delivered only once the host has stayed online for the length of the
+window.
 
-A host that is lost silently stays online until its keep alive expires, and receives nothing meanwhile.
+Confirmations come from the broker. A host whose connection fails silently appears online until its keep alive expires,
+but receives nothing meanwhile.
 """
 
 from collections import deque
@@ -26,7 +27,9 @@ class ReplayWindow:
         return bool(self._marks)
 
     def confirmed(self, position: int, now: int) -> bool:
-        """Note that the broker has read everything up to a position. Return True if that replaces the last entry."""
+        """Record that the broker has read everything up to a position. Return True if this confirmation replaces the
+        window's last entry.
+        """
         step = max(min(_STEP_MS, self.length_ms), self.length_ms // _ENTRIES_MAX, 1)
         due = -(-(now + self.length_ms) // step) * step
         merged = bool(self._marks) and self._marks[-1][0] >= due
@@ -37,7 +40,7 @@ class ReplayWindow:
         return merged
 
     def host_seen(self, now: int) -> int:
-        """Note that the host counted as online at this time, and return ``safe``."""
+        """Record that the host appeared online at this time, and return ``safe``."""
         while self._marks and self._marks[0][0] <= now:
             self.safe = max(self.safe, self._marks.popleft()[1])
         return self.safe

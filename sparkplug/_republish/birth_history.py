@@ -17,7 +17,9 @@ EPOCHS_MAX: Final = 4
 
 
 class Birth(NamedTuple):
-    """A birth: ``at`` is its timestamp, UTC in ms; ``data`` its bytes. ``templates`` is set if it has any."""
+    """A stored birth. ``at`` is its timestamp (UTC ms) and ``data`` its bytes. ``templates`` is set if it contains
+    templates.
+    """
 
     at: int
     topic: str
@@ -63,7 +65,9 @@ class BirthHistory:
         return self._current.get(device)
 
     def then(self, device: str | None, at: int | None) -> Source | None:
-        """Return the birth that was current at that time (None: now), or None if it is not known for certain."""
+        """Return the birth that was current at the given time (None = now), or None if that birth is not known for
+        certain.
+        """
         births = self._births.get(device, [])
         if at is None:
             birth = self._current.get(device) or (births[-1] if births else None)
@@ -76,7 +80,7 @@ class BirthHistory:
         return None if set_back and current and _aliases(current) != _aliases(then) else then.source
 
     def follow(self, device: str | None, data: bytes) -> None:
-        """Use this known birth for the data that follows it, even if a later one is current."""
+        """Use this known birth for the data that follows it, even if a later birth is current."""
         birth = next((one for one in self._births.get(device, []) if one.data == data), None)
         if birth is None or birth is self._current.get(device):
             self._earlier.pop(device, None)

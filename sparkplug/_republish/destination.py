@@ -1,6 +1,6 @@
 """The republisher's output: its edge node, the queued messages, and the tracking of their confirmation.
 
-Each device has a queue. Births and deaths wait for the data before them, and the backlog for the rate limit.
+Each device has a queue. Births and deaths wait until earlier data is sent, and the backlog is rate limited.
 """
 
 from collections import OrderedDict, deque
@@ -74,7 +74,7 @@ class Destination:
                 self._recent.popitem(last=False)
 
     def settled(self) -> list[Hashable]:
-        """Keys of messages that may be acknowledged, since the last call."""
+        """Return the keys of the messages that have become ready to acknowledge since the last call."""
         found, self._settled = self._settled, []
         return found
 
@@ -88,7 +88,7 @@ class Destination:
         self._sent.clear()
 
     def confirmed(self, mark: int) -> None:
-        """Note that the destination has received everything that was sent up to ``sent`` == mark."""
+        """Record that the destination has received everything that was sent until ``sent`` reached ``mark``."""
         while self._sent and self._sent[0][0] <= mark:
             position, entry = self._sent.popleft()
             self.done(entry.key)
@@ -146,7 +146,7 @@ class Destination:
         return actions
 
     def _spend(self) -> bool:
-        """Take the allowance for one backlog message; False if there is none."""
+        """Take a rate limit token for one backlog message; return False if none is available."""
         if self.earned:
             self.earned -= 1
         elif self._rate:

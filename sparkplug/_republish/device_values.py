@@ -23,7 +23,7 @@ class DeviceValues:
     __slots__ = ("_budget", "_values", "datatypes", "outdated", "times")
 
     def __init__(self, metrics: Iterable[Metric], budget: Budget) -> None:
-        """The metrics of a birth. They must be encodable, and have distinct names and no aliases."""
+        """Start from the metrics of a birth. They must be encodable, and have distinct names and no aliases."""
         self._budget = budget
         self.datatypes: dict[str, int] = {}
         self.times: dict[str, int] = {}
@@ -74,7 +74,9 @@ def try_encode(metric: Metric) -> PbMetric | None:
 
 
 def _decoded(encoded: PbMetric) -> Metric:
-    """Decode a cached metric. It is null if data has given a member a value that contradicts the birth."""
+    """Decode a cached metric. Its value is null if a data message gave a template member a value that contradicts the
+    birth.
+    """
     try:
         (metric,) = Reader(None, sys.maxsize, True).metrics([encoded], {})
         Writer(False).metric(PbMetric(), metric)

@@ -1,6 +1,6 @@
-"""Follow the sequences of one edge node, to find the birth whose sequence a late message continues.
+"""Track the sequence numbers of one edge node, to find the birth whose sequence a late message continues.
 
-This is for a reader of the gateway's stream that is told only whether a message is late.
+This serves a reader of the gateway's stream, which knows only whether a message is late, not which birth it belongs to.
 """
 
 from array import array
@@ -18,8 +18,8 @@ _SKIPPED: Final = -2
 class Sequence:
     """The messages since one NBIRTH, or since a break in the sequence. -1 stands for a missing seq or timestamp.
 
-    ``sources`` has the births known to define its metrics, by device. ``unseen``: it may follow a birth that never
-    arrived, and no birth has arrived since to compare it with.
+    ``sources`` has the births known to define the sequence's metrics, by device. ``unseen`` means that the sequence may
+    follow a birth that never arrived, and that no birth has arrived since for comparison.
     """
 
     __slots__ = ("at", "next", "proven", "sources", "times", "unseen", "until")
@@ -45,7 +45,7 @@ class Sequence:
         return 0 <= seq == self.next and not 0 <= self.until < at
 
     def has_passed(self, seq: int, at: int) -> bool:
-        """Tell whether a message repeats one of this sequence, or fills a gap in it."""
+        """Tell whether a message duplicates a message of this sequence, or fills a gap in the sequence."""
         return (
             0 <= seq < SEQ_COUNT
             and at > 0
@@ -55,7 +55,7 @@ class Sequence:
 
 @final
 class Sequences:
-    """The live sequence, and the last few that a backlog may continue."""
+    """The live sequence, and the last few earlier sequences, which late messages may continue."""
 
     def __init__(self) -> None:
         self.live = Sequence()
@@ -79,10 +79,11 @@ class Sequences:
         return 0 <= seq == self.live.next and (running is None or running is self.live or running.next != seq)
 
     def late(self, seq: int, at: int, queued: bool, alive: bool, born_at: int) -> Sequence:
-        """Return the sequence of a late message. It is a new one, without births, unless exactly one fits.
+        """Return the sequence of a late message. Unless exactly one known sequence fits, return a new sequence without
+        births.
 
-        ``queued``: it comes from a queue that loses only what the node publishes at QoS 0, such as its births.
-        ``born_at``: the timestamp of the current NBIRTH.
+        ``queued`` means that the message comes from a queue that can lose only the node's QoS 0 messages, such as its
+        births. ``born_at`` is the timestamp of the current NBIRTH.
         """
         running = self._running
         if running is not None and running.is_continued(seq, at) and at >= running.at:

@@ -60,7 +60,7 @@ class BrokerWatch:
             self._births.setdefault(message.topic, _Kept()).set(message.payload, at, self._grace_ms)
 
     def on_will(self, will: Publish, at: int) -> None:
-        """Note a disconnect that must cause the client's will to be published."""
+        """Record a disconnect that must cause the client's will to be published."""
         self._wills.append(will)
         self._keep(will, at)
 
@@ -101,7 +101,9 @@ class BrokerWatch:
         return False
 
     def _restamped(self, will: Publish, message: Publish, at: int) -> bool:
-        """Tell whether this is the same NDEATH with a new timestamp, which is allowed if that is the current time."""
+        """Tell whether this is the same NDEATH with a new timestamp. That is allowed if the new timestamp is the
+        current time.
+        """
         if f"/{MessageType.NDEATH}/" not in will.topic:
             return False
         before, after = read(will.payload), read(message.payload)
@@ -125,7 +127,7 @@ class BrokerWatch:
             verdicts.met(f"{_AWARE}-{kind}-mqtt-retain")
 
     def conclude(self) -> None:
-        """Add the final results: an aware server must also meet all requirements on an ordinary one."""
+        """Add the final results: a Sparkplug-aware server must also meet all requirements on an ordinary server."""
         if all(self._verdicts.exercised(id) for id in _PLAIN):
             good = not self._verdicts.failed(_PLAIN)
             self._verdicts.expect(good, "the broker is not conformant", f"{_AWARE}-basic")

@@ -34,7 +34,9 @@ _WITH_WILL = 4
 
 @final
 class Checker:
-    """A conformance checker. ``servers``: servers per edge node. ``grace_ms``: the allowed transit time."""
+    """A conformance checker. ``servers`` is the number of servers per edge node, and ``grace_ms`` the allowed transit
+    time.
+    """
 
     def __init__(self, *, servers: int = 1, grace_ms: int = 1000) -> None:
         self._verdicts = Verdicts()

@@ -157,7 +157,7 @@ class EdgeWatch:
     # What it reads
 
     def on_state(self, topic: StateTopic, payload: bytes, at: int) -> None:
-        """Note a STATE that was delivered to the node."""
+        """Record a STATE that was delivered to the node."""
         if topic != self._primary:
             self._reasons = "wait-id"
             return
@@ -176,7 +176,7 @@ class EdgeWatch:
         self._offline_at = at if not said.online and self._born else None
 
     def on_command(self, message: Publish, at: int) -> None:
-        """Note a command that was delivered to the node, or published for it."""
+        """Record a command that was delivered to the node, or published for it."""
         found = read(message.payload)
         if found is None or message.topic.split("/")[2] != MessageType.NCMD:
             return

@@ -186,7 +186,7 @@ class HostWatch:
         verdicts.expect(own and data, why, f"{_TOPIC}-birth-sub-required", f"{_FLOW}-subscription")
 
     def _contradicted(self, said: state.State | None, at: int) -> None:
-        """Check that a host that has received its own offline STATE publishes an online one next."""
+        """Check that a host that receives its own offline STATE publishes an online STATE next."""
         if self._contradict_at is None:
             return
         self._contradict_at = None
@@ -231,7 +231,7 @@ class HostWatch:
     # What it reads
 
     def on_own_state(self, payload: bytes, at: int) -> None:
-        """Note that the host received its own STATE."""
+        """Record that the host received its own STATE."""
         try:
             said = state.decode(payload)
         except state.StateError:
@@ -240,7 +240,7 @@ class HostWatch:
             self._contradict_at = at
 
     def on_delivered(self, topic: Topic, message: Any, at: int) -> None:
-        """Note that the host received a message of a node."""
+        """Record that the host received a message of a node."""
         id = topic.id
         if topic.type is MessageType.NDEATH:
             self._dead[id] = at
@@ -276,7 +276,7 @@ class HostWatch:
             del self._dead_devices[key]
 
     def on_marked(self, seen: Marked) -> None:
-        """Note that the host marked a node or device offline."""
+        """Record that the host marked a node or device offline."""
         verdicts, where = self._verdicts, f"{self.name}: {seen.id}/{seen.device or ''}"
         died = self._dead.get(seen.id)
         times = self._dead_devices.get((seen.id, seen.device), set()) if seen.device is not None else set()

@@ -13,7 +13,7 @@ from sparkplug.topic import NodeId
 @final
 @dataclass(frozen=True, slots=True)
 class Connected:
-    """A CONNECT that was accepted. ``version`` is the protocol level, ``expiry_s`` that of the session (5.0)."""
+    """A CONNECT that was accepted. ``version`` is the protocol level, and ``expiry_s`` the session expiry (5.0)."""
 
     client: str
     at: int
@@ -49,7 +49,10 @@ class Subscribed:
 @final
 @dataclass(frozen=True, slots=True)
 class Disconnected:
-    """The connection is closed; ``reason`` is that of a DISCONNECT from the client, None when it sent none."""
+    """A closed connection.
+
+    ``reason`` is the reason code of the client's DISCONNECT, or None if the client sent none.
+    """
 
     client: str
     at: int

@@ -332,7 +332,9 @@ MAY an NDEATH may get the time of its delivery
 @final
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """``id`` omits the common prefix. ``level`` is MUST, SHOULD or MAY, also for prohibitions."""
+    """One requirement of the specification. ``id`` omits the common prefix. ``level`` is MUST, SHOULD or MAY, also for
+    prohibitions.
+    """
 
     id: str
     role: str

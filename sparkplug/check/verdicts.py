@@ -42,7 +42,7 @@ class Verdicts:
         self._evidence: dict[str, list[str]] = {}
 
     def expect(self, good: bool, why: str, *ids: str) -> bool:
-        """Record one check of these requirements. ``why`` describes the violation if it is not ``good``."""
+        """Record one check of these requirements. If ``good`` is false, ``why`` describes the violation."""
         for id in ids:
             assert id in REQUIREMENTS, id
             if good:

@@ -72,7 +72,9 @@ def stand_still(still: bool, *pids: int) -> None:
 
 @final
 class Dressed:
-    """A broker with the features enabled, one open page and a metrics scraper. It is paused while others run."""
+    """A broker with the features enabled, one open status page and a metrics scraper. It is paused while other brokers
+    are measured.
+    """
 
     def __init__(self, broker: Server, port: int) -> None:
         self.broker = broker
@@ -169,7 +171,7 @@ def ratio(ours: Sequence[float], theirs: Sequence[float]) -> float:
 
 
 def main(given: Sequence[str]) -> int:
-    """Take the optional arguments ROUNDS, MS and ROWS."""
+    """Run the benchmark with the optional arguments ROUNDS, MS and ROWS."""
     rounds, run_ms, names = [*given, *("21", "400", MEASURED)[len(given) :]][:3]
     missed = False
     with tempfile.TemporaryDirectory() as folder:

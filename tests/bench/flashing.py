@@ -1,4 +1,5 @@
-"""Compare writing an image to a loop device with dd, in alternating runs: ``python -m tests.bench.flashing [MIB]``.
+"""Compare Forebay and dd at writing an image to a loop device, in alternating runs: ``python -m tests.bench.flashing
+[MIB]``.
 
 Both flush all data. The read-back, which dd does not do, is reported separately.
 """

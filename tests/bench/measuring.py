@@ -89,7 +89,7 @@ class Bench:
                     raise RuntimeError(f"the interpreted copy is not what runs:\n{broker.log()}")
 
     def start_load(self, broker: Server | None, load: Mapping[str, object], *prefix: str) -> subprocess.Popen[str]:
-        """Begin a run of the load on the other core."""
+        """Start the load generator on its own CPU core."""
         keys = {"payload": PAYLOAD_BYTES, **load}
         if broker is not None:
             keys |= {"port": broker.port, "pid": broker.pid}

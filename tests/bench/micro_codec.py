@@ -1,4 +1,4 @@
-"""Nanoseconds per call on the codec's hot path."""
+"""Measure nanoseconds per call on the codec's hot path."""
 
 from collections.abc import Callable
 from time import perf_counter_ns

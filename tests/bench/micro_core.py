@@ -1,4 +1,4 @@
-"""Nanoseconds per message on the core's hot paths, sockets and disk left out."""
+"""Measure nanoseconds per message on the core's hot paths, without sockets and disk."""
 
 import gc
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""Nanoseconds per call on Sparkplug payloads."""
+"""Measure nanoseconds per call of the Sparkplug payload functions."""
 
 import json
 from time import perf_counter_ns

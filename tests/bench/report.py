@@ -123,7 +123,7 @@ def show_engines(found: Figures, out: TextIO) -> None:
 
 
 def show(figures: Figures, out: TextIO) -> bool:
-    """Print everything; False when a target is missed."""
+    """Print all results; return False if a target is missed."""
     print(figures["title"], file=out)
     show_rows(figures, out)
     show_scale(figures, out)

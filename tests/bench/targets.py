@@ -1,4 +1,6 @@
-"""The headline figures and their bounds. Latency ratios and micro-timings depend on the machine and have none."""
+"""The headline figures and their target bounds. Latency ratios and micro-timings depend on the machine and have no
+bounds.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -27,7 +29,7 @@ class Target(NamedTuple):
 
 
 def paired(ours: list[float], theirs: list[float]) -> float:
-    """Return the median ratio of consecutive runs, which a temporary slowdown affects equally."""
+    """Return the median ratio of paired consecutive runs. A temporary slowdown affects both runs of a pair equally."""
     return median(a / b for a, b in zip(ours, theirs, strict=False))
 
 

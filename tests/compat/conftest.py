@@ -15,7 +15,7 @@ def source_of(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], Path]
 
 @pytest.fixture(params=RELEASES)
 def version(request: pytest.FixtureRequest) -> str:
-    """Run a test for each release. ``parametrize("version", [...])`` selects some."""
+    """Run a test once for each released version. ``parametrize("version", [...])`` selects a subset."""
     return request.param
 
 

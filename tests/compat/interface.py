@@ -27,7 +27,7 @@ def describe(root: Path, project: Path, released: Path) -> str:
 
 
 def broken(pinned: str, current: str) -> list[str]:
-    """List the pinned lines that no longer hold."""
+    """List the recorded interface lines of a release that the current code no longer satisfies."""
     found: dict[str, set[str]] = {}
     for line in current.splitlines():
         name, _, detail = line.partition(" = ")

@@ -1,6 +1,7 @@
 """Print the public interface of the importable gateway; run by interface.py in an empty directory.
 
-Names that a program cannot list are taken from the released docs or the tables here, and tried one by one.
+Names that cannot be enumerated automatically are taken from the released docs or this module's tables, and tried one by
+one.
 """
 
 import contextlib
@@ -132,7 +133,7 @@ JSON_TYPES: Final = {dict: "object", list: "array", str: "string", bool: "boolea
 
 
 def cli(*arguments: str, **env: str) -> Result:
-    """Run a command in this process: a process for each would take minutes."""
+    """Run a command in this process, since a separate process for each command would take minutes."""
     out, err = (io.TextIOWrapper(io.BytesIO(), "utf-8", write_through=True) for _ in range(2))
     code = 0
     with (
@@ -267,7 +268,7 @@ def packaging(project: Path) -> Iterator[str]:
 
 
 def literals(docs: Path) -> Iterator[str]:
-    """Look in the source for the names that a healthy gateway never prints."""
+    """Search the source code for the public names that a healthy gateway never prints."""
     source = "".join(path.read_text() for path in (gateway_root() / "gateway").rglob("*.py"))
     for code in re.findall(r"^\| `(\w+)` \| (?:error|warning|note)", (docs / "doctor.md").read_text(), re.MULTILINE):
         if f'"{code}"' in source:

@@ -1,4 +1,4 @@
-"""Store one batch of every kind of persistent state, and later receive it all over TCP.
+"""Store one batch of every kind of persistent state, and later verify it by receiving the messages over TCP.
 
 Batches have labels, so several versions can write to one directory in turn.
 """
@@ -90,7 +90,9 @@ def login(label: str) -> dict[str, Any]:
 
 
 def fill(gateway: Gateway, label: str, first: bool = True) -> str:
-    """Store a batch and return its API token. Stop the gateway next: some messages are due in DELAY_S."""
+    """Store a batch and return its API token. Stop the gateway right afterwards, because some messages are due in
+    DELAY_S.
+    """
     gateway.cli(f"user add {label} --role application --password-file password -c forebay.toml")
     token = json.loads(gateway.cli(f"token add {label} --json -c forebay.toml"))["token"]
     for name, topic_filter in FILTERS.items() if first else ():

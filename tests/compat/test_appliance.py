@@ -56,7 +56,7 @@ def run(code: Path, folder: Path, *words: str) -> str:
 
 
 def boot(code: Path, folder: Path) -> list[object]:
-    """Return the errors, whether the card was applied, and whether there is a setup code."""
+    """Simulate a boot. Return the errors, whether the card file was applied, and whether there is a setup code."""
     return list(json.loads(run(code, folder, "-c", BOOT)))
 
 

@@ -1,4 +1,4 @@
-"""A store that a Sparkplug replay has used opens in the release, and the replay continues afterwards."""
+"""The released version can open a store that a Sparkplug replay has used, and the replay continues afterwards."""
 
 from pathlib import Path
 

@@ -19,7 +19,7 @@ SOCKETS = shutil.ignore_patterns("*.sock")
 
 
 def copy(folder: Path) -> Path:
-    """Receiving empties the queues, so intermediate checks run on a copy."""
+    """Copy the folder for an intermediate check, because receiving empties the queues."""
     return shutil.copytree(folder, folder.with_name("copy"), ignore=SOCKETS)
 
 
@@ -117,7 +117,7 @@ def test_released_version_refuses_imported_acl_rules_that_it_cannot_enforce(rele
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.2.0"])
 def test_compression_dictionaries_and_log_survive_update_and_rollback(released: Path, tmp_path: Path) -> None:
-    """Each version is killed in turn. The last one confirms the update, which switches the format."""
+    """Each version is killed in turn. The last one confirms the update, which switches the store format."""
     folder = configure(tmp_path / "site")
     sent: list[bytes] = []
     latest: dict[str, bytes] = {}

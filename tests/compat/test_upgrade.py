@@ -42,7 +42,7 @@ def test_backup_of_a_release_restores_without_loss(released: Path, tmp_path: Pat
 def test_upgrade_keeps_retained_and_delayed_messages_above_their_quota(
     released: Path, tmp_path: Path, retained: int, delayed: int
 ) -> None:
-    """Version 0.1.0 did not divide the disk quota into shares, so its data can far exceed them."""
+    """Version 0.1.0 did not divide the disk quota into shares, so its data can far exceed today's shares."""
     folder = configure(tmp_path / "site")
     large = [bytes([number]) * 30_000 for number in range(100)]
     queued = [bytes([number]) for number in range(100)]

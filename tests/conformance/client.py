@@ -250,7 +250,9 @@ class Client:
             raise self.failure("expected a close, it is still open")
 
     def expect_refused(self, *reasons: int) -> None:
-        """The CONNECT is not accepted: a CONNACK of one of these reasons, or a close without one [MQTT-3.1.4-2]."""
+        """Expect the CONNECT to be refused: by a CONNACK with one of these reasons, or by a close without a CONNACK
+        [MQTT-3.1.4-2].
+        """
         got = self._next(WAIT_S)
         if got is not None:
             self._check(got, "CONNACK", {"session_present": False})

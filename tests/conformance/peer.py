@@ -65,7 +65,9 @@ class TcpLink:
 
 @final
 class TcpHost:
-    """A process that the tests with the same settings share; ``restart`` is kill -9 and a start on the same data."""
+    """A broker process shared by the tests with the same settings; ``restart`` kills it with SIGKILL and starts it on
+    the same data.
+    """
 
     kind = "tcp"
 
@@ -139,7 +141,9 @@ class MemoryHost:
         return self.broker.router.status(self.broker.now)
 
     def check(self) -> None:
-        """matched = acknowledged + in flight + queued + dropped, for every session of a broker that never crashed."""
+        """Check that matched = acknowledged + in flight + queued + dropped, for every session of a broker that never
+        crashed.
+        """
         for row in self.broker.router.sessions(self.broker.now) if not self.crashed else ():
             if row["kind"] == "session":
                 book: dict[str, Any] = row

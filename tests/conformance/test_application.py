@@ -1,4 +1,4 @@
-"""The APPLICATION log: retention, drain rate, and distribution in shared groups."""
+"""The log of APPLICATION-type clients: retention, drain rate, and distribution in shared groups."""
 
 import pytest
 
@@ -68,7 +68,9 @@ EARLIEST = {"client_type": "*app*=application;start=earliest", "application_log.
 @pytest.mark.settings(EARLIEST)
 @pytest.mark.parametrize("crash", [False, True])
 def test_new_application_session_starts_at_the_earliest_stored_message(peer: Peer, crash: bool) -> None:
-    """The session also gets messages that all others have acknowledged, selected by the client's filter."""
+    """The session also gets the messages that match its filter but that all other subscribers have already
+    acknowledged.
+    """
     device = peer.connect("device", clean=False, expiry=1000)
     device.subscribe(f"{peer.topic}/#", qos=1)
     giver = peer.connect("p")

@@ -89,7 +89,7 @@ def test_after_pubrec_the_pubrel_is_resent_never_the_publish(peer: Peer, crash: 
 
 
 def test_inflight_qos_2_message_keeps_its_packet_id_across_a_crash(peer: Peer) -> None:
-    """The PUBLISH that was not yet received is resent with its id [MQTT-4.4.0-1]."""
+    """A PUBLISH that has no PUBREC yet is resent with its original packet id [MQTT-4.4.0-1]."""
     client = subscriber(peer, qos=2)
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/a", b"1", qos=2)
@@ -220,7 +220,7 @@ def test_puback_with_an_error_counts_as_acknowledged(peer: Peer) -> None:
 
 
 def test_nothing_is_resent_on_a_live_connection(peer: Peer) -> None:
-    """This holds however long the acknowledgement takes [MQTT-4.4.0-1]."""
+    """No packet is resent on a live connection, however long the acknowledgement takes [MQTT-4.4.0-1]."""
     client = subscriber(peer, qos=2)
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/a", b"one", qos=1)
@@ -386,7 +386,7 @@ def test_acknowledgements_are_sent_in_publish_order(peer: Peer, version: int) ->
 
 
 def test_dup_flag_of_the_publisher_is_not_forwarded(peer: Peer) -> None:
-    """DUP of a delivery says only whether that delivery is a repeat [MQTT-3.3.1-3]."""
+    """The DUP flag of a delivery shows only whether that delivery is a retransmission [MQTT-3.3.1-3]."""
     client = subscriber(peer)
     publisher = peer.connect("p")
     publisher.publish(f"{peer.topic}/a", b"x", qos=1, pid=3, dup=True)

@@ -108,7 +108,7 @@ def test_incoming_qos_2_id_is_durable_before_pubrec_without_subscribers(peer: Pe
 
 
 def test_pubrec_for_a_duplicate_publish_waits_for_the_original_commit(peer: Peer, broker: MemoryBroker) -> None:
-    """PUBREC to a duplicate must not overtake the commit of the first."""
+    """The PUBREC for a duplicate must not be sent before the original message is committed."""
     subscriber(peer).drop()
     publisher = peer.connect("p", expiry=1000)
     broker.hold()
@@ -145,7 +145,7 @@ def test_qos_2_publish_is_sent_after_its_packet_id_is_durable(peer: Peer, broker
 
 
 def test_pubrel_is_sent_after_pubrec_is_durable(peer: Peer, broker: MemoryBroker) -> None:
-    """This ensures that the PUBLISH is not resent after a crash [MQTT-4.3.3-6]."""
+    """Waiting for the commit ensures that the PUBLISH is not resent after a crash [MQTT-4.3.3-6]."""
     client = subscriber(peer)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=2)
     pid = client.expect("PUBLISH").pid
@@ -259,7 +259,7 @@ def test_a_failed_commit_acknowledges_nothing_and_is_tried_again(peer: Peer, bro
 @pytest.mark.parametrize("version", [4, 5])
 def test_lasting_disk_failure_refuses_the_publish(peer: Peer, broker: MemoryBroker, version: int) -> None:
     """After store.error_hold_s, a 5.0 client gets 0x97 and a 3.1.1 client is disconnected so that it resends. Neither
-    is told of success.
+    gets a successful acknowledgement.
     """
     subscriber(peer).drop()
     publisher = peer.connect("p", version=version, clean=True)

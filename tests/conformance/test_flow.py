@@ -168,7 +168,7 @@ def test_oversized_message_is_dropped_only_for_the_client_with_the_size_limit(pe
 
 
 def test_maximum_packet_size_applies_to_queued_messages(peer: Peer) -> None:
-    """The size is that of the connection that gets the message, not of the one that subscribed [MQTT-3.1.2-24]."""
+    """The limit of the receiving connection applies, not that of the connection that subscribed [MQTT-3.1.2-24]."""
     first = peer.connect("s", expiry=100)
     first.subscribe(peer.topic, qos=1)
     first.disconnect()
@@ -261,7 +261,7 @@ def test_unlimited_keyword_disables_the_queue_limit(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.max_mqueue_len": 0})
 def test_queue_limit_of_zero_means_unlimited(peer: Peer) -> None:
-    """The limit never discards the whole queue."""
+    """A limit of 0 must not discard the whole queue."""
     queue_beyond_the_default(peer)
 
 
@@ -293,7 +293,9 @@ def test_persistent_session_has_no_limit_on_the_number_of_queued_messages(peer: 
 
 @pytest.mark.settings({"mqtt.server_keepalive": 1})
 def test_server_keep_alive_overrides_the_client_value(peer: Peer) -> None:
-    """The keep alive is announced in CONNACK, and enforced at 1.5 times with 0x8D [MQTT-3.2.2-21], [MQTT-3.1.2-22]."""
+    """The keep alive is announced in CONNACK. After 1.5 times that interval, an idle client is disconnected with 0x8D
+    [MQTT-3.2.2-21], [MQTT-3.1.2-22].
+    """
     client = peer.connect("s", keep_alive=600)
     assert client.connack.props["server_keep_alive"] == 1
     peer.advance(1.0)

@@ -73,7 +73,7 @@ def test_topic_aliases_end_with_the_connection(peer: Peer) -> None:
 
 
 def test_broker_assigns_topic_aliases_if_the_client_accepts_them(peer: Peer) -> None:
-    """An alias is sent with its topic first, then replaces it; it never exceeds the client's maximum
+    """An alias is first sent with its topic, then instead of the topic. No alias exceeds the client's maximum
     [MQTT-3.1.2-26].
     """
     client = peer.connect("s", topic_alias_maximum=2)

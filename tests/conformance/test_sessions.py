@@ -52,7 +52,7 @@ def test_takeover_with_clean_start_drops_the_session(peer: Peer) -> None:
 
 
 def test_session_present_is_set_only_if_a_session_exists(peer: Peer) -> None:
-    """This also holds across a broker restart [MQTT-3.2.2-3], [MQTT-3.1.2-5], [MQTT-3.1.2-6]."""
+    """Session Present is also correct after a broker restart [MQTT-3.2.2-3], [MQTT-3.1.2-5], [MQTT-3.1.2-6]."""
     kept = peer.connect("kept", clean=False, expiry=1000)
     assert not kept.connack.session_present
     gone = peer.connect("gone", clean=False, expiry=0)
@@ -219,7 +219,7 @@ def test_311_refuses_an_empty_identifier_without_clean_session(peer: Peer) -> No
 
 
 def test_311_accepts_an_empty_identifier_with_clean_session(peer: Peer) -> None:
-    """Each such client is treated as having a unique id: [MQTT-3.1.3-6] of 3.1.1."""
+    """Each client with an empty id is treated as having a unique id: [MQTT-3.1.3-6] of 3.1.1."""
     one, two = peer.connect_raw("", version=4, clean=True), peer.connect_raw("", version=4, clean=True)
     one.ping()
     two.ping()
@@ -240,7 +240,7 @@ def test_mqtt_5_client_with_an_empty_id_is_assigned_one(peer: Peer) -> None:
 
 
 def test_assigned_identifiers_stay_unique_over_a_restart(peer: Peer) -> None:
-    """A broker that counts from one again would hand out the id of a session that it still holds [MQTT-3.2.2-16]."""
+    """A counter that restarted at one would assign the client id of an existing session [MQTT-3.2.2-16]."""
     before = [str(peer.connect_raw("", expiry=1000).connack.props["assigned_client_identifier"]) for _ in range(3)]
     peer.restart()
     after = [str(peer.connect_raw("", expiry=1000).connack.props["assigned_client_identifier"]) for _ in range(3)]
@@ -309,7 +309,9 @@ def test_capped_session_expiry_is_announced_in_connack(peer: Peer) -> None:
 
 @pytest.mark.settings({"min_session_expiry": "*-collector-?=600"})
 def test_min_session_expiry_overrides_a_shorter_expiry_of_a_collector(peer: Peer) -> None:
-    """The override applies to resuming clients, is announced in CONNACK, and outlasts a DISCONNECT with expiry 0."""
+    """The minimum session expiry applies to resuming clients, is announced in CONNACK, and still applies after a
+    DISCONNECT with expiry 0.
+    """
     got = peer.connect("collector-1", clean=False, expiry=None)
     assert got.connack.props["session_expiry_interval"] == 600
     got.subscribe(peer.topic, qos=1)
@@ -338,7 +340,7 @@ def test_min_session_expiry_does_not_affect_other_clients(peer: Peer) -> None:
 
 @pytest.mark.settings({"mqtt.session_expiry_interval": 1, "min_session_expiry": "*-collector-?=600"})
 def test_min_session_expiry_applies_to_mqtt_311_clients(peer: Peer) -> None:
-    """A 3.1.1 collector outlives the general expiry of 3.1.1 sessions."""
+    """The session of a 3.1.1 collector outlasts the default expiry of 3.1.1 sessions."""
     client = peer.connect("collector-1", version=4, clean=False)
     client.subscribe(peer.topic, qos=1)
     client.disconnect()

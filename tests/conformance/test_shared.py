@@ -40,7 +40,7 @@ def test_each_message_goes_to_one_member(peer: Peer, expiry: int | None) -> None
 
 
 def test_delivery_uses_the_granted_qos_of_the_member(peer: Peer) -> None:
-    """[MQTT-4.8.2-3]."""
+    """A shared subscription delivers at no more than the member's granted QoS [MQTT-4.8.2-3]."""
     client = member(peer, "a", qos=0)
     peer.connect("p").put(peer.topic, b"x", qos=1)
     client.expect("PUBLISH", payload=b"x", qos=0)
@@ -49,7 +49,9 @@ def test_delivery_uses_the_granted_qos_of_the_member(peer: Peer) -> None:
 @pytest.mark.parametrize("expiry", [None, 1000])
 @pytest.mark.parametrize("flag", [False, True])
 def test_delivery_uses_the_subscription_options_of_the_member(peer: Peer, flag: bool, expiry: int | None) -> None:
-    """Retain As Published and the identifier are the member's own [MQTT-3.3.1-12], [MQTT-3.3.1-13]."""
+    """Each member's own Retain As Published option and subscription identifier apply [MQTT-3.3.1-12],
+    [MQTT-3.3.1-13].
+    """
     client = peer.connect("a", expiry=expiry)
     client.subscribe(f"$share/g/{peer.topic}", qos=1, as_published=flag, identifier=12)
     peer.connect("p").put(peer.topic, b"x", retain=True)
@@ -90,7 +92,7 @@ def test_nothing_is_queued_for_a_group_of_non_persistent_members(peer: Peer) -> 
 
 
 def test_disconnect_keeps_an_inflight_message_with_its_member(peer: Peer) -> None:
-    """QoS 2 that was sent is completed with that client when it reconnects [MQTT-4.8.2-4]."""
+    """An inflight QoS 2 delivery is completed with the same member when it reconnects [MQTT-4.8.2-4]."""
     first = member(peer, "a", qos=2)
     peer.connect("p").put(peer.topic, b"x", qos=2)
     pid = first.expect("PUBLISH", qos=2).pid

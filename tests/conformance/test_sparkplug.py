@@ -130,7 +130,9 @@ def test_disabled_bridge_behaves_as_a_plain_broker(peer: Peer) -> None:
 
 @pytest.mark.settings({"bridge.death_timestamp": True})
 def test_ndeath_timestamp_can_be_set_to_its_publish_time(peer: Peer) -> None:
-    """[tck-id-conformance-mqtt-aware-ndeath-timestamp]"""
+    """The NDEATH timestamp can be replaced with the time of publication
+    [tck-id-conformance-mqtt-aware-ndeath-timestamp].
+    """
     client = collector(peer)
     node(peer).drop()
     got = seen(client, 2)[1]

@@ -8,7 +8,7 @@ from tests.conformance.peer import Peer
 
 @pytest.mark.parametrize("filter", ["#", "+/x", "+/broker/#", "+/#"])
 def test_a_leading_wildcard_does_not_match_dollar_topics(peer: Peer, filter: str) -> None:
-    """Applies to live and retained messages [MQTT-4.7.2-1]."""
+    """A filter that starts with a wildcard matches neither live nor retained messages on $ topics [MQTT-4.7.2-1]."""
     client = peer.connect("s")
     client.subscribe(filter, qos=0)
     publisher = peer.connect("p")
@@ -32,7 +32,7 @@ def test_sys_topics_match_an_explicit_filter(peer: Peer) -> None:
 
 
 def test_client_cannot_publish_to_sys_topics(peer: Peer) -> None:
-    """The broker's own figures cannot be forged; the connection is kept."""
+    """A client cannot forge the broker's $SYS statistics, and stays connected if it tries."""
     watcher = peer.connect("w")
     watcher.subscribe(f"$SYS/{peer.prefix}", qos=0)
     client = peer.connect("p")
@@ -79,7 +79,7 @@ def test_filters_match_topics_as_specified(peer: Peer, filter: str, topic: str, 
 
 @pytest.mark.parametrize("filter", ["/+", "+/+", "/#"])
 def test_a_leading_separator_is_an_empty_level(peer: Peer, filter: str) -> None:
-    """[MQTT-4.7.1.3]."""
+    """A topic that starts with "/" has an empty first level [MQTT-4.7.1.3]."""
     client = peer.connect("s")
     client.subscribe(filter, qos=0, handling=2)
     peer.connect("p").put(f"/{peer.prefix}", b"x", qos=0)
@@ -87,7 +87,9 @@ def test_a_leading_separator_is_an_empty_level(peer: Peer, filter: str) -> None:
 
 
 def test_overlapping_subscriptions_deliver_one_copy(peer: Peer) -> None:
-    """The copy has the highest QoS and every subscription identifier [MQTT-3.3.4-2], [MQTT-3.3.4-3], [MQTT-3.3.4-4]."""
+    """The one delivered message has the highest QoS and the identifiers of all matching subscriptions [MQTT-3.3.4-2],
+    [MQTT-3.3.4-3], [MQTT-3.3.4-4].
+    """
     client = peer.connect("s")
     client.subscribe(f"{peer.topic}/#", qos=1, identifier=1)
     client.subscribe(f"{peer.topic}/+", qos=2, identifier=268_435_455)
@@ -139,7 +141,7 @@ def test_a_new_subscription_replaces_the_old_one(peer: Peer) -> None:
 
 
 def test_no_message_is_lost_while_a_subscription_is_replaced(peer: Peer) -> None:
-    """[MQTT-3.8.4-4]."""
+    """Replacing a subscription does not interrupt the flow of messages [MQTT-3.8.4-4]."""
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=1, handling=2)
     publisher = peer.connect("p")
@@ -171,7 +173,7 @@ def test_unsubscribe_stops_new_messages_and_completes_inflight_ones(peer: Peer) 
 
 @pytest.mark.parametrize("version", [3, 4, 5])
 def test_suback_answers_each_filter_in_order(peer: Peer, version: int) -> None:
-    """[MQTT-3.8.4-6], [MQTT-3.9.3-1]."""
+    """SUBACK has one reason code for each filter, in the order of the SUBSCRIBE [MQTT-3.8.4-6], [MQTT-3.9.3-1]."""
     client = peer.connect("s", version=version)
     names = [f"{peer.topic}/{n}" for n in range(3)]
     assert [client.subscribe(name, qos=qos) for name, qos in zip(names, (2, 0, 1), strict=True)] == [[2], [0], [1]]
@@ -179,7 +181,9 @@ def test_suback_answers_each_filter_in_order(peer: Peer, version: int) -> None:
 
 
 def test_retain_handling_controls_when_retained_messages_are_sent(peer: Peer) -> None:
-    """0 always sends them, 1 only for a new subscription, 2 never [MQTT-3.3.1-9], [-10], [-11]."""
+    """Retain Handling 0 always sends retained messages, 1 only for a new subscription, and 2 never [MQTT-3.3.1-9],
+    [-10], [-11].
+    """
     peer.connect("p").put(peer.topic, b"kept", retain=True)
     client = peer.connect("s")
     client.subscribe(peer.topic, qos=1, handling=2)
@@ -208,7 +212,7 @@ def test_retain_handling_1_recognizes_subscriptions_from_before_a_restart(peer: 
 
 
 def test_shared_subscriptions_get_no_retained_messages(peer: Peer) -> None:
-    """Section 4.8.2."""
+    """A new shared subscription is sent no retained messages (section 4.8.2)."""
     peer.connect("p").put(peer.topic, b"kept", retain=True)
     client = peer.connect("s")
     client.subscribe(f"$share/g/{peer.topic}", qos=1, handling=0)
@@ -216,7 +220,9 @@ def test_shared_subscriptions_get_no_retained_messages(peer: Peer) -> None:
 
 
 def test_retained_messages_match_every_kind_of_filter(peer: Peer) -> None:
-    """One copy for each matching topic, at the lower QoS [MQTT-3.3.1-9]."""
+    """Each matching retained message is sent once, at the lower of its own QoS and the subscription's
+    [MQTT-3.3.1-9].
+    """
     publisher = peer.connect("p")
     for name in ("a", "a/b", "a/b/c", "b"):
         publisher.put(f"{peer.topic}/{name}", name.encode(), qos=2, retain=True)
@@ -262,7 +268,7 @@ def test_no_local_applies_to_the_stored_queue(peer: Peer) -> None:
 
 
 def test_no_local_with_a_shared_subscription_is_a_protocol_error(peer: Peer) -> None:
-    """[MQTT-3.8.3-4]."""
+    """No Local is not allowed on a shared subscription [MQTT-3.8.3-4]."""
     client = peer.connect("s")
     topic = f"$share/g/{peer.topic}".encode()
     body = b"\x00\x01\x00" + len(topic).to_bytes(2, "big") + topic + b"\x05"
@@ -272,7 +278,9 @@ def test_no_local_with_a_shared_subscription_is_a_protocol_error(peer: Peer) -> 
 
 @pytest.mark.parametrize("way", ["live", "queued", "restart"])
 def test_retain_as_published_controls_the_retain_flag(peer: Peer, way: str) -> None:
-    """1 keeps the flag, 0 clears it, for queued messages too [MQTT-3.3.1-12], [MQTT-3.3.1-13]."""
+    """Retain As Published 1 keeps the retain flag and 0 clears it, for queued messages too [MQTT-3.3.1-12],
+    [MQTT-3.3.1-13].
+    """
     names = {True: "as", False: "cleared"}
     clients: dict[bool, Client] = {}
     for flag, name in names.items():
@@ -357,7 +365,7 @@ def test_messages_expire_while_waiting_for_a_full_inflight_window(peer: Peer) ->
 
 
 def test_message_expiry_continues_across_a_restart(peer: Peer) -> None:
-    """Applies to queued and retained messages [MQTT-3.3.2-6]."""
+    """Queued and retained messages both keep their remaining expiry across a restart [MQTT-3.3.2-6]."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(f"{peer.topic}/#", qos=1)
     client.disconnect()
@@ -377,7 +385,7 @@ def test_message_expiry_continues_across_a_restart(peer: Peer) -> None:
 
 
 def test_retained_messages_expire(peer: Peer) -> None:
-    """[MQTT-3.3.2-6]."""
+    """The Message Expiry Interval also counts down for retained messages [MQTT-3.3.2-6]."""
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/short", b"short", retain=True, message_expiry_interval=1)
     publisher.put(f"{peer.topic}/long", b"long", retain=True, message_expiry_interval=100)

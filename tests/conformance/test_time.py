@@ -94,7 +94,9 @@ def look(client: Client, seconds: int) -> list[bytes]:
 
 
 def check(peer: Peer, left: int) -> None:
-    """Check that everything from ``queue`` has ``left`` seconds, or has expired if that is not positive."""
+    """Check that each item created by ``queue`` has ``left`` seconds until expiry, or has expired if ``left`` is not
+    positive.
+    """
     there = left > 0
     assert look(peer.connect("away", clean=False, expiry=0xFFFFFFFF), max(left, 0)) == [b"message"] * there
     looks = peer.connect("looks")
@@ -160,7 +162,7 @@ def test_downtime_counts_toward_expiry_if_the_clock_is_synchronised(peer: Peer, 
 @pytest.mark.parametrize("jump", [0, *JUMPS])
 @pytest.mark.parametrize("before", [False, True])
 def test_unsynchronised_clock_never_shortens_expiry(peer: Peer, machine: Machine, jump: int, before: bool) -> None:
-    """If the clock was unsynchronised before or after, the downtime does not count and messages are kept."""
+    """If the clock was unsynchronised before or after the reboot, the downtime does not count and messages are kept."""
     machine.synced = not before
     queue(peer, machine, 3600)
     machine.pass_time(600 * SECOND)

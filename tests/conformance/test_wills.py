@@ -16,7 +16,9 @@ def watch(peer: Peer) -> Client:
 
 
 def mortal(peer: Peer, *, qos: int = 1, retain: bool = False, **options: Any) -> Client:
-    """A client with the will "gone"; ``delay`` in seconds and other will properties in ``will``."""
+    """Connect a client whose will has the payload "gone". ``delay`` is in seconds, and ``will`` has other will
+    properties.
+    """
     props = options.pop("will", {})
     return peer.connect("m", will=(f"{peer.topic}/will", b"gone", qos, retain, props), **options)
 
@@ -24,7 +26,7 @@ def mortal(peer: Peer, *, qos: int = 1, retain: bool = False, **options: Any) ->
 @pytest.mark.parametrize("version", [3, 4, 5])
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_a_lost_connection_sends_the_will(peer: Peer, version: int, qos: int) -> None:
-    """[MQTT-3.1.2-8]."""
+    """The will is published when the connection closes without a DISCONNECT [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     mortal(peer, version=version, qos=qos).drop()
     watcher.take(payload=b"gone", qos=qos, retain=False)
@@ -33,7 +35,7 @@ def test_a_lost_connection_sends_the_will(peer: Peer, version: int, qos: int) ->
 
 @pytest.mark.parametrize("version", [4, 5])
 def test_a_normal_disconnect_drops_the_will(peer: Peer, version: int) -> None:
-    """[MQTT-3.14.4-3]."""
+    """A DISCONNECT with reason 0x00 discards the will [MQTT-3.14.4-3]."""
     watcher = watch(peer)
     mortal(peer, version=version).disconnect()
     watcher.expect_nothing()
@@ -48,7 +50,7 @@ def test_disconnect_with_a_nonzero_reason_code_sends_the_will(peer: Peer, reason
 
 
 def test_a_protocol_error_sends_the_will(peer: Peer) -> None:
-    """The broker closed the connection, not the client [MQTT-3.1.2-8]."""
+    """The will is sent because the broker closed the connection, not the client [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     client = mortal(peer)
     client.send(b"\x00\x00")
@@ -109,7 +111,7 @@ def test_session_expiry_cuts_the_will_delay_short(peer: Peer) -> None:
 
 
 def test_disconnect_with_expiry_0_sends_a_delayed_will_at_once(peer: Peer) -> None:
-    """Reason 0x04 and the session ends with the connection [MQTT-3.1.2-8]."""
+    """Reason 0x04 requests the will, and expiry 0 ends the session with the connection [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     mortal(peer, expiry=100, will={"will_delay_interval": 100}).disconnect(0x04, expiry=0)
     watcher.take(payload=b"gone")
@@ -204,7 +206,7 @@ def test_will_reaches_an_offline_persistent_session(peer: Peer) -> None:
 
 
 def test_no_local_applies_to_the_will(peer: Peer) -> None:
-    """The client's own will does not come to its own subscription [MQTT-3.8.3-3]."""
+    """A client's own will is not delivered to its No Local subscription [MQTT-3.8.3-3]."""
     client = peer.connect("m", expiry=100, will=(f"{peer.topic}/will", b"gone", 1, False))
     client.subscribe(f"{peer.topic}/#", qos=1, no_local=True)
     client.drop()

@@ -1,14 +1,18 @@
-"""The data directory as it would be after a power cut, rebuilt from the I/O shim's log.
+"""Rebuild the data directory as it would be after a power cut, from the I/O shim's log.
 
-What a completed sync covers is there. The rest is lost in one of these ways (each file on its own):
+Data covered by a completed sync survives. Unsynced data is treated in one of these ways, for each file separately:
 
-- ``drop``: all of it
-- ``tear``: applied in order up to a random byte
-- ``zero``: as tear, and what follows is there in length but reads as zeros
-- ``sectors``: a random choice of 512-byte sectors of it is there, in no order
-- ``keep``: nothing is lost (what kill -9 leaves)
+- ``drop``: all of it is lost
 
-An unlinked file may come back until its directory was synced. A file's creation and a rename are taken as safe at once.
+- ``tear``: it is applied in order up to a random byte
+
+- ``zero``: like tear, but the rest keeps its length and reads as zeros
+
+- ``sectors``: a random subset of its 512-byte sectors survives, regardless of order
+
+- ``keep``: nothing is lost, as after kill -9
+
+An unlinked file may reappear unless its directory was synced. File creation and renames count as durable at once.
 """
 
 import os

@@ -16,7 +16,9 @@ ANSWERS = {mqtt.PUBACK: mqtt.PUBLISH, mqtt.PUBREC: mqtt.PUBLISH, mqtt.PUBREL: mq
 
 
 class Record(NamedTuple):
-    """One line of the log. ``number``: offset of a W, length of a T, serial of S and F, packet type of I and A."""
+    """One line of the shim's log. ``number`` depends on the record type: the offset for W, the length for T, the serial
+    number for S and F, and the packet type for I and A.
+    """
 
     kind: str
     path: str = ""
@@ -69,10 +71,10 @@ def early_acknowledgements(
 ) -> list[str]:
     """List the acknowledgements that no completed sync covers.
 
-    For each PUBACK, PUBREC, PUBREL and PUBCOMP to one of ``ports`` (all by default): behind the packet that it answers
-    there must be a write, a sync of that file that began after the write, and its completion before the
-    acknowledgement. ``marker(port, pid)`` gives bytes that the write for a PUBLISH must hold (b"" = any write will do).
-    Only for traffic that has to be stored: persistent sessions and matching subscriptions.
+    This checks each PUBACK, PUBREC, PUBREL and PUBCOMP sent to one of ``ports`` (all by default). Between the
+    acknowledged packet and its acknowledgement there must be a write, followed by the start and completion of a sync of
+    that file. ``marker(port, pid)`` gives bytes that the write for a PUBLISH must contain (b"" = any write). Use it
+    only for traffic that must be stored: persistent sessions and matching subscriptions.
     """
     faults = []
     asked: dict[tuple[int, int, int], int] = {}

@@ -23,7 +23,9 @@ def synced_records(disk: Disk) -> bytes:
 
 
 def unsynced_messages(records: list[Record], marker: Callable[[int, int], bytes]) -> list[str]:
-    """List each PUBACK and PUBREC whose ``marker(port, pid)`` is not in the synced log. The log must keep them all."""
+    """List each PUBACK and PUBREC whose ``marker(port, pid)`` is not in the synced message log. No message may have
+    been deleted from that log.
+    """
     disk, faults = Disk(), []
     log: bytes | None = b""
     for index, record in enumerate(records):

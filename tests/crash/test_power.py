@@ -1,7 +1,7 @@
 """Power cuts and failing disks: acknowledged messages survive them, and no acknowledgement precedes its fsync.
 
-FOREBAY_CUTS (8; a full run takes 50), FOREBAY_FAILS (calls that fail, one run each, spread over the first 200; 6; a
-full run takes 200), FOREBAY_SEED.
+FOREBAY_CUTS is the number of power cuts (default 8, full run 50). FOREBAY_FAILS is the number of disk calls to fail,
+one per run, spread over the first 200 (default 6, full run 200). FOREBAY_SEED is the random seed.
 """
 
 import os
@@ -78,7 +78,7 @@ def test_acknowledged_messages_survive_power_cuts(shim: Path, tmp_path: Path) ->
 
 
 def test_sparkplug_data_confirmed_by_a_pingresp_survives_a_power_cut(shim: Path, tmp_path: Path) -> None:
-    """The collector is connected, so the writes are deferred; it acknowledges nothing."""
+    """The collector is connected, so the broker defers its disk writes. The collector acknowledges no message."""
     log = tmp_path / "shim.log"
     env = shim_env(tmp_path / "data", log=log, sync_delay_ms=3)
     bodies = [spb_bytes.data(number) for number in range(1, 13)]
@@ -103,8 +103,8 @@ def test_sparkplug_data_confirmed_by_a_pingresp_survives_a_power_cut(shim: Path,
 @pytest.mark.timeout(120 + 15 * CUTS)
 @pytest.mark.parametrize("release", [3, 4])
 def test_data_survives_power_cuts_during_the_store_migration(shim: Path, tmp_path: Path, release: int) -> None:
-    """The migration gives a released store new tables, the new format and a journal. After a cut, the old release reads
-    everything or refuses the store.
+    """The migration adds new tables, the new format and a journal to a store from an earlier release. After a power
+    cut, that release either reads everything or refuses the store.
     """
     base, data, log = tmp_path / "base", tmp_path / "data", tmp_path / "shim.log"
     backlog = [payload("old", number) for number in range(20)]

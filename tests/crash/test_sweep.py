@@ -1,6 +1,7 @@
-"""Destroy each 4 KiB block of each file of a store in turn, and count at the receivers.
+"""Destroy each 4 KiB block of each store file in turn, and count the messages that subscribers still receive.
 
-FOREBAY_BLOCKS: blocks of each store (3; "all" for the whole sweep). FOREBAY_SEED chooses them and what replaces them.
+FOREBAY_BLOCKS is the number of blocks per store (default 3; "all" for every block). FOREBAY_SEED chooses the blocks and
+the bytes that overwrite them.
 """
 
 import os
@@ -27,7 +28,7 @@ WAL = DATABASE + "-wal"
 
 
 def blocks_of(folder: Path, chance: random.Random) -> list[tuple[str, int]]:
-    """List the blocks that hold anything. Of each file's blocks of zeros, which are all alike, two are taken."""
+    """List the blocks that contain data, plus two all-zero blocks of each file, since those are all alike."""
     found = []
     for path in sorted(filter(Path.is_file, folder.iterdir())):
         data = path.read_bytes()

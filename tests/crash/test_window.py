@@ -1,6 +1,8 @@
-"""Crashes inside the commit window: messages acknowledged without a write have reached every collector.
+"""Crashes inside the commit window (while writes are deferred): messages acknowledged without a write have reached
+every collector.
 
-FOREBAY_WINDOWS (3; a full run takes 100): so many kills, and so many power cuts; FOREBAY_SEED.
+FOREBAY_WINDOWS is the number of kills and also of power cuts (default 3, full run 100). FOREBAY_SEED is the random
+seed.
 """
 
 import os

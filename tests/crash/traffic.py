@@ -23,7 +23,7 @@ def payload(name: str, pid: int) -> bytes:
 
 
 def join(port: int, name: str, present: int | None = None) -> Wire:
-    """A persistent session on MQTT 5."""
+    """Connect an MQTT 5 client with a persistent session."""
     return Wire.connect(port, name, 5, clean=False, props=EXPIRY, present=present)
 
 
@@ -80,7 +80,9 @@ def said(records: list[Record], kind: str, packet: int, port: int) -> list[int]:
 
 
 def verify(traffic: Traffic, before: list[Record], data_dir: Path) -> None:
-    """Check that a broker on ``data_dir``, cut off after the records ``before``, still has all acknowledged data."""
+    """Check that a broker on ``data_dir`` still has all acknowledged data after a power cut. ``before`` has the shim's
+    records up to the cut.
+    """
     ports = traffic.ports
     kept = {payload("p1", pid) for pid in said(before, "A", mqtt.PUBACK, ports["p1"])}
     with Broker(data_dir) as broker:

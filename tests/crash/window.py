@@ -1,4 +1,6 @@
-"""Traffic that stays in the commit window: online collectors that are occasionally slow."""
+"""Traffic whose disk writes stay deferred (inside the commit window), to online collectors that are
+occasionally slow.
+"""
 
 import contextlib
 import random
@@ -82,7 +84,7 @@ class Window:
         return self._answers()
 
     def _answers(self) -> bool:
-        """Return False when the broker has closed the connection."""
+        """Read the broker's responses. Return False when the broker has closed the connection."""
         while True:
             try:
                 packet = self.publisher.read_packet(GAP_S)

@@ -1,4 +1,5 @@
-"""A persistent QoS 1 collector of spBv1.0/# as a process: PORT CLIENT_ID FILE. It exits when its input closes.
+"""A process that collects spBv1.0/# at QoS 1 with a persistent session. Arguments: PORT CLIENT_ID FILE. It exits when
+its input closes.
 
 Each message with ingest properties is written to the file before its PUBACK is sent; commands have no such properties.
 It reconnects after each connection loss, and prints READY when it has subscribed.

@@ -35,7 +35,7 @@ SETTINGS: Final = {"bridge.rebirths_per_minute": PER_MINUTE, "bridge.reorder_tim
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """``hours``: the outage in simulated time, which advances by ``interval_s`` per round.
+    """The parameters of a drill. ``hours`` is the outage in simulated time, which advances by ``interval_s`` per round.
 
     A round takes at least ``pace_s`` of real time. Every ``keeps_every``-th node buffers data while offline.
     """
@@ -89,7 +89,7 @@ class Collecting:
 
 @final
 class Drill:
-    """One run. ``told`` has the observations to judge, and ``figures`` additional measurements."""
+    """One run of the outage drill. ``told`` has the observations to check, and ``figures`` additional measurements."""
 
     def __init__(self, plan: Plan, folder: Path, say: Callable[[str], None]) -> None:
         assert plan.nodes >= 3
@@ -175,7 +175,7 @@ class Drill:
     # What happens
 
     async def _go_on(self, share: float) -> None:
-        """Run rounds until this share of the outage has passed."""
+        """Run rounds until the given fraction of the outage has passed."""
         while self.hours < self.plan.hours * share:
             await self._step()
 
@@ -218,7 +218,9 @@ class Drill:
         await self._until(self._all_born, "all births after the kill")
 
     def _commit(self) -> None:
-        """Wait until all that the gateway has received is on disk: it acknowledges a retained message only then."""
+        """Wait until everything that the gateway has received is on disk, by waiting for its acknowledgement of a
+        retained message.
+        """
         with Wire.connect(self._broker.port, "commit") as wire:
             wire.publish_done("drill/commit", b"now", retain=True)
 

@@ -32,7 +32,7 @@ def values(count: int, metrics: int) -> dict[str, Value]:
 
 @final
 class Link(asyncio.Protocol):
-    """One connection of a node: packets in, bytes out."""
+    """One connection of a node. It decodes incoming packets and sends raw bytes."""
 
     def __init__(self, node: "Node") -> None:
         self.node = node
@@ -72,7 +72,8 @@ class Link(asyncio.Protocol):
 
 @final
 class Node:
-    """``now`` is the simulated UTC time of the payloads, in ms. ``run()`` keeps the node connected.
+    """A simulated edge node. ``now`` is the simulated UTC time of the payloads, in ms. ``run()`` keeps the node
+    connected.
 
     With ``keeps``, changes made while offline are sent later as historical; otherwise they are lost.
     """
@@ -108,7 +109,7 @@ class Node:
     # What it does by itself
 
     async def run(self) -> None:
-        """Connect and reconnect until the node has left."""
+        """Connect, and keep reconnecting until the node disconnects on purpose."""
         loop = asyncio.get_running_loop()
         while not self._leaving:
             wanted = self.machine.connect(self.now)
@@ -165,7 +166,7 @@ class Node:
     # What the drill has it do
 
     def step(self, count: int, now: int) -> None:
-        """Change every device, and publish that and part of the backlog if connected."""
+        """Change the values of every device. If connected, publish the changes and part of the backlog."""
         self.now = now
         self._do(self.machine.tick(now), HISTORICAL)
         for device in self.devices:

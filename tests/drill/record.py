@@ -67,7 +67,9 @@ class Session:
 
 @final
 class Sent:
-    """The record of one node. ``asked``: the monotonic times of its rebirth requests, per gateway run."""
+    """The messages that one node sent. ``asked`` has the monotonic times of the rebirth requests it received, per
+    gateway run.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name  # "group/edge node"

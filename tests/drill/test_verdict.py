@@ -12,7 +12,9 @@ T = 1_700_000_000_000
 
 
 def session(number: int, run: int, flags: list[int], goodbye: bool = False) -> Session:
-    """Messages 100 * number + 0, 1 ... sent at T + 1000 * number + 10 * index; its will is -1."""
+    """Build a session whose messages have the digests 100 * number + index and are sent at T + 1000 * number + 10 *
+    index. Its will has the index -1.
+    """
     made = Session(100 * number + 99, run)
     made.goodbye = goodbye
     for index, each in enumerate(flags):
@@ -38,7 +40,9 @@ def window(why: str, start: int, end: int, messages: int | None = None) -> dict[
 
 
 def told() -> Observations:
-    """Build a run with a gap of two and a kill in the first session, and a dead link in the second."""
+    """Build a run whose first session has a sequence gap of two messages and a gateway kill, and whose second has a
+    dead link.
+    """
     sent = Sent("g/e")
     sent.sessions = [
         session(1, 0, [NBIRTH, 0, SKIPPED, SKIPPED, 0, NBIRTH, 0, 0]),

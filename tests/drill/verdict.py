@@ -14,7 +14,8 @@ DELAY_S: Final = 3.0  # of a request on a busy machine
 class Window(NamedTuple):
     """A period in which a node's messages were lost before ingest, in the gateway's UTC ms.
 
-    ``from_max``: its latest allowed start. ``lost``: the count according to the node.
+    ``from_max`` is the latest allowed start of the period. ``lost`` is the number of lost messages according to the
+    node.
     """
 
     why: str
@@ -34,8 +35,9 @@ class Line(NamedTuple):
 class Observations(NamedTuple):
     """The observations of a drill.
 
-    ``there`` is the collector that stayed online. ``away`` returned when ``there`` had ``at_return`` messages and the
-    gateway reported ``queued``. ``facts`` are the gateway's rows by node.
+    ``there`` is the collector that stayed online, and ``away`` the one that was offline. When ``away`` reconnected,
+    ``there`` had ``at_return`` messages and the gateway reported ``queued``. ``facts`` are the gateway's status rows by
+    node.
     """
 
     sent: list[Sent]

@@ -74,7 +74,7 @@ def check(data: bytes) -> None:
 
 
 def seeds() -> list[bytes]:
-    """One input for each packet type and version to start from."""
+    """Build the seed inputs, one for each packet type and protocol version."""
     inputs: list[bytes] = []
     will = wire_format.Will("w", b"gone", 1, True)
     for version in (3, 4, 5):

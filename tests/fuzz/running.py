@@ -1,4 +1,4 @@
-"""Runs a fuzz target of this folder in a process of its own, on the files of the tree."""
+"""Run a fuzz target of this folder in a separate process, against the source tree."""
 
 import os
 import re

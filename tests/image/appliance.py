@@ -83,7 +83,7 @@ class Appliance:
         self.ok(f"forebay update install {options} {STICK}/{name}")
 
     def boots_into(self, slot: str, command: str = "systemctl reboot") -> dict[str, Any]:
-        """Wait through any reboots until the appliance stays in that slot, and return its status."""
+        """Wait through any reboots until the appliance keeps running in the given slot, and return its status."""
         before = self.boot_id()
         print(f"{time.strftime('%H:%M:%S')} to slot {slot}: {command}", flush=True)
         self.agent.start(command)

@@ -32,7 +32,9 @@ def built() -> Built:
 
 @pytest.fixture(scope="module")
 def isolated() -> Iterator[None]:
-    """Run in a network namespace without routes, for a time server on port 123 and addresses that the CLI tries."""
+    """Run in a network namespace without routes, so that a test time server can use port 123 and the CLI cannot reach
+    real addresses.
+    """
     assert possible(), "this test needs a network namespace: run it as root, with iproute2 installed"
     with Namespace(os.getpid() % 16_000) as space, space.inside():
         yield

@@ -1,4 +1,4 @@
-"""The user's computer: the ``forebay`` command in a folder of its own."""
+"""A stand-in for the user's computer, which runs the ``forebay`` command in a separate folder."""
 
 import json
 import os

@@ -125,7 +125,7 @@ class Machine:
         self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
 
     def _loader_disk(self) -> Path:
-        """Copy the boot partition for a firmware that has no driver for the controller.
+        """Copy the boot partition to another disk, for firmware that has no driver for the main disk's controller.
 
         The copy has the same id, but is the second partition of its disk, so the initrd must find the real one.
         """

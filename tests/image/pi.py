@@ -1,7 +1,7 @@
 """The files that a Raspberry Pi reads from its boot partition before Linux runs, as its vendor documents them.
 
-Models up to the 3 load ``bootcode.bin``, then ``start.elf``. From the 4 on, the former is on the board and the latter
-is ``start4.elf``, which reads ``config.txt`` and loads the files named there.
+Models up to the Pi 3 load ``bootcode.bin``, then ``start.elf``. From the Pi 4 on, the boot code is on the board and
+loads ``start4.elf``, which reads ``config.txt`` and loads the files named there.
 """
 
 import re
@@ -71,7 +71,7 @@ def _faults(boot: Path, model: Model) -> Iterator[str]:
 
 
 def _system(boot: Path, told: dict[str, str], text: str, model: Model) -> Iterator[str]:
-    """Kernel, initrd, command line, device tree, overlays."""
+    """Check the kernel, initrd, command line, device tree and overlays."""
     prefix, kernel = told.get("os_prefix", ""), told.get("kernel", "kernel8.img")
     if not re.fullmatch(r"[ab]/", prefix):
         yield f"os_prefix={prefix}: no slot"

@@ -118,7 +118,9 @@ def box(built: Built, isolated: None, tmp_path_factory: pytest.TempPathFactory) 
 
 
 def test_gateway_recovers_from_each_fault(box: Box) -> None:
-    """systemctl restart, kill -9, SIGSTOP, a full data partition, a data partition that is made read-only."""
+    """The faults are systemctl restart, kill -9, SIGSTOP, a full data partition and a data partition remounted
+    read-only.
+    """
     assert box.ok("systemctl list-units --state=failed --plain --no-legend") == ""
     timers = box.ok("systemctl list-units --type=timer --state=active --plain --no-legend")
     assert "forebay-trim" in timers and "apt-daily" not in timers and "dpkg" not in timers
@@ -176,9 +178,10 @@ def test_ten_year_clock_step_at_the_first_sync_has_no_effect_on_clients(box: Box
 
 
 def test_damaged_file_system_refuses_writes_and_loses_nothing(box: Box) -> None:
-    """The kernel finds ext4 damaged and shuts it down. The gateway serves what it can, and then reboots by itself.
+    """The kernel finds ext4 damaged and shuts it down. The gateway keeps serving without storage, and then reboots by
+    itself.
 
-    Its alarm arrives first, although the webhook's URL is in a file on that partition.
+    Its alarm arrives before the reboot, although the webhook's URL is in a file on the damaged partition.
     """
     since, port = len(box.vm.said()), free_port()
     box.ok(f"echo http://10.0.2.2:{port}/in >/var/lib/forebay/url")

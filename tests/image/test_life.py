@@ -44,7 +44,7 @@ QUOTA_EXCEEDED = 0x97
 
 
 def connect(gateway: Machine, client_id: str, user: str = USER, password: str = PASSWORD, code: int = 0) -> Wire:
-    """A persistent session."""
+    """Connect a client with a persistent session."""
     return Wire.connect(
         gateway.ports[1883], client_id, 5, clean=False, props=EXPIRY, username=user, password=password, timeout=30,
         code=code,

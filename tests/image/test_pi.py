@@ -85,7 +85,9 @@ def test_firmware_finds_its_boot_files(pi: Pi, model: Model) -> None:
 
 
 def test_boot_partition_has_no_extra_files(pi: Pi) -> None:
-    """The partition has no files of an unbuilt slot, and none that the firmware would prefer."""
+    """The boot partition has no files for a slot that was not built, and none that the firmware would load instead of
+    the intended ones.
+    """
     found = {str(path.relative_to(pi.boot)) for path in pi.boot.rglob("*") if path.is_file()}
     read = {"config.txt", *(name for model in MODELS for name in STAGES[model.chip])}
     others = {"bcm2712d0-rpi-5-b.dtb", "overlays/README", "overlays/bcm2712d0.dtbo"}

@@ -1,4 +1,4 @@
-"""docs/how-to/plant-network.md on the unmodified x86-64 image: three ports, VLANs, and a dead clock battery.
+"""Follow docs/how-to/plant-network.md on the unmodified x86-64 image, with three ports, VLANs and a dead clock battery.
 
 The tests are steps: each continues where the previous one ended.
 """
@@ -53,7 +53,9 @@ SET_TO_S = 1_950_000_000  # in 2031
 
 @dataclass
 class Plant:
-    """The office side is the machine's usual port. Each side maps the guest's ports to ports on loopback."""
+    """A gateway VM on a simulated plant network. The office network uses the VM's default Ethernet port. Each network
+    forwards the guest's TCP ports to loopback.
+    """
 
     gateway: Machine
     laptop: Laptop
@@ -85,7 +87,9 @@ class Plant:
         return self.exchange(vlan, b"\xff" * 6, ARP, request)[8:14]
 
     def ntp_time(self, vlan: int) -> int:
-        """Return Unix time, or 0. QEMU's restricted user network would drop the answer, so this uses the third port."""
+        """Query the gateway over NTP and return Unix time, or 0. QEMU's restricted user network would drop the answer,
+        so this uses the third Ethernet port.
+        """
         address, mac = socket.inet_aton(ADDRESSES[vlan]), self.resolve(vlan)
         assert mac
         udp = struct.pack("!4H", 5123, 123, 56, 0) + b"\x23" + bytes(39) + time.time_ns().to_bytes(8)
@@ -127,7 +131,9 @@ def plant(isolated: None, gateway: Machine) -> Iterator[Plant]:
 
 
 def is_refused(port: int) -> bool:
-    """QEMU accepts every connection, and closes it if the guest refuses. A server would wait or greet."""
+    """Return whether the guest refuses connections to a port. QEMU accepts every connection, and closes it if the guest
+    refuses; a server would keep it open or send a greeting.
+    """
     with socket.create_connection(("127.0.0.1", port), 8) as sock:
         try:
             return sock.recv(100) == b""

@@ -31,7 +31,9 @@ TOO_LARGE = "it does not fit into the store"
 
 @pytest.fixture(scope="module")
 def laptop(gateway: Machine) -> Laptop:
-    """The card supplies mosquitto's users, and a database that is rejected as too large only when the broker starts."""
+    """Provide the user's computer, with a gateway whose card has mosquitto's users and a database that is rejected as
+    too large only when the broker starts.
+    """
     laptop, database = Laptop(gateway.disk.parent), Writer()
     database.message(1, "line/1", bytes(1 << 20))
     Passwords(laptop.folder / "passwd").add("plc", PASSWORD.encode())

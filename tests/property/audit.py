@@ -14,7 +14,7 @@ Place = tuple[int, int, int]  # position, segment, size
 
 
 def log_of(core: Core, store: DictStore) -> dict[int, list[Place]]:
-    """Return the log's messages for each sid, whether acknowledged or not."""
+    """Return the log's messages for each session number (sid), whether acknowledged or not."""
     found: dict[int, list[Place]] = {}
     for id, segment in core.log.segments.items():
         for part in range(id, segment.upto + 1):

@@ -15,8 +15,8 @@ from tests.support.mqtt import wire_format as mqtt
 
 
 class Loop:
-    """Commits and reads complete at once, or as the random walk decides (``holding``, ``reading_late``,
-    ``failing``).
+    """The in-memory event loop. Commits and reads complete at once, unless the random test delays or fails them
+    (``holding``, ``reading_late``, ``failing``).
     """
 
     def __init__(self, limits: Limits, seed: int) -> None:

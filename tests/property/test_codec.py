@@ -1,4 +1,4 @@
-"""The codec against generated packets, chunks and garbage."""
+"""Test the codec with generated packets, arbitrary chunking and garbage input."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The doctor's verdict is true for each flow of a generated plant.
+"""The verdict of ``forebay doctor`` is correct for each message flow of a generated plant.
 
 The plant runs, the doctor reports, and then every subscriber and uplink is offline for the outage in question. What
 the receivers miss afterwards must be exactly what the doctor has predicted.
@@ -54,7 +54,9 @@ class Subscriber:
         return link
 
     def receiver(self) -> str:
-        """The doctor names a shared subscription by its filter."""
+        """Return the name under which ``forebay doctor`` lists this receiver. A shared subscription is named by its
+        filter.
+        """
         (shared,) = [name for name in self.filters if name.startswith("$share/")] or [self.name]
         return shared
 

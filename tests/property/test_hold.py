@@ -189,7 +189,7 @@ class Walk:
             self.broker.fail()
 
     def end(self) -> None:
-        """The operator removes a session; what it had not acknowledged is dropped."""
+        """Remove a session as an operator would; its unacknowledged messages are dropped."""
         self.broker.release()
         self.broker.advance(1000)
         receiver = self.chance.choice(self.receivers)

@@ -1,4 +1,4 @@
-"""Retained messages against a plain dict and the plain definition of a match."""
+"""Compare the retained store with a plain dict and a naive topic matcher."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,4 +1,4 @@
-"""The trie against the plain definition of a match, over random filters, topics and sequences of changes."""
+"""Compare the trie with a naive topic matcher, over random filters, topics and sequences of changes."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -31,7 +31,9 @@ def test_a_repeated_pubrel_ends_the_alarm() -> None:
 @pytest.mark.parametrize("topology", ["one broker", "balancer"])
 @pytest.mark.parametrize("between", ["nothing", "kill"])
 def test_uplink_survives_connection_cuts_after_a_lost_connack(topology: str, version: str, between: str) -> None:
-    """A single broker gets each message once, and a session hidden by a load balancer loses none."""
+    """A single broker gets each message once. Behind a load balancer, where the session may not be found, no message is
+    lost.
+    """
     scenario = Scenario(0, (topology,))
     scenario.version, scenario.qos, scenario.heartbeat_s = version, 2, 2
     scenario.out, scenario.into, scenario.clean = True, False, False

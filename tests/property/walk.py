@@ -53,7 +53,7 @@ def gathering(limits: Limits, rng: random.Random) -> None:
 
 
 def table_of(rng: random.Random) -> list[tuple[str, int]]:
-    """Return a non-empty priority table, from which the checker derives the expected order."""
+    """Return a non-empty priority table, from which the checker derives the expected delivery order."""
     rows = [(filter, rng.choice([1, 2, 9, 255])) for filter in ("t/a", "t/+", "r/#", "t/b") if rng.random() < 0.5]
     return rows or [("t/c", 5)]
 

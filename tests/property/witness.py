@@ -56,7 +56,7 @@ class Witness(Loop):
             self._to_sender(link, peer, p)
 
     def _dialled_in(self, link: Link, r: Receiver) -> None:
-        """Handle an uplink's connect. If the remote has lost the session, inflight messages arrive as new."""
+        """Handle an uplink's connect. If the remote broker has lost the session, inflight messages arrive as new."""
         r.fresh_connection()
         link.connected = True
         present = self.rng.random() < 0.7

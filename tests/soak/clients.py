@@ -47,7 +47,7 @@ class PahoClient:
 
 
 class Receiver(PahoClient):
-    """Subscribes only once, so that a lost subscription shows as lost messages."""
+    """A receiving client that subscribes only once, so that a lost subscription shows as lost messages."""
 
     def __init__(self, name: str, port: int) -> None:
         super().__init__(name, port)
@@ -119,7 +119,9 @@ class Publisher(PahoClient):
 
 
 class StalledSubscriber:
-    """Subscribes to ``#`` and never reads. In turn: QoS 0, QoS 1, and QoS 1 with a persistent session."""
+    """A client that subscribes to ``#`` and never reads. It cycles through QoS 0, QoS 1, and QoS 1 with a persistent
+    session.
+    """
 
     def __init__(self, number: int, port: int) -> None:
         self._port = port

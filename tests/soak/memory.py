@@ -53,7 +53,10 @@ def _create_cgroup() -> Path | None:
 
 
 class MemoryCap:
-    """A cgroup if one can be created, else an rlimit. A shell that runs ``enter`` is under the cap."""
+    """A memory limit: a cgroup if one can be created, else an rlimit.
+
+    The limit applies to a shell that runs ``enter``.
+    """
 
     def __init__(self, try_cgroup: bool) -> None:
         self._group = _create_cgroup() if try_cgroup else None

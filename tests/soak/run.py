@@ -161,7 +161,7 @@ class Soak:
         self.evicted = max(self.evicted, evicted)
 
     def wait(self, done: Callable[[], bool]) -> None:
-        """Wait for at most DRAIN_S; the checks report what did not finish."""
+        """Wait for at most DRAIN_S; the later checks report any unfinished work."""
         deadline = time.monotonic() + min(DRAIN_S, self.options.seconds)
         self.poll()
         while not done() and time.monotonic() < deadline:

@@ -25,9 +25,10 @@ class Message(NamedTuple):
 
 
 class Edge:
-    """At QoS 1 it behaves like a client library: it queues while offline, and retransmits before or after its births.
+    """A simulated edge node. At QoS 1 it behaves like a client library: it queues while offline, and retransmits before
+    or after its births.
 
-    At QoS 0 it drops what it makes offline, or ``stores`` the values and sends them later as historical.
+    At QoS 0 it drops the values produced while offline or, with ``stores``, sends them later as historical.
     """
 
     def __init__(self, world, name):

@@ -1,4 +1,5 @@
-"""One seed: nodes, a gateway and its receivers act and fail at random; then everything heals and is compared.
+"""Simulate one seed: nodes, a gateway and its receivers act and fail at random; then all faults end and the results are
+compared.
 
 The gateway is the real core, bridge, decoder, replay pumps and direct host driver, on a store in memory and in
 simulated time. Only the uplink's sockets are modelled (``receivers.CentralHost``).
@@ -54,7 +55,9 @@ def finish(coroutine):
 
 
 class World:
-    """In an ``ordinary`` plant, aliases and clocks are stable, and births are made only online."""
+    """One simulated plant. In an ``ordinary`` plant, aliases and clocks are stable, and births are made only while
+    online.
+    """
 
     def __init__(self, seed, ordinary=False):
         self.ordinary = ordinary

@@ -1,4 +1,4 @@
-"""A small real file system for a data directory, and how to fill it."""
+"""Mount a small real file system for a data directory, and fill it."""
 
 import contextlib
 import os
@@ -37,7 +37,7 @@ def small_disk(folder: Path, size_bytes: int) -> Iterator[Path]:
 
 
 def fill(path: Path, leave_bytes: int = 0) -> None:
-    """Write a file there until no more than ``leave_bytes`` of its file system are free."""
+    """Write a file until its file system has at most ``leave_bytes`` free."""
     with path.open("ab", buffering=0) as file:
         size = 65_536
         while size and (left := free_bytes(path.parent)) > leave_bytes:
@@ -116,7 +116,7 @@ def publish_until_stuck(broker: Broker, wire: Wire, payload_bytes: int, first: i
 
 
 def answer_or_full(broker: Broker, wire: Wire) -> Packet | None:
-    """The next packet, or None when none comes because the store is full."""
+    """Return the next packet, or None if no packet arrives because the store is full."""
     give_up = time.monotonic() + PATIENCE_S
     was_full = False
     while True:

@@ -30,7 +30,7 @@ def command(kind: str) -> list[str]:
 
 
 def missing(kind: str) -> str:
-    """Return why this kind of client cannot run here, or "" if it can."""
+    """Return why this kind of client cannot run on this machine, or "" if it can."""
     if kind == "mosquitto":
         return "" if shutil.which("mosquitto_pub") and shutil.which("stdbuf") else "mosquitto-clients is not installed"
     if kind == "mqttjs":

@@ -1,6 +1,6 @@
 """A network namespace for the remote end of a link, whose packets can be dropped silently.
 
-Without permission to create one, the remote end is on loopback and some faults cannot be tested.
+Without permission to create a namespace, the remote end is on loopback and some faults cannot be tested.
 """
 
 import contextlib
@@ -39,12 +39,12 @@ def _ip(*words: str) -> None:
 
 @final
 class Namespace:
-    """A network namespace that exists inside a ``with`` block, joined to this one by a pair of interfaces. ``host`` is
-    its address.
+    """A network namespace that exists inside a ``with`` block, joined to the current namespace by a pair of interfaces.
+    ``host`` is its address.
     """
 
     def __init__(self, number: int) -> None:
-        """``number``, from 0 to 16383, distinguishes namespaces that exist at the same time."""
+        """Prepare a namespace. ``number``, from 0 to 16383, distinguishes namespaces that exist at the same time."""
         net = f"10.213.{number >> 6}"
         low = (number & 63) * 4
         self.real = possible()
@@ -92,7 +92,7 @@ class Namespace:
                 libc.setns(home.fileno(), _CLONE_NEWNET)
 
     def blackhole(self, answers_only: bool = False) -> None:
-        """Drop packets silently, in both directions or only the returning ones."""
+        """Drop packets silently, in both directions or only in the return direction."""
         if not answers_only:
             _ip("neigh", "replace", self.host, "lladdr", _NOBODY, "dev", self._near, "nud", "permanent")
         _ip("-n", self._name, "neigh", "replace", self._here, "lladdr", _NOBODY, "dev", self._far, "nud", "permanent")

@@ -36,7 +36,7 @@ PEERS: Final = (
 
 
 def missing(peer: Peer) -> str:
-    """Install missing libraries, and return why this peer cannot run here, or an empty string if it can."""
+    """Install missing libraries. Return why this peer cannot run on this machine, or an empty string if it can."""
     if not peer.folder:
         return install_npm("sparkplug-client")
     with alone(ROOT / "build" / "peers"):

@@ -166,10 +166,10 @@ def taken_apart(up: bytes, down: bytes) -> Passed:
 
 
 def faults(passed: Sequence[Passed], count: int, window: int, again: int, kills: int = 0) -> list[str]:
-    """List the delivery violations at a broker that was sent the numbers below ``count``.
+    """List the delivery violations seen at a broker that was sent messages numbered below ``count``.
 
-    ``window``: the inflight messages that each disconnect may duplicate. ``again``: the publisher's own duplicates.
-    ``kills``: gateway kills, each of which may also repeat recently acknowledged messages.
+    ``window`` is the number of inflight messages that each disconnect can duplicate. ``again`` counts the publisher's
+    own duplicates. ``kills`` counts gateway kills, each of which can also repeat recently acknowledged messages.
     """
     found: list[str] = []
     acknowledged = {int(payload) for one in passed for payload in one.acknowledged}

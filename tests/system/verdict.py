@@ -1,4 +1,4 @@
-"""Compare the numbers that publishers sent with those that subscribers received."""
+"""Compare the message numbers that publishers sent with those that subscribers received."""
 
 from collections import Counter
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""No modules under gateway/ import each other at run time, and no services even for type checking."""
+"""Modules under gateway/ have no import cycles at run time. The services have none even in type-checking imports."""
 
 import ast
 from collections.abc import Iterator

@@ -20,7 +20,10 @@ class BmapError(Exception):
 
 @dataclass(frozen=True)
 class Extent:
-    """Bytes ``start`` to ``end`` (exclusive) of the image. ``checksum`` is that of its content in hex, or empty."""
+    """A range of the image: bytes ``start`` to ``end`` (exclusive).
+
+    ``checksum`` is the range's hex checksum, or empty.
+    """
 
     start: int
     end: int
@@ -29,7 +32,9 @@ class Extent:
 
 @dataclass(frozen=True)
 class Bmap:
-    """The ordered, non-adjacent ``extents`` of an image of ``image_bytes``. ``hash`` is the checksum algorithm."""
+    """A block map: the ordered, non-adjacent ``extents`` of an image of ``image_bytes``. ``hash`` is the checksum
+    algorithm.
+    """
 
     image_bytes: int
     extents: list[Extent] = field(default_factory=list)

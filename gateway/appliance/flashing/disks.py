@@ -70,7 +70,7 @@ def ask_lsblk(device: Path | None = None) -> list[Disk]:
 
 
 def facts(device: Path) -> Disk:
-    """Describe a whole disk. Raises DiskError if the path is not one."""
+    """Describe a whole disk. Raises DiskError if the path is not a whole disk."""
     real = device.resolve()  # by-id names are links
     found = [disk for disk in ask_lsblk(real) if disk.path == real] or ask_lsblk(real)
     if not found:
@@ -79,7 +79,10 @@ def facts(device: Path) -> Disk:
 
 
 def is_device(target: Path) -> bool:
-    """Tell whether the target is a block device rather than a file. Raises DiskError if it can be neither."""
+    """Return whether the target is a block device rather than a file.
+
+    Raises DiskError if it is not usable as either.
+    """
     try:
         mode = target.stat().st_mode
     except FileNotFoundError:

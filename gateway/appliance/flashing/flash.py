@@ -33,7 +33,7 @@ class FlashError(Exception):
 
 @dataclass(frozen=True)
 class Flashed:
-    """The result: the image size, and the bytes and seconds of writing and of verification."""
+    """The result of flashing: the image size, and the bytes and seconds spent on writing and on verification."""
 
     image_bytes: int
     written_bytes: int

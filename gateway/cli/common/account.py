@@ -66,7 +66,7 @@ def _service_account() -> tuple[int, int] | None:
 
 @contextlib.contextmanager
 def _importing_as_root() -> Iterator[None]:
-    """Keep late imports working if this program is installed where only root can read it."""
+    """Keep lazy imports working after dropping privileges, even if only root can read this program's files."""
     usual = builtins.__import__
 
     def as_root(*args: Any, **kwargs: Any) -> Any:

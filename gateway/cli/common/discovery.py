@@ -17,7 +17,7 @@ _TIMEOUT_S: Final = 2.0
 
 
 def local_file() -> Path | None:
-    """Return ./forebay.toml, unless another user has put it there."""
+    """Return ./forebay.toml, unless another user created that file."""
     if not os.path.isfile(FILE):
         return None
     if hasattr(os, "getuid") and FILE.stat().st_uid not in (0, os.getuid(), int(os.environ.get("SUDO_UID") or 0)):

@@ -184,7 +184,7 @@ def address_of(url: str, default_port: int, expected: str) -> tuple[str, int]:
 
 
 def first_reachable(candidates: list[Remote], within_s: float, attempt: Callable[[Remote], object]) -> Remote | None:
-    """Try each candidate in turn until ``attempt(remote)`` is true; None if the time is up."""
+    """Try each candidate gateway until ``attempt(remote)`` is true; return None on timeout."""
     end = time.monotonic() + within_s
     while time.monotonic() < end:
         time.sleep(1)

@@ -15,7 +15,9 @@ WatchOption = Annotated[
 
 
 def show(ask: Callable[[], Any], draw: Callable[[Any], RenderableType], as_json: bool, every_s: float) -> None:
-    """Print the result of ``ask``, repeating every ``every_s`` seconds if set. Repeated JSON is one line each."""
+    """Print the result of ``ask``, repeating every ``every_s`` seconds if set. Repeated JSON results take one line
+    each.
+    """
     console = stdout()
     if not every_s:
         answer = ask()

@@ -112,7 +112,10 @@ def _change(config: Path | None, changes: dict[str, object], dry_run: bool, as_j
 
 
 def _confirm(remote: Remote, result: dict[str, Any]) -> None:
-    """Connect to the changed management listener, which makes the gateway keep the change. Raises RefusedError."""
+    """Confirm a change to the management listener by connecting to it, so that it is not reverted.
+
+    Raises RefusedError.
+    """
     ports = dict.fromkeys([remote.port, *(port for _, port in result["listen_tls"])])
     candidates = [dataclasses.replace(remote, port=port) for port in ports]
     within_s = result["confirm_within_s"]

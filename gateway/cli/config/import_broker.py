@@ -63,7 +63,8 @@ def import_settings(
 def _validate(text: str, out: Path) -> None:
     """Raise UsageError for invalid settings, and for a new problem in a file that a gateway may be using.
 
-    A new file may be meant for another machine, so its problems are warnings. The other broker still has the ports.
+    A new file may be meant for another machine, so its problems are only warnings. The broker being imported from still
+    occupies the ports.
     """
     from gateway.doctor import start_check
 

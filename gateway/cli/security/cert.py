@@ -214,7 +214,7 @@ def _day(seconds: int) -> str:
 
 
 def _copies(name: str, out: Path | None, is_client: bool) -> dict[str, Path]:
-    """Choose the local files for a certificate and its key. A remote server's key stays on it unless asked for."""
+    """Choose the local files for a certificate and its key. A remote gateway's server key is copied only on request."""
     if out is None and not (is_remote() and is_client):
         return {}
     files = {"certificate": (out or Path()) / f"{name}.crt", "key": (out or Path()) / f"{name}.key"}

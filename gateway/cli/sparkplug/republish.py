@@ -209,7 +209,9 @@ async def _run(
 
 
 def _reporter(machine: Republisher) -> Callable[[Refused], None]:
-    """Return a function that prints refusals: the first, and then one when their number has doubled or time passed."""
+    """Return a function that prints the first rejection, then another whenever the count has doubled or enough time has
+    passed.
+    """
     printed, printed_at = 0, 0.0
 
     def report(refused: Refused) -> None:

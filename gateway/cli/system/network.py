@@ -96,7 +96,7 @@ def _set(values: dict[str, Any]) -> dict[str, Any]:
 def _entries(
     now: dict[str, Any], interface: str, vlan: int | None, given: dict[str, Any] | None
 ) -> list[dict[str, Any]]:
-    """Return the gateway's entries with one of them changed or added, or removed if ``given`` is None."""
+    """Return the gateway's network entries with one entry changed or added, or removed if ``given`` is None."""
     stored = now["network"] or []
     entries = [stored] if isinstance(stored, dict) else stored
     if not interface and (len(entries) > 1 or vlan is not None):
@@ -120,7 +120,9 @@ def _entries(
 
 
 def _confirm(remote: Remote, trial: str, hostname: str, address: str, within_s: int) -> Remote:
-    """Confirm at the old address or a new one, and save the one that works. Raises RefusedError."""
+    """Confirm a network change at the gateway's old or new address, and save the address that works. Raises
+    RefusedError.
+    """
     hosts = [address.partition("/")[0] or "dhcp"]
     if hostname and remote.host.endswith(".local"):
         hosts.append(f"{hostname}.local")

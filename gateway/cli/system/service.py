@@ -113,7 +113,7 @@ def _shown(machine: Machine) -> dict[str, Any]:
 
 
 def _listeners(machine: Machine, config: Path) -> list[dict[str, Any]]:
-    """List the socket unit's listeners, then those only in the settings."""
+    """List the socket unit's listeners, then the listeners that are only in the settings."""
     kept = held(machine.asks("show", SOCKET, "-p", "Listen"))
     rows = [{"address": address, "held": True} for address in kept]
     if config.exists():

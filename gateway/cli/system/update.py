@@ -167,7 +167,7 @@ def backend(
 
 @contextmanager
 def _local(root: Path, config: Path | None = None, data_dir: str | None = None) -> Iterator["Updater"]:
-    """Yield the updater of this machine. The root service runs the same one for remote commands."""
+    """Yield this machine's updater. The root service uses the same updater for remote commands."""
     if not sys.platform.startswith("linux"):
         raise UsageError("this machine is no gateway: use --gateway NAME after forebay login")
     from gateway.appliance.updater import UpdateError, Updater
@@ -179,7 +179,7 @@ def _local(root: Path, config: Path | None = None, data_dir: str | None = None) 
 
 
 def _send(remote: Remote, source: str, fetching: Any, uploading: Any, **options: object) -> dict[str, Any]:
-    """Upload a file of this machine; the gateway itself reads a URL or a USB stick."""
+    """Upload a local bundle file. For a URL or a USB stick, the gateway fetches the bundle itself."""
     if not source or source.startswith(("http://", "https://")):
         return dict(remote.call(fetching, source, **options))
     with open_upload(Path(source)) as file:

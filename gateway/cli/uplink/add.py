@@ -102,7 +102,7 @@ def add(
 
 @contextlib.contextmanager
 def _uploaded(gateway: Target, files: dict[str, Path | None]) -> Iterator[dict[str, str]]:
-    """Copy files to the gateway under new names and yield their paths there. Delete them again on failure."""
+    """Copy files to the gateway under new names and yield their paths on the gateway. Delete the copies on failure."""
     stored: dict[str, dict[str, Any]] = {}
     try:
         for key, file in files.items():

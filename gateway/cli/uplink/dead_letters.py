@@ -63,7 +63,7 @@ def replay(
 
 
 def _queues(gateway: Target, name: str) -> list[str]:
-    """Return the uplink's dead-letter queues that are in use: its own, and that of its Sparkplug replay."""
+    """Return the uplink's dead-letter queues that are in use: the main queue and the queue for Sparkplug replay."""
     own, replayed = DEAD_PREFIX + name, f"{DEAD_PREFIX}{STREAM_PREFIX}uplink/{name}"
     try:
         known = {row["client_id"] for row in gateway.call(sessions.list_)}
@@ -81,5 +81,5 @@ def _is_stored(gateway: Target, queue: str) -> bool:
 
 
 def _named(reason: str) -> str:
-    """Add the standard's name to an MQTT reason code."""
+    """Add the name from the MQTT specification to a reason code."""
     return f"{reason_name(int(reason, 16))} ({reason})" if re.fullmatch(r"0x[0-9A-F]{2}", reason) else reason

@@ -91,7 +91,9 @@ class Rights:
         return not _any_matches(self.unwritable, topic) and _any_matches(self.writable, topic)
 
     def may_read(self, topic: str) -> bool:
-        """Check a delivery; a Sparkplug certificate is checked against its birth's topic."""
+        """Check whether a delivery is allowed. A ``$sparkplug/certificates`` topic is checked as the topic of its
+        birth.
+        """
         return self.may_subscribe(topic, False) and self._may_read_sources(topic, False)
 
     def _may_read_sources(self, filter: str, shared: bool) -> bool:
@@ -100,16 +102,16 @@ class Rights:
         return all(self._allows(source, shared) for source in sources_of(self.decoded_prefix, filter))
 
     def grants(self, filter: str, shared: bool) -> bool:
-        """Check a SUBSCRIBE. A shared group picks a member before the ACL applies, so its filter may never be wider
-        than the ACL.
+        """Check whether a SUBSCRIBE is allowed. A shared subscription's filter must not be wider than the ACL, because
+        the group picks a member before the ACL applies.
         """
         return (self.wide and not shared) or self.may_subscribe(filter, shared)
 
     def may_subscribe(self, filter: str, shared: bool) -> bool:
-        """Check that one rule allows the whole filter and that none denies all of it.
+        """Check that one rule allows the whole filter and that no rule denies all of it.
 
-        Denied topics within the filter are withheld at delivery. Members of a shared subscription may have different
-        permissions, so there any overlapping denial refuses the filter.
+        Denied topics within the filter are withheld at delivery. A shared subscription is refused if any deny rule
+        overlaps its filter, because its members may have different permissions.
         """
         return self._allows(filter, shared) and (not shared or self._may_read_sources(filter, True))
 
@@ -123,7 +125,9 @@ class Rights:
         return any(covers(allowed, asked) or covers(allowed, filter) for allowed in self.readable)
 
     def may_read_all(self, filter: str) -> bool:
-        """Tell whether every topic of the filter is readable. Cached, since shared groups ask for each message."""
+        """Tell whether every topic of the filter is readable. The result is cached, since shared groups check it for
+        each message.
+        """
         allowed = self._whole.get(filter)
         if allowed is None:
             if len(self._whole) >= CACHED_FILTERS_MAX:
@@ -156,7 +160,7 @@ def _any_covers(filters: list[str], inner: str) -> bool:
 class Acl:
     """All ACL rules. Any ``general`` rule (from the settings) makes deny the default for every client.
 
-    ``own`` and ``roles`` (by user name) restrict only the users that they name.
+    The per-user rules in ``own`` and the ``roles`` (by user name) restrict only the users that they name.
     """
 
     def __init__(self, general: list[Rule], own: list[Rule], roles: dict[str, str]) -> None:
@@ -221,9 +225,10 @@ class Acl:
 
 
 def filters_of(rule: Rule, username: str, client_id: str) -> list[str]:
-    """Return the filters of a rule for one client.
+    """Return the topic filters of a rule for one client.
 
-    If a name is not a valid topic level, an allow rule grants nothing and a deny rule applies to every name.
+    If the user name or client id is not a valid topic level, an allow rule grants nothing and a deny rule applies to
+    every name.
     """
     topic = rule.topic
     filter = expand(topic, username, client_id)

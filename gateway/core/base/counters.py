@@ -70,7 +70,7 @@ class Ledger:
         self._changed[sid, reason] = None
 
     def dropped(self, sid: int) -> int:
-        """All drops of a session (sid 0: of the broker) so far."""
+        """Return the total number of dropped messages of a session (sid 0: of the broker)."""
         return sum(self.drops(sid).values())
 
     def drops(self, sid: int) -> dict[str, int]:
@@ -102,7 +102,7 @@ class Ledger:
         return len(self._changed) > 0
 
     def take_drops(self) -> list[tuple[int, str, int]]:
-        """Return the drop counters that changed since they were last taken, as (sid or 0, name, absolute value)."""
+        """Return the drop counters that changed since the last call, as (sid or 0, name, absolute value)."""
         rows: list[tuple[int, str, int]] = []
         for sid, reason in self._changed:
             drops = self._drops if sid == 0 else self._session_drops[sid]

@@ -15,7 +15,7 @@ def source_topic(prefix: str, group: str, node: str, device: str | None) -> str:
 
 
 def metric_levels(name: str, most: int) -> str:
-    """Encode a metric's name. Its slashes separate levels, up to ``most`` levels; 0 = any number."""
+    """Encode a metric's name as topic levels, split at its slashes into at most ``most`` levels; 0 = no limit."""
     levels = name.split("/", most - 1)
     if name.isprintable() and "/" not in levels[-1] and "%" not in name and "+" not in name and "#" not in name:
         return name
@@ -29,9 +29,7 @@ def _encoded(character: str) -> str:
 
 
 def sources_of(prefix: str, filter: str) -> list[str]:
-    """Return the Sparkplug filters for the births and data that a decoded topic or filter reveals; none for other
-    topics.
-    """
+    """Return the Sparkplug filters for the births and data behind a decoded topic or filter. Other topics have none."""
     levels = filter.split("/")
     depth = prefix.count("/") + 1
     if "#" in levels:

@@ -12,7 +12,7 @@ SPARE: Final = 64  # consumed slots before the list is compacted
 
 @final
 class Fifo(Generic[T]):
-    """A list with a moving front: collections.deque takes 600 bytes when empty, and there are five for each client."""
+    """A FIFO queue built on a list. An empty collections.deque takes 600 bytes, and each client has five queues."""
 
     def __init__(self, items: list[T] | None = None) -> None:
         self._items: list[T] = items if items is not None else []

@@ -37,7 +37,7 @@ class Users:
         return user in self.removed or (proof == PASSWORD and passwords is not None and user not in passwords)
 
     def proof_for(self, user: str) -> int:
-        """Return how this user can log in, UNVERIFIED if there is no way."""
+        """Return this user's authentication method, or UNVERIFIED if the user cannot log in."""
         if self.passwords is not None and user in self.passwords:
             return PASSWORD
         return CERTIFICATE if user and self.certificates and user not in self.removed else UNVERIFIED

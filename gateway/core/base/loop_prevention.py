@@ -18,7 +18,7 @@ def origin_pair(name: str) -> bytes:
 
 
 def first_mark(name: str) -> bytes:
-    """Encode the properties that the first gateway adds."""
+    """Encode the loop-prevention properties that the first forwarding gateway adds."""
     return origin_pair(name) + encode_pair(_HOPS_KEY, b"1")
 
 

@@ -13,7 +13,8 @@ REALM_COUNTER: Final = "session.realm"  # the counter row that stores a session'
 
 @final
 class Realm:
-    """A realm's users and rules. ``acl`` includes the roles of the gateway's users; None = unrestricted.
+    """A set of listeners with their own users and rules. ``acl`` includes the roles of the gateway's users; None =
+    unrestricted.
 
     With ``foreign_users``, names do not come from the gateway's password file. They get ``foreign_acl`` instead, so
     that nobody inherits the role of a gateway user with the same name. With ``trusts_names``, user names are accepted

@@ -51,7 +51,7 @@ class Batch:
         self.stored: int = 0  # set by the store: the bytes of the segment on disk
 
     def changes_state(self) -> bool:
-        """Tell whether it changes anything but the log and retained messages."""
+        """Tell whether the batch changes anything besides the log and retained messages."""
         if self.sessions or self.gone or self.cursors or self.subscriptions or self.unsubscribed:
             return True
         return bool(self.wills) or bool(self.bridge) or bool(self.delayed) or bool(self.counters) or bool(self.meta)

@@ -9,7 +9,9 @@ BURST_MS: Final = 20  # a drain catches up on no more than this, to spare live t
 
 @final
 class Bucket:
-    """Allows ``count`` tokens per ``seconds``, also as one burst. One token is ``_cost`` units of the level."""
+    """A token bucket that allows ``count`` tokens per ``seconds``, also as one burst. One token is ``_cost`` units of
+    its fill level.
+    """
 
     def __init__(self, count: int, seconds: int, now: int) -> None:
         self._rate: i64 = count  # refill per millisecond
@@ -32,18 +34,18 @@ class Bucket:
         return (self._cost - self._level + self._rate - 1) // self._rate
 
     def spend(self, tokens: i64 = 1) -> None:
-        """Take tokens; an overdraft lengthens the next wait."""
+        """Take tokens. Taking more than are available lengthens the next wait."""
         self._level -= self._cost * tokens
 
     def limit_burst(self, ms: i64) -> None:
-        """Hold at most one token plus the refill of ``ms`` milliseconds."""
+        """Cap the bucket at one token plus the refill of ``ms`` milliseconds."""
         self._full = self._cost + self._rate * ms
         self._level = self._full
 
 
 @final
 class Meter:
-    """Several rate limits that all apply, optionally with a shared meter."""
+    """A set of rate limits that all apply, optionally together with a meter that several clients share."""
 
     def __init__(self, rates: list[tuple[int, int]], shared: "Meter | None", now: int) -> None:
         self._buckets: list[Bucket] = [Bucket(count, seconds, now) for count, seconds in rates]

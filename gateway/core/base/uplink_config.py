@@ -65,7 +65,7 @@ class TopicLimits(NamedTuple):
     uncounted: tuple[str, ...] = ()  # prefixes that, with the level behind them, do not count against the limits
 
     def violation(self, topic: str) -> str:
-        """Return why the remote rejects a topic, "" if it does not."""
+        """Return why the remote broker would reject a topic, or "" if it is acceptable."""
         if self.reserved and topic.startswith(self.reserved) and not any(topic.startswith(p) for p in self.open):
             return f"topics that start with {self.reserved} are reserved"
         for prefix in self.uncounted:
@@ -80,7 +80,9 @@ class TopicLimits(NamedTuple):
 
 @final
 class Uplink:
-    """One uplink; 0 = no limit. Where several rules match a topic the first one gives the remote topic."""
+    """The settings of one uplink; a limit of 0 = no limit. If several rules match a topic, the first gives the remote
+    topic.
+    """
 
     def __init__(self, name: str, rules: list[Rule]) -> None:
         self.name = name
@@ -184,7 +186,9 @@ def dead_queue_of(client_id: str) -> str:
 
 
 def source_of(dead_queue: str) -> str:
-    """Reverse dead_queue_of(). Uplink names cannot start with $; those of other internal sessions do."""
+    """Return the session that a dead-letter queue belongs to; the inverse of dead_queue_of(). Uplink names cannot start
+    with $, whereas the names of other internal sessions do.
+    """
     name = dead_queue.removeprefix(DEAD_PREFIX)
     return name if name.startswith("$") else SESSION_PREFIX + name
 
@@ -211,9 +215,9 @@ def looping(rules: list[Rule]) -> str:
 
 
 def host_rules(rules: list[Rule]) -> list[Rule]:
-    """Return the "in" rules for Sparkplug commands and STATE that only narrow wider "out" rules.
+    """Return the "in" rules for Sparkplug commands and STATE that overlap only with wider "out" rules.
 
-    On MQTT 3.1.1 their topics are not sent out, so they form no loop with these rules.
+    On MQTT 3.1.1 the topics of these "in" rules are not forwarded outwards, so they form no routing loop.
     """
     outs = [rule for rule in rules if rule.direction != IN]
     return [

@@ -78,7 +78,7 @@ def _has_room(core: Core, s: Session, paused: Paused) -> bool:
 
 
 def _gate(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> None:
-    """Decide whether the connection is read."""
+    """Pause or resume reading from the connection."""
     waited = now - paused.moved_at
     starved = (len(s.inflight) > 0 and waited >= STARVED_MS) or 0 < c.keep_alive_ms // 2 <= waited
     paused.shedding = starved and paused.cause != RATE
@@ -139,7 +139,9 @@ def defers_disconnect(core: Core, c: Channel, p: Packet) -> bool:
 
 
 def on_pubrel(core: Core, paused: Paused, packet_id: int) -> None:
-    """Discard the buffered retransmissions of a PUBREL's PUBLISH, which would otherwise be taken for a new message."""
+    """On a PUBREL, discard buffered retransmissions of its PUBLISH, which would otherwise be treated as
+    new messages.
+    """
     if not paused.duplicates:
         return
     rest: Fifo[Publish] = Fifo()
@@ -152,7 +154,9 @@ def on_pubrel(core: Core, paused: Paused, packet_id: int) -> None:
 
 
 def connection_ended(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> None:
-    """Publish the buffered QoS 0 messages before the will, since they will not be retransmitted. Count the others."""
+    """Publish the buffered QoS 0 messages before the will, since the client will not retransmit them. Count the
+    buffered QoS 1 and 2 messages.
+    """
     c.paused = None
     c.cut_off = True
     del core.paused_clients[c]

@@ -31,7 +31,9 @@ BURST: Final = 100  # messages published per tick
 
 
 def refusal(core: Core, route: Route, p: Publish) -> int:
-    """Return the reason code for refusing a PUBLISH on a closed route; 0 for an acceptable delayed message."""
+    """Return the reason code for refusing a PUBLISH to a forbidden or ``$delayed`` topic; 0 for an acceptable delayed
+    message.
+    """
     if not route.delayed:
         return NOT_AUTHORIZED
     if not route.onward:
@@ -99,13 +101,15 @@ def run(core: Core, due: i64, now: i64) -> i64:
 
 
 def is_uncommitted(core: Core, id: int) -> bool:
-    """Tell whether the row is uncommitted, in which case its publisher may still be refused."""
+    """Tell whether the delayed message is not yet committed, so that its PUBLISH could still be refused."""
     committing = core.committing
     return id in core.commit.delayed or (committing is not None and id in committing.delayed)
 
 
 def publish(core: Core, m: Message, s: Session | None, now: i64) -> None:
-    """Publish on behalf of ``s``. Skip Sparkplug ingest: the message is not the node's current state."""
+    """Publish a delayed message on behalf of ``s``. Skip Sparkplug ingest, since the message is not the node's current
+    state.
+    """
     if m.deadline and m.deadline <= now:
         core.ledger.drop(0, EXPIRED, 1)
         return
@@ -136,7 +140,7 @@ def abandon(core: Core, commit: Commit) -> None:
 
 
 def load_delayed(core: Core, rows: list[tuple[int, bytes]], now: i64) -> None:
-    """Load the rows at start-up; the first run() publishes those that are overdue."""
+    """Load the stored delayed messages at start-up; the first run() publishes the overdue ones."""
     d = core.delayed
     for id, packed in rows:
         d.next_id = max(d.next_id, id + 1)

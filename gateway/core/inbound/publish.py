@@ -249,8 +249,8 @@ def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late:
 
 
 def _may_precede_commit(core: Core, route: Route) -> bool:
-    """Tell whether a QoS 0 message may be delivered before its commit. After a crash, other collectors could then miss
-    it.
+    """Tell whether a QoS 0 message is allowed to be delivered before its commit. After a crash, other collectors could
+    then miss it.
     """
     limits = core.limits
     if limits.commit_window_ms == 0 or limits.log_keep_bytes:
@@ -307,8 +307,8 @@ def needs_no_room(core: Core, route: Route, p: Publish) -> bool:
 
 
 def refuses_retained(core: Core, c: Channel, s: Session, route: Route, p: Publish) -> bool:
-    """Refuse a retained PUBLISH if retained messages are at their limit. An uplink's remote is exempt, because it would
-    retransmit.
+    """Refuse a retained PUBLISH if retained messages are at their limit. An uplink's remote broker is exempt, because
+    it would retransmit.
     """
     if len(p.frame) == p.body or c.remote is not None or admits_retained(core, route.name, size_of(route, p)):
         return False
@@ -332,10 +332,11 @@ def crc_of(route: Route, p: Publish) -> int:
 
 
 def is_retransmission(core: Core, s: Session, route: Route, p: Publish) -> bool:
-    """Tell whether a QoS 2 PUBLISH whose packet id is in use is a retransmission. It is new only without DUP and with
-    different content.
+    """Tell whether a QoS 2 PUBLISH whose packet id is in use is a retransmission. It counts as new only if DUP is clear
+    and its content differs.
 
-    Otherwise the id decides [MQTT-4.3.3-10], since gmqtt retransmits without the DUP flag. Ambiguous cases are counted.
+    In all other cases it is a retransmission [MQTT-4.3.3-10], since gmqtt retransmits without the DUP flag. Ambiguous
+    cases are counted.
     """
     known = s.awaiting_crcs.get(p.packet_id) if s.awaiting_crcs is not None else None
     if known == crc_of(route, p) or (known is None and p.dup):
@@ -408,7 +409,9 @@ def reserved_topic_qos0(core: Core, s: Session, route: Route, p: Publish, now: i
 
 
 def reserved_topic(core: Core, c: Channel, s: Session, route: Route, p: Publish, now: i64) -> None:
-    """Handle QoS 1 or 2 on a forbidden or $delayed topic. Over quota, 3.1.1 is disconnected so that it retransmits."""
+    """Handle QoS 1 or 2 on a forbidden or $delayed topic. An MQTT 3.1.1 client over quota is disconnected, so that it
+    retransmits.
+    """
     reason = delayed.refusal(core, route, p)
     if not reason:
         if core.store_timed_out(now):
@@ -473,7 +476,10 @@ def _route_acknowledged(
 
 
 def publish_durable(core: Core, c: Channel, s: Session, route: Route, m: Message, packet_id: int, now: i64) -> None:
-    """Deliver QoS 1 to durable queues; PUBACK follows once each has persisted or acknowledged the message."""
+    """Deliver a QoS 1 message to durable queues.
+
+    The PUBACK follows once it is stored or acknowledged for each queue.
+    """
     m.client = c
     m.packet_id = packet_id
     m.answers = True
@@ -486,7 +492,7 @@ def publish_durable(core: Core, c: Channel, s: Session, route: Route, m: Message
 
 
 def on_pubrel(core: Core, c: Channel, s: Session, p: Ack) -> None:
-    """Send PUBCOMP after the commit that removes the id, also for an unknown id [MQTT-4.3.3]."""
+    """Send PUBCOMP after the commit that releases the packet id, even if the id is unknown [MQTT-4.3.3]."""
     core.ledger.pubrel_received += 1
     core.ledger.pubcomp_sent += 1
     if p.packet_id not in s.awaiting:

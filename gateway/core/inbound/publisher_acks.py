@@ -14,7 +14,9 @@ PONG: Final = b"\xd0\x00"
 
 
 def pong(core: Core, c: Channel) -> None:
-    """Send PINGRESP once earlier QoS 0 messages are durable, as their only acknowledgement, unless the disk fails."""
+    """Send PINGRESP once the client's earlier QoS 0 messages are durable, since it is their only acknowledgement. Do
+    not wait if the disk is failing.
+    """
     number = c.qos0_commit
     committing = core.committing
     if is_uncommitted(core, c.qos0_offset):

@@ -13,7 +13,7 @@ def shared_meter(core: Core, now: int) -> Meter | None:
 
 
 def meter(core: Core, now: int) -> Meter | None:
-    """Create one client's meter; None = no limit."""
+    """Create one client's rate limiter; None = no limit."""
     limits = core.limits
     if limits.client_rate_on and limits.client_rate:
         return Meter(limits.client_rate, core.admission.meter, now)

@@ -1,8 +1,8 @@
 """Establish the age of a Sparkplug command that arrives over an uplink.
 
-The remote broker may have queued it during an outage, and a stalled link may have held it. A PINGRESP proves that
-whatever follows it was sent after the PINGREQ, once the remote's backlog has ended. Without that proof, only the
-command's own timestamp can show that it is fresh.
+The remote broker may have queued the command during an outage, or a stalled link may have delayed it. Once the remote
+broker's backlog has ended, a PINGRESP proves that all later packets were sent after the PINGREQ. Without that proof,
+only the command's own timestamp can show that it is fresh.
 """
 
 from typing import Final
@@ -49,7 +49,9 @@ def begin_proof(core: Core, c: Channel, remote: Remote, now: i64) -> bool:
 
 
 def on_pingresp(remote: Remote) -> None:
-    """Handle a PINGRESP. A round trip without any message shows that the remote's backlog has ended."""
+    """Handle a PINGRESP. A ping round trip during which no message arrived shows that the remote broker's backlog has
+    ended.
+    """
     if remote.proof_ping != 0 and remote.pongs >= remote.proof_ping:
         remote.proof_ping = 0
         if remote.fresh_at != 0 or remote.received_at < remote.proof_at:

@@ -20,7 +20,9 @@ RATE_MS: Final = 100
 
 
 def may_defer(core: Core, targets: list[Target]) -> bool:
-    """Tell whether each target can acknowledge in the commit window: connected, caught up, with room and not slow."""
+    """Tell whether every target can acknowledge within the commit window: it is connected, has no backlog, has inflight
+    room and is not slow.
+    """
     limits = core.limits
     window_ms: i64 = limits.commit_window_ms
     if window_ms == 0 or core.log.deferred_bytes >= limits.hold_bytes_max or limits.log_keep_bytes:
@@ -61,7 +63,8 @@ def defer_write(core: Core, m: Message, now: i64) -> None:
 def next_expiry(core: Core, due: i64, now: i64) -> i64:
     """Return when the next tick is needed, at ``due`` at the latest.
 
-    Under steady traffic this anticipates the next deferred write, which saves it from moving the driver's timer.
+    Under steady traffic the result anticipates the next deferred write, so that this write need not reschedule the
+    driver's timer.
     """
     log = core.log
     steady = log.take_deferrals() > 1
@@ -97,7 +100,9 @@ def expire(core: Core, now: i64) -> None:
 
 
 def only_engine(core: Core, m: Message) -> bool:
-    """Tell whether only the engine has yet to acknowledge; while it is up, the write stays deferred."""
+    """Tell whether the external log engine is the only target yet to acknowledge. While the engine is up, the write
+    stays deferred.
+    """
     return core.engine.client is not None and all(t.owner is core.engine.writer for t in pending_targets(m))
 
 
@@ -154,9 +159,10 @@ def record_ack(core: Core, s: Session, d: Delivery, now: i64) -> None:
 
 
 def append_copy(core: Core, t: Target, m: Message, defer_from: i64 = 0, due: i64 = 0) -> Message:
-    """Append a copy to the log for this target alone.
+    """Append a copy of a message to the log, for this target alone.
 
-    With a time in ``defer_from`` its write is deferred. With one in ``due`` its commit may wait until then.
+    If ``defer_from`` is set, the write is deferred from that time. If ``due`` is set, the commit can wait until that
+    time.
     """
     copy = Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline)
     copy.single = True

@@ -14,7 +14,9 @@ from gateway.status.drop_reasons import DAMAGED, DISK, QUEUE_FULL
 
 
 def placeholder(engine_reader: Session | None) -> Backlog:
-    """Make a queue outside the log, for deliveries from an engine or, with None, for evicted ones."""
+    """Make a queue outside the log, for deliveries from an external log engine or, with None, for
+    evicted deliveries.
+    """
     b = Backlog(0 if engine_reader is None else engine_reader.sid, 0, engine_reader)
     b.ended = True
     b.external = engine_reader is not None
@@ -97,7 +99,9 @@ def await_reload(b: Backlog, d: Delivery) -> None:
 
 
 def forget_id(d: Delivery) -> None:
-    """Turn a restored, not yet retransmitted delivery into an ordinary queued one."""
+    """Clear the packet id of a restored delivery that was not yet retransmitted, making it an ordinary
+    queued delivery.
+    """
     b = d.backlog
     assert b is not None
     b.restored.pop(d.message.seq, None)
@@ -161,7 +165,7 @@ def settle(core: Core, b: Backlog, d: Delivery, now: i64) -> None:
 
 
 def settle_in_engine(core: Core, b: Backlog, d: Delivery) -> None:
-    """Report a settled delivery to the engine that it came from."""
+    """Report an acknowledged or dropped delivery to the external log engine that it came from."""
     if d.held:
         b.held.settle(d)
     s = b.session
@@ -172,7 +176,9 @@ def settle_in_engine(core: Core, b: Backlog, d: Delivery) -> None:
 
 
 def settle_offset(core: Core, b: Backlog, m: Message, in_order: bool, now: i64) -> None:
-    """Settle a log offset. ``in_order``: nothing earlier is pending, so the cursor alone records it."""
+    """Mark a log offset as acknowledged or dropped. With ``in_order``, no earlier offset is pending, so advancing the
+    cursor is enough.
+    """
     segment = m.segment
     if segment is None:  # not written yet: skip the write for this queue
         b.count -= 1
@@ -283,7 +289,7 @@ def unreachable(core: Core, b: Backlog, segment: Segment, readable: set[int]) ->
 
 
 def release_segment(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
-    """Remove the oldest segment from a queue whose reader does not consume it message by message."""
+    """Remove the oldest segment from a queue whose reader consumes whole segments rather than single messages."""
     b.loaded = max(b.loaded, segment.last)
     b.read_to = max(b.read_to, segment.upto)
     write_off(core, b, segment, b.owed[segment.id], now)
@@ -292,7 +298,7 @@ def release_segment(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
 
 
 def write_off(core: Core, b: Backlog, segment: Segment, n: int, now: i64) -> None:
-    """Take ``n`` messages of unknown size out of the queue; the caller accounts for them."""
+    """Remove ``n`` messages of unknown size from the queue; the caller updates the counters."""
     release(core, b, segment, n, min(b.bytes * n // b.count, segment.bytes), now)
 
 
@@ -345,7 +351,7 @@ def in_window(b: Backlog, seq: i64) -> Delivery | None:
 
 
 def is_queued(b: Backlog, m: Message) -> bool:
-    """Tell whether a message that was read from the log waits in this queue and was not sent."""
+    """Tell whether a message that was read from the log is still unsent in this queue."""
     seq: int = m.seq
     if b.ended or seq <= b.cursor or seq in b.ahead or seq in b.restored or b.held.has(seq):
         return False
@@ -356,7 +362,7 @@ def is_queued(b: Backlog, m: Message) -> bool:
 
 
 def take_entry(core: Core, b: Backlog, m: Message, now: i64) -> bool:
-    """Settle a queued message that was read from the log; the caller accounts for it.
+    """Remove a message that was read from the log from this queue; the caller updates the counters.
 
     Return False if it is not queued.
     """

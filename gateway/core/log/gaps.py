@@ -1,4 +1,4 @@
-"""The gaps of durable queues (unreadable rows that they skipped), and their record in the store.
+"""Track and store the gaps of durable queues: the unreadable log rows that a queue has skipped.
 
 A queue's cursor moves past a gap, so the gaps are stored beside it, in the same commit. The record has one line per
 gap: ``sid after last count corrupt;row ids;settled offsets``.
@@ -71,7 +71,7 @@ def save(core: Core, now: i64) -> None:
 
 
 def stored(core: Core, meta: dict[str, int | str]) -> dict[int, dict[int, Gap]]:
-    """Parse the record into gaps without rows, by row id and sid."""
+    """Parse the stored gap record. Return the gaps by row id and sid, without their rows."""
     found: dict[int, dict[int, Gap]] = {}
     for line in str(meta.get(META_KEY, "")).splitlines():
         try:

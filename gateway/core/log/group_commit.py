@@ -169,7 +169,9 @@ def state_of(core: Core, s: Session) -> bytes:
 
 
 def fill_history(core: Core, b: Backlog, h: History, row: SessionState) -> None:
-    """Record the replay state, or end the replay once the cursor reaches the offset of the subscription."""
+    """Record the replay state, or end the replay once the cursor reaches the log offset at which the session
+    subscribed.
+    """
     if h.end and not h.counting and b.cursor + 1 >= h.end:
         b.history = None
         core.apps.histories.pop(b, False)
@@ -179,7 +181,7 @@ def fill_history(core: Core, b: Backlog, h: History, row: SessionState) -> None:
 
 
 def prune(core: Core, b: Backlog) -> None:
-    """Advance the cursor to the first pending message and prune ``ahead``."""
+    """Advance the cursor to the first pending message, and prune the out-of-order acknowledgements in ``ahead``."""
     b.cursor = b.lowest(core.log.next_seq) - 1
     if b.ahead:
         cursor: int = b.cursor
@@ -187,7 +189,9 @@ def prune(core: Core, b: Backlog) -> None:
 
 
 def prune_ahead(core: Core, b: Backlog) -> None:
-    """Prune ``ahead`` to offsets still in the log, since one unacknowledged message can pin the cursor."""
+    """Remove the offsets that have left the log from ``ahead``, since one unacknowledged message can hold the cursor
+    back.
+    """
     prune(core, b)
     newest: i64 = core.log.next_seq
     committing = core.committing
@@ -291,7 +295,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
 
 
 def row_starts(messages: list[Message], most: i64) -> list[int]:
-    """Split a large commit into rows of at most ``most`` bytes or one message."""
+    """Split a large commit into rows of at most ``most`` bytes. A larger message gets a row of its own."""
     starts: list[int] = []
     size: i64 = 0
     for at, m in enumerate(messages):
@@ -303,7 +307,7 @@ def row_starts(messages: list[Message], most: i64) -> list[int]:
 
 
 def pack_row(open: Commit, segment: Segment, start: int, end: int) -> tuple[bytes, bytes]:
-    """Return the targets and records of a row with these of the commit's messages."""
+    """Serialize the commit's messages from ``start`` to ``end`` as one row, and return its targets and records."""
     by_key: dict[bytes, TargetSet] = {}
     records: list[bytes] = []
     first: i64 = open.messages[start].seq

@@ -1,4 +1,4 @@
-"""Decide which queues may spend the flash wear reserve for outages."""
+"""Decide which queues are allowed to use the flash write allowance that is reserved for outages."""
 
 from typing import Final
 

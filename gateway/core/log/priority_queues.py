@@ -102,7 +102,7 @@ def restored(core: Core, sid: int) -> Backlog | None:
 
 
 def sids(s: Session) -> list[int]:
-    """Return the sids of the session's priority queues, without its own."""
+    """Return the sids of the session's priority queues, excluding the session's own sid."""
     out: list[int] = []
     for r in s.ranks or []:
         out.append(s.sid + LANE * (r.priority + ZERO))
@@ -169,7 +169,9 @@ def waits(core: Core, r: PriorityQueue, before: i64) -> bool:
 
 
 def next_in_round(core: Core, ranks: list[PriorityQueue], before: i64) -> PriorityQueue | None:
-    """Pick the highest non-empty priority with credit left; start a new round if there is none."""
+    """Pick the highest-priority non-empty queue that has not used up its share of this round; start a new round if
+    there is none.
+    """
     again: PriorityQueue | None = None
     for r in ranks:
         if waits(core, r, before):
@@ -224,7 +226,9 @@ def has_queued_qos0(s: Session) -> bool:
 
 
 def load(core: Core, snapshot: Snapshot, now: i64) -> None:
-    """Restore the barriers, and add one if the table changed across the restart."""
+    """Restore the ordering barriers (see ``barrier``), and add one if the topic priorities changed
+    across the restart.
+    """
     before = snapshot.meta.get(META_CHANGES, "")
     oldest: int = core.log.next_seq
     for segment in core.log.segments.values():
@@ -235,7 +239,7 @@ def load(core: Core, snapshot: Snapshot, now: i64) -> None:
 
 
 def changed(core: Core, now: i64) -> None:
-    """Add a barrier at the end of the log."""
+    """Record a change of the topic priorities as an ordering barrier at the end of the log."""
     core.tables.append(core.log.next_seq)
     core.commit.put_meta(META_TABLE, core.priorities.text)
     core.commit.put_meta(META_CHANGES, " ".join([str(at) for at in core.tables]))
@@ -243,7 +247,7 @@ def changed(core: Core, now: i64) -> None:
 
 
 def reload(core: Core, now: i64) -> None:
-    """Apply new priorities: re-sort the queues in memory; those on disk drain first in their old order."""
+    """Apply new priorities. In-memory queues are re-sorted; messages on disk are sent first, in their old order."""
     old = core.priorities.text
     core.priorities = Priorities(core.limits.mqueue_priorities, core.limits.mqueue_default_priority == "highest")
     if core.priorities.text != old:

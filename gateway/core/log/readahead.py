@@ -98,7 +98,9 @@ def shorten(reading: Reading, last: Segment, first: int) -> None:
 
 
 def slice_fits(core: Core, b: Backlog) -> bool:
-    """Tell whether a whole slice fits; it costs little more than one message."""
+    """Tell whether the RAM window has room for a whole slice of messages, which costs little more to load than one
+    message.
+    """
     half: i64 = core.limits.window_messages // 2
     return len(b.ram) <= half - min(SLICE, half // 2) and b.ram_bytes * 8 <= core.limits.window_bytes * 3
 
@@ -179,7 +181,7 @@ def owed_target(b: Backlog, e: Entry) -> StoredTarget | None:
 
 
 def loaded(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> list[Backlog]:
-    """Handle a completed read-ahead; return the queues that waited for it."""
+    """Handle a completed read-ahead; return the queues that waited for the read."""
     core.pending_reads.pop(reading.ids[0], None)
     first = reading.backlog
     assert first is not None
@@ -193,8 +195,8 @@ def loaded(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> list[
 
 
 def accept(core: Core, b: Backlog, found: list[tuple[Segment, dict[int, Part]]], now: i64) -> None:
-    """Give the queue the rows that were read, up to the first faulty one, which is handled when the
-    queue reaches it.
+    """Pass the rows that were read to the queue, stopping at the first faulty row. That row is handled when the queue
+    reaches it.
     """
     for segment, parts in found:
         passed = False
@@ -241,7 +243,7 @@ def pass_over(core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], 
 
 
 def unread_offsets(b: Backlog, parts: dict[int, Part]) -> set[int]:
-    """Return the offsets in these rows that the queue has yet to take into its window."""
+    """Return the offsets in these rows that the queue has not yet loaded into its RAM window."""
     inflight = b.held.seqs()
     found: set[int] = set()
     for id, part in parts.items():
@@ -288,7 +290,7 @@ def retry_later(core: Core, b: Backlog, now: i64) -> ReadRetry:
 def rows_by_segment(
     core: Core, reading: Reading, rows: list[ReadRow], b: Backlog | None
 ) -> list[tuple[Segment, dict[int, Part]]]:
-    """Group the rows by segment, leaving out segments that were settled meanwhile. ``b`` is the queue that reads."""
+    """Group the rows that the queue ``b`` has read by segment, leaving out segments that were settled meanwhile."""
     data = dict(rows)
     out: list[tuple[Segment, dict[int, Part]]] = []
     for segment in reading.segments:

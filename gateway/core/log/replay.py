@@ -1,4 +1,4 @@
-"""Replay: a new APPLICATION session starts at the earliest matching message in the log.
+"""Replay: a new session of an APPLICATION-type client starts at the earliest matching message in the log.
 
 After its first SUBSCRIBE is committed, the log is scanned once to count its messages. It then drains like any resumed
 session. After a crash, counting restarts at its cursor.
@@ -26,7 +26,7 @@ COUNT: Final = "count"  # the reason of such a read
 
 
 def prepare(core: Core, b: Backlog, end: int, filters: list[Subscription], rights: Rights | None) -> None:
-    """Give the queue a replay up to offset ``end``; with 0 it waits for begin()."""
+    """Set up a queue's replay up to the offset ``end``. If ``end`` is 0, the replay waits for begin()."""
     b.history = History(end, filters)
     b.history.rights = rights
     if end:
@@ -70,7 +70,7 @@ def resume(core: Core, now: i64) -> None:
 
 
 def count(core: Core, b: Backlog, now: i64) -> None:
-    """Start counting, once all earlier messages are on disk."""
+    """Start counting the messages to replay, once all earlier messages are on disk."""
     h = b.history
     if h is None or b.ended:
         return

@@ -12,7 +12,9 @@ COMMIT_BYTES: Final = 131_072  # of values in one commit, which bounds the pause
 
 
 def retain_unsaved(core: Core, topic: str, m: Message, now: i64) -> None:
-    """Retain a copy, since the original refers to its publisher's connection while its write is deferred."""
+    """Retain a copy of the message, because the original refers to its publisher's connection while its write is
+    deferred.
+    """
     retained = core.retained
     retained.set(topic, Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline))
     if not retained.unsaved:
@@ -21,7 +23,9 @@ def retain_unsaved(core: Core, topic: str, m: Message, now: i64) -> None:
 
 
 def save_due(core: Core, now: i64) -> None:
-    """Add the next values to the open commit once their interval is over, and all of them at shutdown."""
+    """Add the next unsaved retained values to the open commit once the interval has passed. At shutdown, add all of
+    them.
+    """
     retained = core.retained
     if core.stopping or (not retained.saving and now >= retained.unsaved_since + core.limits.retained_interval_ms):
         retained.saving.extend(retained.unsaved)

@@ -1,4 +1,4 @@
-"""Retention: drop and count an APPLICATION's unread messages beyond its size or age limit.
+"""Retention: drop and count the unread messages of an APPLICATION-type client beyond its size or age limit.
 
 The check runs once a second, oldest first. Inflight messages and other queues are not affected.
 """
@@ -31,7 +31,9 @@ def backlog_bytes(s: Session) -> i64:
 
 
 def begin(core: Core, s: Session, now: i64) -> None:
-    """Read the segments beyond the limits, from the queue that has the oldest message."""
+    """Start reading the segments that exceed the session's size or age limit, from its queue with the
+    oldest message.
+    """
     over: i64 = backlog_bytes(s) - s.max_bytes if s.max_bytes else 0
     if over <= 0 and not s.max_age_ms:
         return
@@ -50,8 +52,8 @@ def begin(core: Core, s: Session, now: i64) -> None:
 
 
 def oldest_segments(core: Core, b: Backlog, over: i64, before: i64, most: i64) -> list[Segment]:
-    """Return up to ``most`` bytes of the queue's oldest segments: enough for ``over`` bytes of its messages, and
-    those written ``before`` that time. Segments with only inflight messages are left out.
+    """Return the queue's oldest segments, up to ``most`` bytes: enough to hold ``over`` bytes of its messages, and any
+    written earlier than ``before``. Segments with only inflight messages are left out.
     """
     inflight: dict[int, int] = {}
     for d in b.held:
@@ -82,7 +84,7 @@ def too_old(s: Session, segment: Segment, now: i64) -> bool:
 
 
 def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> None:
-    """Handle a completed read: drop the excess, then check again."""
+    """Handle a completed read: drop the messages beyond the limits, then check the limits again."""
     s = b.session
     assert s is not None
     s.trimming = False

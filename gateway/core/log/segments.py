@@ -87,7 +87,7 @@ def merge(core: Core, open: Commit, segment: Segment) -> Segment:
 
 
 def part_of(core: Core, segment: Segment, id: int, data: bytes | None, b: Backlog | None) -> Part:
-    """Wrap a row that was read, and cache it if queues other than ``b`` need it."""
+    """Wrap a row that was read in a ``Part``, and cache it if queues other than ``b`` need it."""
     known = core.unpacked.found.get(id)
     if known is not None:
         return known

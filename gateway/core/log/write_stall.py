@@ -45,8 +45,8 @@ def must_wait(core: Core) -> bool:
 
 
 def overdrawn(core: Core) -> bool:
-    """Whether the store is too full even for messages without a publisher to pause, which may use an extra eighth of
-    the quota.
+    """Tell whether the store is too full even for messages that have no publisher to pause. Such messages are allowed
+    an extra eighth of the quota.
     """
     return _beyond(core, 2)
 
@@ -106,9 +106,9 @@ def postpone_messages(core: Core, open: Commit, now: i64) -> None:
 
 
 def without_messages(core: Core, s: Session | None, row: bytes, unwritten: set[int]) -> bytes:
-    """Remove the QoS 2 state of postponed messages from a session's row. ``s`` is None if it has ended since.
+    """Remove the QoS 2 state of postponed messages from a session's row. ``s`` is None if the session has ended since.
 
-    The cursor stays as it was: the drop counts and gaps that explain a later one are in the next commit.
+    The cursor is not advanced, because the drop counts and gaps that belong to a later cursor are in the next commit.
     """
     state = unpack_state(row)
     state.sent = [sent for sent in state.sent if sent[2] not in unwritten]
@@ -162,7 +162,7 @@ def recount_targets(core: Core, m: Message) -> None:
 
 
 def move_messages(core: Core, open: Commit, fresh: Commit) -> None:
-    """Move the messages to the next commit, with all rows and responses that must not precede them."""
+    """Move the messages to the next commit, together with the rows and responses that depend on them."""
     heavy = can_postpone(open)
     fresh.messages = sorted([*open.messages, *fresh.messages], key=offset_of)
     fresh.acks = [*open.acks, *fresh.acks]
@@ -211,7 +211,9 @@ def move_rows(held: dict[str, bytes | None], fresh: dict[str, bytes | None]) -> 
 
 
 def needs_message(w: Waiter) -> bool:
-    """Tell whether a waiter depends on postponed messages: a staged QoS 2 send, or a replay."""
+    """Tell whether an action that waits for the commit depends on postponed messages: a staged QoS 2
+    send, or a replay.
+    """
     s = w.session
     if w.kind == HISTORY or w.kind == REPLAYED:
         return True
@@ -222,7 +224,9 @@ def needs_message(w: Waiter) -> bool:
 
 
 def mark_incomplete_rows(core: Core) -> None:
-    """Mark the sessions whose rows omitted postponed state, to rewrite them with the messages."""
+    """Mark the sessions whose stored rows omit postponed state, so that the rows are rewritten together with the
+    postponed messages.
+    """
     if core.health.stall_at:
         for s in core.by_sid.values():
             if s.durable and waits_for_messages(core, s):

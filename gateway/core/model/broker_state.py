@@ -49,7 +49,7 @@ class Reading:
     """A pending read of segments, to refill a queue or to drop messages."""
 
     def __init__(self, backlog: Backlog | None, segments: list[Segment], first: int, reason: str) -> None:
-        """Skip the rows below ``first``."""
+        """Plan a read of these segments, skipping the row ids below ``first``."""
         self.backlog = backlog
         self.others: list[Backlog] = []  # queues that share this read
         self.segments = segments
@@ -291,7 +291,7 @@ class Core:
         self.wake(at)
 
     def sweep_timers(self) -> None:
-        """Remove the timers whose subject has ended or was rescheduled."""
+        """Remove the timers that were rescheduled, or that belong to something that has ended."""
         alive: set[tuple[int, int, int]] = set()
         for entry in self.timers:
             at, kind, id = entry
@@ -315,7 +315,7 @@ class Core:
             self.wake_at = at
 
     def store_timed_out(self, now: i64) -> bool:
-        """Tell whether the store has failed for longer than publishers are kept waiting."""
+        """Tell whether the store has been failing for longer than publishers are made to wait."""
         return self.health.error_since != 0 and now - self.health.error_since >= self.limits.error_hold_ms
 
     def commit_lazily(self, now: i64) -> None:
@@ -341,7 +341,7 @@ class Core:
             self.commit.save_session(s)
 
     def dirty_backlog(self, b: Backlog) -> None:
-        """Mark the row that holds this queue's cursor for the next commit."""
+        """Mark the row that holds this queue's cursor to be written in the next commit."""
         s = b.session
         if s is not None and s.backlog is b:
             self.dirty_session(s)
@@ -350,7 +350,7 @@ class Core:
             self.commit.save_cursor(b)
 
     def cursor_advanced(self, b: Backlog, now: i64) -> None:
-        """Note that a cursor advanced. A session's checkpoint can wait, since a crash only causes duplicates.
+        """Record that a cursor advanced. Storing a session's cursor can wait, since a crash only causes duplicates.
 
         A queue with its own row is marked at once, to be written together with its session's QoS 2 state.
         """
@@ -390,7 +390,7 @@ class Core:
             self.quota.wills.used += cost
 
     def will_row(self, client_id: str, packed: bytes | None) -> None:
-        """Store or delete a will; deleting one that was never stored writes nothing."""
+        """Store or delete a will. Deleting a will that was never stored writes nothing."""
         if packed is None and client_id not in self.stored_wills:
             return
         self.count_will(client_id, packed)

@@ -1,4 +1,4 @@
-"""Per-client history for the doctor, retained after the client disconnects.
+"""Per-client history for ``forebay doctor``, kept after the client disconnects.
 
 It is updated at CONNECT, SUBSCRIBE, disconnect and on route cache misses, so a PUBLISH on a cached route costs nothing.
 """
@@ -25,7 +25,7 @@ DENIED: Final = 8  # the last attempt was not allowed
 
 @final
 class ClientHistory:
-    """The history of one client id. ``expiry_s`` is -1 if it requested none."""
+    """The history of one client id. ``expiry_s`` is -1 if the client requested no session expiry."""
 
     def __init__(self, client_id: str) -> None:
         self.client_id = client_id
@@ -93,7 +93,9 @@ class ClientHistory:
         return self.rejections if now - self.rejected_at < REJECTION_MS else 0
 
     def taken(self, rival: str, now: i64) -> None:
-        """Record a takeover of the connection from ``rival``; an old one is assumed to have been dead."""
+        """Record a session takeover and its peer ``rival``. It is not counted if the replaced connection was old, and
+        so presumably dead.
+        """
         if now - self.came_at < TAKEOVER_MS:
             self.takeovers += 1
             self.rival = rival

@@ -76,7 +76,7 @@ class Commit:
         self.lazy_at: i64 = 0  # its deadline when it is not urgent, 0 = none
 
     def idle(self) -> bool:
-        """Tell whether no message or pending response depends on this commit."""
+        """Tell whether the commit has neither messages nor pending responses that depend on it."""
         if self.segment is not None or self.waiters or self.wills or self.delayed or self.sessions or self.gone:
             return False
         return not self.ids_end and all(a.done for a in self.acks)
@@ -100,7 +100,7 @@ class Commit:
         self.waiters.append(waiter)
 
     def keep_waiters(self, waiters: list[Waiter]) -> None:
-        """Keep only these waiters. The caller has responded to the others."""
+        """Keep only the given waiting actions. The caller has already responded to the others."""
         self.waiters = waiters
 
     def stage(self, m: Message) -> None:

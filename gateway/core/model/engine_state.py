@@ -1,4 +1,6 @@
-"""The state of an engine: an external log (NATS or Kafka) that replaces the local store for APPLICATIONs."""
+"""The state of an engine: an external log (NATS or Kafka) that replaces the local store for
+APPLICATION-type clients.
+"""
 
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
@@ -21,7 +23,7 @@ ENDED: Final = "ended"  # its session ended; ``fresh``: on all gateways
 
 @final
 class EngineEvent:
-    """A change of an APPLICATION's session, reported to the engine in order."""
+    """A change to the session of an APPLICATION-type client, reported to the engine in order."""
 
     def __init__(self, kind: str, client_id: str, filters: list[str], fresh: bool) -> None:
         self.kind = kind
@@ -31,7 +33,7 @@ class EngineEvent:
 
 
 class Arrived(NamedTuple):
-    """A message from the engine for one APPLICATION; ``deadline`` is in monotonic ms, 0 = never."""
+    """A message from the engine for one APPLICATION-type client; ``deadline`` is in monotonic ms, 0 = never."""
 
     position: int
     topic: bytes
@@ -44,7 +46,7 @@ class Arrived(NamedTuple):
 
 @final
 class EngineState:
-    """The engine's state in the core. ``on`` is False when APPLICATIONs read from the local store."""
+    """The engine's state in the core. ``on`` is False when APPLICATION-type clients read from the local store."""
 
     def __init__(self) -> None:
         self.on: bool = False
@@ -58,7 +60,7 @@ class EngineState:
         self.settled: list[tuple[str, int]] = []  # client id, position
 
     def captures(self, topic: str) -> bool:
-        """Whether APPLICATIONs get this topic from the engine."""
+        """Tell whether APPLICATION-type clients get this topic from the engine."""
         return any(matches(filter, topic) for filter in self.capture)
 
     def tell(self, kind: str, client_id: str, filters: list[str], fresh: bool = False) -> None:

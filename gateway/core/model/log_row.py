@@ -14,7 +14,7 @@ class Part:
     """One commit's messages within their segment. ``damaged`` is set if some of them cannot be read."""
 
     def __init__(self, segment: Segment, data: bytes | None) -> None:
-        """``data`` is the store's read result; see ``ReadRow``."""
+        """Wrap ``data``, the store's read result for the row; see ``ReadRow``."""
         self.unreadable: bool = data is None  # for now
         self.segment = segment
         self.size: int = 0 if data is None else len(data)

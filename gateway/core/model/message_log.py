@@ -89,7 +89,9 @@ class MessageLog:
         return True
 
     def defer(self, m: Message) -> None:
-        """Defer a write. Earlier ones with a later deadline take on its deadline, which keeps the order."""
+        """Defer a write. The deadlines of earlier deferred writes are capped at its deadline, which keeps them in
+        order.
+        """
         deferred = self.deferred
         n: i64 = 0
         while n < len(deferred) and deferred.from_end(n).until > m.until:

@@ -1,7 +1,7 @@
 """Packet id allocation.
 
-A persistent session takes its ids from blocks that are on disk before they are used, so that a late PUBACK from
-before a crash cannot acknowledge another message. A crash skips the rest of the block.
+A persistent session takes its ids from blocks that are reserved on disk before use, so that a late PUBACK from before a
+crash cannot acknowledge another message. After a crash, the rest of the block is skipped.
 """
 
 from typing import Final, final
@@ -34,7 +34,9 @@ class PacketIds:
         self.wanted = UNLIMITED
 
     def reserve(self, now: i64) -> bool:
-        """Start a new block when half of the last is used. Return True if ``wanted`` must be persisted."""
+        """Reserve a new block of ids once half of the previous block is used. Return True if ``wanted`` must be
+        persisted.
+        """
         if self.wanted - self.counter >= self.block // 2:
             return False
         if now - self._reserved_at < GROW_MS:

@@ -33,7 +33,7 @@ class Seen:
 
 @final
 class Watch:
-    """Selects a client by id or by will topic, since a device may use a new id for each connection."""
+    """Selects a client to probe, by client id or by will topic, since a device may use a new id for each connection."""
 
     def __init__(self, client_id: str, will_topic: bytes) -> None:
         self.client_id = client_id

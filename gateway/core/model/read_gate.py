@@ -33,6 +33,6 @@ class ReadGate:
             self.close(RESPONSES_PENDING)
 
     def response_sent(self) -> bool:
-        """Note that a pending response was sent; return True if reading resumes as a result."""
+        """Record that a pending response was sent; return True if reading resumes as a result."""
         self._pending -= 1
         return self._pending <= PENDING_MAX // 2 and self.open(RESPONSES_PENDING)

@@ -94,7 +94,7 @@ def put_number(out: bytearray, value: i64) -> None:
 
 
 def number(value: i64) -> bytes:
-    """Like varint, without its four-byte limit."""
+    """Encode a number like an MQTT variable byte integer, but without the four-byte limit."""
     if value < 128:
         return bytes((value,))
     out = bytearray()
@@ -194,7 +194,7 @@ def read_message(r: Reader) -> Message:
 
 
 def pack_publisher(publisher: Identity | None) -> bytes:
-    """Pack the optional end of a will or delayed message, which older versions ignore."""
+    """Serialize the publisher, an optional trailing field of a will or delayed message that older versions ignore."""
     if publisher is None:
         return b""
     realm = number(publisher.realm) if publisher.realm else b""
@@ -372,10 +372,10 @@ class SessionState:
 
 
 def pack_user(user: str, proof: int) -> bytes:
-    """Pack a field whose length is padded with ``proof`` zero digits.
+    """Serialize the user name. ``proof`` is encoded as the number of zero digits that pad the field's length.
 
-    Version 0.1.0 would take an appended field for ``history``. It reads a padded length correctly, and drops the
-    padding when it rewrites the row, so a proof never outlives the name that it was recorded for.
+    Version 0.1.0 would mistake an appended field for ``history``. That version reads a padded length correctly, and
+    drops the padding when it rewrites the row, so a ``proof`` never outlives the user name that it was recorded for.
     """
     name = user.encode()
     length = number(len(name))

@@ -43,7 +43,7 @@ def _order_of(entry: _Entry) -> int:
 
 @final
 class Scan:
-    """A cursor over the topics that matched a filter at one moment. Its cost is small regardless of their number."""
+    """A cursor over the topics that matched a filter at one moment. It is cheap however many topics match."""
 
     def __init__(self, filter: str, version: int) -> None:
         self.filter = filter
@@ -163,7 +163,7 @@ class Retained:
         return message
 
     def match(self, filter: str) -> list[tuple[str, Message]]:
-        """Return a whole scan as (topic, message)."""
+        """Return all retained messages that match the filter, as (topic, message)."""
         scan = self.scan(filter)
         found: list[tuple[str, Message]] = []
         while (entry := self.peek(scan)) is not None:
@@ -205,7 +205,7 @@ class Retained:
         return sorted(found, key=_order_of) if len(found) <= LISTED_MAX else None
 
     def _ends(self, filter: str) -> list[_Level]:
-        """Return the levels that the filter matches; for ``#``, this includes all their descendants."""
+        """Return the tree nodes that the filter matches; for ``#``, this includes all their descendants."""
         front = [self._root]
         for want in filter.split("/"):
             if want == "#":

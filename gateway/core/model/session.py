@@ -128,7 +128,7 @@ class Delivery:
         self.counted: bool = False  # holds a slot of the window of this connection
 
     def is_unsettled(self) -> bool:
-        """Tell whether an inflight message is still queued: until PUBREC, or on an uplink until PUBCOMP."""
+        """Tell whether an inflight message still belongs to its queue: until PUBREC, or on an uplink until PUBCOMP."""
         return self.state <= SENT or self.held
 
 
@@ -217,7 +217,9 @@ class Backlog:
 
 @final
 class EngineReader:
-    """The state of an APPLICATION that reads from an engine; its messages are queued in memory."""
+    """The state of an APPLICATION-type client that reads from an external log engine; its messages are queued in
+    memory.
+    """
 
     def __init__(self, backlog: Backlog) -> None:
         self.backlog = backlog  # a placeholder that marks deliveries from the engine
@@ -321,7 +323,7 @@ class Session:
         return out
 
     def owed(self) -> i64:
-        """Count the messages in its durable queues, including inflight ones."""
+        """Count the messages in the session's durable queues, including inflight ones."""
         b = self.backlog
         if b is None:
             return 0
@@ -352,7 +354,7 @@ class Group:
         return s.rights is None or s.rights.may_read_all(self.filter)
 
     def suspended(self) -> bool:
-        """Tell whether the ACL denies all members: the queue stays, but gets nothing new."""
+        """Tell whether the ACL denies all members. The group then keeps its queue, but gets no new messages."""
         return len(self.members) > 0 and not any(self.permits(s) for s in self.members)
 
 
@@ -446,7 +448,7 @@ class Channel:
         return self.out.take()
 
     def jammed(self) -> bool:
-        """Tell whether sending must stop; every send can change this."""
+        """Tell whether sending on this connection must pause. The result can change after every send."""
         return self.congested or self.closing or self.batch >= BATCH_MAX
 
     def set_quick(self) -> None:

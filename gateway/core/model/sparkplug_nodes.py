@@ -84,7 +84,9 @@ class Tap:
 
 @final
 class EarlierSequence:
-    """The sequence of a node's messages that were made before its current birth (sparkplug/order.py)."""
+    """The sequence state of a node's late messages, which were created before its current birth
+    (sparkplug/order.py).
+    """
 
     def __init__(self) -> None:
         self.seq: i64 = -1  # the next one, -1 = unknown
@@ -167,7 +169,7 @@ class Node:
         return found
 
     def births_until(self, device: str, offset: int) -> "list[tuple[Source, Birth]]":
-        """Return ``births_at``, preceded by the source's last stored births before those, in order of arrival."""
+        """Return the births from ``births_at`` and the last few stored births before them, in order of arrival."""
         found = self.births_at(device, offset)
         for name in ["", device] if device else [""]:
             source = self.birth_sources.get(name)
@@ -231,9 +233,9 @@ class Source:
 
 @final
 class Birth:
-    """A birth, valid for its node's messages from ingest id ``id`` up to the next birth.
+    """A birth message, which applies to its node's messages from ingest id ``id`` up to the next birth.
 
-    The payload of a superseded birth may be empty, since only a limited amount of them is held in RAM.
+    The payload of a superseded birth may be empty, since the RAM for superseded payloads is limited.
     """
 
     def __init__(self, id: int, received: int, payload: bytes) -> None:
@@ -245,7 +247,9 @@ class Birth:
 
 @final
 class Event:
-    """A node event for the bridge; ``at`` is in UTC ms, and ``a`` and ``b`` depend on the kind."""
+    """A node event for the Sparkplug bridge; ``at`` is in UTC ms, and the meaning of ``a`` and ``b`` depends on the
+    kind.
+    """
 
     def __init__(self, kind: int, node: Node, source: Source | None, at: int, a: int, b: int) -> None:
         self.kind = kind
@@ -283,7 +287,7 @@ def last_heard(node: Node) -> int:
 
 @final
 class Nodes:
-    """All tracked nodes. At the limits, only nodes without a birth and a connection are evicted."""
+    """All tracked nodes. At the limits, only nodes with neither a birth nor a connection are evicted."""
 
     def __init__(self) -> None:
         self.by_key: dict[str, Node] = {}
@@ -318,7 +322,7 @@ class Nodes:
         self.utc_exact: bool = False  # the wall clock is synchronised
 
     def take_full(self) -> bool:
-        """Return True once when the limits are reached."""
+        """Return True if the limits have been reached since the last call."""
         full = self.full and not self._told
         self._told = self.full
         return full

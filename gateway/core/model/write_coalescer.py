@@ -1,6 +1,7 @@
-"""Write coalescing on the direct and device paths: tracks connections with unflushed PUBLISHes.
+"""Track the connections with unflushed PUBLISHes, to coalesce writes on the direct and device delivery paths.
 
-Their number is in ``Channel.waiting``, which is reset when the bytes are taken, so the two always agree.
+``Channel.waiting`` counts a connection's unflushed PUBLISHes. It is reset when the buffered bytes are taken, so count
+and buffer always agree.
 """
 
 from typing import Final, final

@@ -1,6 +1,7 @@
-"""Find the Sparkplug births that a persistent session needs before a message, and has not received on this connection.
+"""Find the Sparkplug births that a persistent session needs to decode a message, and has not received on this
+connection.
 
-A collector that restarts has lost its aliases. The repeats are sent at QoS 0 and are not queued, since a new
+A collector that restarts has lost its aliases. The repeated births are sent at QoS 0 and are not queued, since a new
 connection gets them again. A shared subscription gets none, because each of its messages has one receiver.
 """
 
@@ -57,7 +58,7 @@ def has_latest(c: Channel, node: Node, device: str, m: Message) -> bool:
 
 
 def add_repeat(core: Core, s: Session, source: Source, birth: Birth, found: list[Delivery]) -> None:
-    """Add a repeat if the session subscribes to the birth and may read it."""
+    """Add a birth to those to resend, if the session subscribes to it and is allowed to read it."""
     topic = source.topic
     if not birth.payload or is_internal(s.client_id) or withholds(core, s, topic):
         return

@@ -27,7 +27,7 @@ def rule_of(limits: Limits, client_id: str, username: str | None) -> ClientRule 
 
 
 def of_session(core: Core, s: Session) -> ClientRule | None:
-    """Return the rule that makes this session an APPLICATION, or None."""
+    """Return the rule that gives this session the APPLICATION client type, or None."""
     if s.backlog is None or not core.limits.client_types or s.client_id == ENGINE_ID:
         return None
     if s.client_id.startswith(STREAM_PREFIX):
@@ -37,7 +37,9 @@ def of_session(core: Core, s: Session) -> ClientRule | None:
 
 
 def is_internal(client_id: str) -> bool:
-    """Tell whether this is the session of an uplink, a Sparkplug stream or the engine, which no client can use."""
+    """Tell whether this is the session of an uplink, a Sparkplug stream or the external log engine. Clients cannot use
+    these.
+    """
     return client_id.startswith(SESSION_PREFIX) or client_id.startswith(STREAM_PREFIX) or client_id == ENGINE_ID
 
 
@@ -106,8 +108,8 @@ def apply(core: Core, s: Session) -> None:
 
 
 def identify_host(core: Core, s: Session) -> None:
-    """Recognize the primary host by its will, which is its offline STATE. An offline session keeps its
-    previous status.
+    """Recognize the primary host by its will, which is an offline STATE message. A disconnected session keeps its
+    previous classification.
     """
     c = s.client
     topics = core.limits.host_topics
@@ -127,8 +129,8 @@ def identify_host(core: Core, s: Session) -> None:
 
 
 def withholds(core: Core, s: Session, topic: str) -> bool:
-    """Tell whether a session must not get a message that it subscribes to, because the ACL denies it or a replay sends
-    it.
+    """Tell whether a subscribed message must be withheld from a session, because the ACL denies it or the Sparkplug
+    replay sends it instead.
     """
     if s.rights is not None and s.rights.withholds(topic):
         return True
@@ -142,7 +144,7 @@ def withholds(core: Core, s: Session, topic: str) -> bool:
 
 
 def replayed_by_uplink(core: Core, s: Session, topic: str) -> bool:
-    """Tell whether an uplink's rules do not apply to a topic, in either direction, because of its Sparkplug mode."""
+    """Tell whether an uplink's Sparkplug mode excludes a topic from its forwarding rules, in both directions."""
     filters = core.limits.withheld.get(s.client_id)
     return filters is not None and any(filter_matches(filter, topic) for filter in filters)
 

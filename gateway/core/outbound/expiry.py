@@ -8,7 +8,7 @@ from gateway.core.model.session import Delivery
 
 
 def has_expired(core: Core, d: Delivery, now: i64) -> bool:
-    """Tell whether a message with a deadline has expired; call it for no others. A command also expires if it is
+    """Tell whether a message has expired; call it only for messages with a deadline. A command also expires if it is
     replayed or of unknown age.
     """
     m = d.message
@@ -22,6 +22,8 @@ def has_expired(core: Core, d: Delivery, now: i64) -> bool:
 
 
 def is_late_command(core: Core, d: Delivery, now: i64) -> bool:
-    """Tell whether an inflight message must not be retransmitted. Other messages are, even after their deadline."""
+    """Tell whether an inflight message is an expired command, which must not be retransmitted. Other messages are
+    retransmitted even after their deadline.
+    """
     m = d.message
     return m.deadline != 0 and core.limits.command_expiry_ms != 0 and is_command(m.topic) and has_expired(core, d, now)

@@ -29,7 +29,7 @@ def flush_cache(limits: Limits) -> FlushCache | None:
 
 
 def choose(core: Core, c: Channel, s: Session, username: str | None) -> None:
-    """Choose the connection's path, which affects delivery but not storage."""
+    """Choose the connection's outbound path (direct, DEVICE or APPLICATION), which affects delivery but not storage."""
     apply_login(core, s, username)
     if s.backlog is None:
         c.path = DIRECT
@@ -78,7 +78,7 @@ def coalesce(core: Core, c: Channel, d: Delivery, now: i64) -> None:
 
 
 def fills_window(c: Channel, d: Delivery) -> bool:
-    """Tell whether this delivery takes the last slot, so that waiting for more is pointless."""
+    """Tell whether this delivery takes the last inflight slot, so that waiting for more messages is pointless."""
     s = c.session
     if s is None or d.qos == 0:
         return False
@@ -92,7 +92,7 @@ def add_to_batch(core: Core, c: Channel) -> None:
 
 
 def delay_flush(core: Core, c: Channel, now: i64) -> None:
-    """Delay the flush, unless the count is reached or the connection is congested."""
+    """Delay the flush, unless the limit of buffered messages is reached or the connection is congested."""
     flush = core.flush
     assert flush is not None
     armed = flush.run_at
@@ -108,7 +108,7 @@ def delay_flush(core: Core, c: Channel, now: i64) -> None:
 
 
 def beyond_limits(core: Core, b: Backlog, m: Message, now: i64) -> str:
-    """Return the drop reason if a DEVICE's oldest message exceeds the queue limit or its TTL, else ""."""
+    """Return the drop reason if a DEVICE-type client's oldest message exceeds the queue limit or its TTL, else ""."""
     limits = core.limits
     if limits.device_limit and queued(b) > limits.device_limit:
         return QUEUE_FULL
@@ -120,7 +120,9 @@ def beyond_limits(core: Core, b: Backlog, m: Message, now: i64) -> str:
 
 
 def queued(b: Backlog) -> i64:
-    """Count queued messages. A QoS 0 queue counts its whole priority, so that QoS 0 is dropped first."""
+    """Count queued messages. For a QoS 0 queue, add the other messages of the same priority, so that QoS 0 is dropped
+    first.
+    """
     n = b.count - len(b.held)
     s = b.session
     if s is not None and s.ranks is not None:

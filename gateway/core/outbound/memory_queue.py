@@ -75,7 +75,9 @@ def enqueue(core: Core, s: Session, d: Delivery, now: i64) -> None:
 
 
 def oldest(s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery]) -> Fifo[Delivery] | None:
-    """Choose the FIFO to drop from: of the same priority, else the lowest one (the byte limit is shared)."""
+    """Choose the queue to drop from: that of the same priority, else that of the lowest priority (the byte limit is
+    shared).
+    """
     if queue0:
         return queue0
     if queue:

@@ -134,7 +134,7 @@ def finish(core: Core, s: Session, f: RetainedCursor, now: i64) -> bool:
 
 
 def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
-    """Clear a subscription's pending flag once a single batch with all its retained messages is on disk."""
+    """Clear a subscription's pending flag once its retained messages, which fit into one batch, are on disk."""
     if s.sid in core.by_sid and not any(sub.filter == filter and sub.flagged for sub in s.fresh):
         store_row(core, s, filter, pending_flag(s, filter))
         core.commit.schedule(now)
@@ -159,7 +159,9 @@ def granted(core: Core, m: Message, sub: Subscription) -> int:
 
 
 def room(core: Core, s: Session, m: Message, sub: Subscription) -> bool:
-    """Check for room. QoS 0 is sent directly; QoS 1 and 2 leave half of the queue to live messages."""
+    """Tell whether the session can take a retained message now. QoS 0 is sent directly; QoS 1 and 2 leave half of the
+    queue free for live messages.
+    """
     c = s.client
     if c is None or not c.connected or c.closing:
         return False

@@ -56,7 +56,9 @@ def retransmit_overdue(core: Core, c: Channel, s: Session, now: i64) -> None:
 
 
 def expire_awaiting(core: Core, s: Session, now: i64) -> None:
-    """Release the ids whose PUBREL is overdue; restored ids are timed from the first check."""
+    """Release the packet ids whose PUBREL is overdue. For ids restored at start-up, the timeout starts at the first
+    check.
+    """
     limit: i64 = core.limits.await_rel_ms
     for packet_id, number in list(s.awaiting.items()):
         if number > core.log.durable_commit:

@@ -64,7 +64,9 @@ def pump(core: Core, s: Session, now: i64) -> None:
 
 
 def trickle(core: Core, s: Session, c: Channel, now: i64) -> None:
-    """Send one message of any QoS per free slot to a congested connection below its high watermark."""
+    """Send one message of any QoS per free inflight slot to a congested connection, while it is below its high
+    watermark.
+    """
     n: i64 = c.window - s.inflight.used
     high = core.high()
     while n > 0 and not s.inflight.resend and c.unsent + c.out.size <= high and send_next(core, s, c, now):
@@ -138,7 +140,7 @@ def start_head(core: Core, s: Session, c: Channel, queue: Fifo[Delivery], now: i
 
 
 def send_by_priority(core: Core, s: Session, c: Channel, ranks: list[PriorityQueue], now: i64) -> bool:
-    """Send one message of the scheduled priority, QoS 0 first because it needs no slot.
+    """Send one message of the priority that is scheduled next, QoS 0 first because it needs no inflight slot.
 
     Return False if nothing is queued or loaded, or if that priority waits for a slot. QoS 0 messages of a lower
     priority do not overtake it.
@@ -195,7 +197,9 @@ def pump_backlog(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> No
 
 
 def send_head(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> bool:
-    """Send or drop the head of a durable queue; return False if it must wait. QoS 1 never overtakes staged QoS 2."""
+    """Send or drop the first message of a durable queue; return False if it must wait. QoS 1 never overtakes a QoS 2
+    message that awaits its commit.
+    """
     d = b.ram.head()
     if d.packet_id:
         if d.state == SENT and s.inflight.used >= c.window:

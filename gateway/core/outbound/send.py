@@ -97,7 +97,7 @@ def count_sent(core: Core, d: Delivery) -> None:
 def encoded(c: Channel, d: Delivery, dup: bool, now: i64, sending: bool, rest: int = 0) -> bytes:
     """Encode the PUBLISH for this client; a new topic alias is registered only when ``sending``.
 
-    With the payload's length in ``rest``, the caller writes the payload.
+    If ``rest`` gives the payload's length, the caller writes the payload.
     """
     m = d.message
     payload = b"" if rest else m.payload
@@ -194,7 +194,9 @@ def take_id(core: Core, s: Session, now: i64) -> i64:
 
 
 def start(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> bool:
-    """Put a delivery inflight; False = no packet id yet. Durable QoS 2 waits for the commit of its id."""
+    """Make a delivery inflight; return False if no packet id is available yet. Durable QoS 2 waits for the commit of
+    its packet id.
+    """
     if not c.simple and not fits(c, d, now):
         drop(core, s, d, TOO_LARGE, now)
         return True

@@ -32,7 +32,7 @@ def has_room(s: Session) -> bool:
 
 
 def pick(core: Core, g: Group, m: Message, room: bool) -> Session | None:
-    """Pick a connected member, or None; with ``room``, only one that has a free slot.
+    """Pick a connected member of the shared group, or None; with ``room``, only a member with a free inflight slot.
 
     With hash_topic and sticky, messages wait for a busy member instead of going to another.
     """

@@ -143,7 +143,7 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
 
 
 def pump_owner(core: Core, b: Backlog, now: i64) -> None:
-    """Send this queue's pending messages to its session or shared group."""
+    """Send this queue's pending messages to the session or shared group that owns the queue."""
     if b.session is not None:
         pump(core, b.session, now)
     elif b.group is not None:

@@ -165,8 +165,8 @@ def on_pubcomp(core: Core, s: Session, p: Ack, now: i64) -> None:
 
 
 def on_uplink_pubcomp(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
-    """Complete an uplink's QoS 2 delivery. The message is kept until PUBCOMP, since a remote may forward it only at
-    PUBREL.
+    """Complete an uplink's QoS 2 delivery. The message is kept until PUBCOMP, since the remote broker might forward it
+    only at PUBREL.
     """
     b = d.backlog
     if b is not None and d.held and not (reason >= 0x80 and d.counted):

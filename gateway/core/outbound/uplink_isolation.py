@@ -1,8 +1,9 @@
-"""Poison-message isolation on an uplink.
+"""Isolate poison messages on an uplink.
 
-A message that fails becomes a suspect and is set aside, while the others go on. Once another is accepted, it is retried
-and judged (uplink_verdict.py). Messages are sent one at a time only while a failure cannot be tied to a message, or
-nothing is accepted. Then the uplink pauses and drops nothing, and the oldest suspect goes first to keep the order.
+A message that fails becomes a suspect and is set aside, while the others are sent. Once another message is accepted,
+the suspect is retried and classified (uplink_verdict.py). Messages are sent one at a time only while a failure cannot
+be attributed to a message, or no message is accepted. The uplink then pauses and drops nothing, and the oldest suspect
+is sent first to keep the order.
 """
 
 from typing import Final
@@ -100,7 +101,9 @@ def is_full(p: Progress) -> bool:
 
 
 def has_probe(s: Session, p: Progress) -> bool:
-    """Tell whether the queue has a message that was not tried yet, and there is room for another suspect."""
+    """Tell whether the queue has an untried message, and the limit on suspects (possible poison messages) is not
+    reached.
+    """
     if is_full(p):
         return False
     if any(b.count > len(b.held) for b in s.backlogs()):
@@ -184,7 +187,7 @@ def send_number(s: Session, d: Delivery) -> i64:
 
 
 def is_overtaken(s: Session, remote: Remote, d: Delivery) -> bool:
-    """Tell whether the remote accepted a message sent after this one on this connection."""
+    """Tell whether the remote broker accepted a message that was sent after this one on this connection."""
     offset: int = d.message.seq
     x = remote.progress.rejoined.get(offset) or remote.progress.suspects.get(offset)
     return remote.accepted_last > max(send_number(s, d), x.resent_after if x is not None else 0)
@@ -234,7 +237,9 @@ def accepted(core: Core, s: Session, c: Channel, remote: Remote, d: Delivery) ->
 
 
 def rejoin(core: Core, s: Session, p: Progress, temporary: bool) -> None:
-    """Requeue the suspects that cannot end the connection with the other messages, if a message was accepted since."""
+    """Return suspects to the normal queue if they cannot cause a disconnect and another message was accepted after they
+    failed.
+    """
     prune(p)
     if temporary:
         p.retry_at = 0
@@ -266,7 +271,7 @@ def attached(s: Session, p: Progress) -> None:
 
 
 def tick(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
-    """End an expired pause, and retry suspects that no other message has followed."""
+    """End an expired pause, and retry the suspects after which no other message was sent."""
     p = remote.progress
     prune(p)
     if p.until and (now >= p.until or (p.starved and has_probe(s, p))):
@@ -284,7 +289,7 @@ def tick(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
 
 
 def advance(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
-    """Send the next message of an isolation, or end it."""
+    """Send the next message during poison-message isolation, or end the isolation."""
     p = remote.progress
     if not p.isolating or c.closing or not remote.window:
         return
@@ -314,7 +319,9 @@ def advance(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> Non
 
 
 def next_suspect(p: Progress, more: bool) -> Suspect | None:
-    """Pick a suspect that is due for a retry. Without untried messages, each round probes with one suspect in turn."""
+    """Pick a suspect that is due for a retry. If there are no untried messages, each round retries one suspect, in
+    rotation.
+    """
     for x in p.suspects.values():
         if x.due:
             return x
@@ -332,7 +339,7 @@ def next_suspect(p: Progress, more: bool) -> Suspect | None:
 
 
 def retry(core: Core, s: Session, c: Channel, p: Progress, x: Suspect, now: i64) -> None:
-    """Send a suspect alone. It keeps its packet id if the remote may know it."""
+    """Resend a suspect as the only inflight message. It keeps its packet id if the remote broker might know that id."""
     d = x.delivery
     b = d.backlog
     assert b is not None

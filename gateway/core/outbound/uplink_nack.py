@@ -1,4 +1,4 @@
-"""The failures of an uplink: error codes, lost connections, and oversized messages from the remote."""
+"""Handle an uplink's failures: error codes, lost connections, and oversized messages from the remote broker."""
 
 from mypy_extensions import i64
 
@@ -42,14 +42,16 @@ def refused(core: Core, s: Session, c: Channel, remote: Remote, d: Delivery, rea
 
 
 def count_refusal(core: Core, s: Session, p: Progress, d: Delivery, kind: int, code: int) -> None:
-    """Count a permanent refusal once per message, however often the isolation repeats it."""
+    """Count a permanent refusal once per message, however often poison-message isolation retries the message."""
     offset: int = d.message.seq
     if kind != PERMANENT or (offset not in p.suspects and offset not in p.rejoined):
         core.uplinks.count(s, code)
 
 
 def connection_ended(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> None:
-    """Assess the inflight messages as causes of the disconnect; call before the window is cleared."""
+    """Check whether the inflight messages could have caused the disconnect; call before the inflight
+    window is cleared.
+    """
     p = remote.progress
     kind = remote.failure or (CLOSED if c.closed else 0)
     if remote.login.uplink in core.uplinks.standby:  # the broker ends it for its replacement
@@ -92,7 +94,9 @@ def connection_ended(core: Core, s: Session, c: Channel, remote: Remote, now: i6
 
 
 def too_large(core: Core, remote: Remote, p: Publish) -> None:
-    """Drop an oversized message from a 3.1.1 remote, which would retransmit it forever if it were refused."""
+    """Drop an oversized message from a remote MQTT 3.1.1 broker, which would retransmit it forever if it
+    were refused.
+    """
     core.ledger.drop(0, TOO_LARGE, 1)
     name = remote.login.uplink
     count = core.uplinks.too_large.get(name, 0) + 1

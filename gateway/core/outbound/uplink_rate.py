@@ -1,4 +1,4 @@
-"""Adapt an uplink's send rate to a remote that throttles."""
+"""Adapt an uplink's send rate to a remote broker that throttles it."""
 
 from typing import Final
 

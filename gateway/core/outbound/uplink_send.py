@@ -1,4 +1,4 @@
-"""Uplink-specific sending: remote topic, loop prevention, the remote's limits and dead letters."""
+"""Uplink-specific sending: topic mapping, loop prevention, the remote broker's limits and dead letters."""
 
 from mypy_extensions import i64
 
@@ -23,9 +23,10 @@ def accepts(c: Channel, remote: Remote, d: Delivery, now: i64) -> bool:
 
 
 def stays_qos2(remote: Remote | None, d: Delivery) -> bool:
-    """Downgrade to the remote's Maximum QoS; return True if the delivery stays QoS 2.
+    """Downgrade to the remote broker's Maximum QoS; return True if the delivery stays QoS 2.
 
-    A command is downgraded too: the remote would hold it until the PUBREL, which may come after its expiry.
+    A command is downgraded too: the remote broker would hold it until the PUBREL, which might arrive after the command
+    has expired.
     """
     if remote is not None and (remote.qos_max < 2 or (d.message.deadline != 0 and is_command(d.message.topic))):
         d.qos = 1
@@ -65,7 +66,9 @@ def reject(core: Core, s: Session, d: Delivery, now: i64) -> str:
 
 
 def dead_letter(core: Core, s: Session, d: Delivery, reason: str, why: str) -> None:
-    """Schedule a delivery that is not inflight for its session's dead-letter queue; ``reason`` counts the drop."""
+    """Schedule a delivery that is not inflight for its session's dead-letter queue; the drop is counted under
+    ``reason``.
+    """
     b = d.backlog
     assert b is not None
     if not d.held:

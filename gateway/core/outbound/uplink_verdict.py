@@ -1,6 +1,7 @@
-"""Classify an uplink's failed deliveries, and decide when a message is to blame for them.
+"""Classify an uplink's failed deliveries, and decide whether the message itself causes the failure.
 
-It is to blame if it keeps failing while others are accepted. Without other messages, only a reason code can blame it.
+A message is the cause if it keeps failing while others are accepted. Without other messages, only a reason code can
+show that.
 """
 
 from typing import Final
@@ -70,8 +71,8 @@ def describe(why: str) -> str:
 
 
 def is_backpressure(remote: Remote, x: Suspect) -> bool:
-    """Tell whether a refusal is backpressure: another Forebay sends 0x97 while its store, or its retained quota, cannot
-    take messages.
+    """Tell whether a refusal is backpressure: a remote Forebay sends 0x97 while its store or its retained-message quota
+    cannot take messages.
     """
     return remote.is_gateway and x.kind == THROTTLED and not x.delivery.retain
 
@@ -96,8 +97,8 @@ def is_poison(p: Progress, x: Suspect, more: bool, to_topic: bool) -> bool:
 def is_poison_tail(p: Progress, x: Suspect) -> bool:
     """Tell whether a refused message at the end of the queue is a poison message.
 
-    The permission for all topics may have been revoked. So it must be the only one, or every suspect must differ from
-    all accepted messages.
+    The permission for all topics might have been revoked. So the message must be the only suspect, or every suspect
+    must differ from all accepted messages.
     """
     if x.kind != PERMANENT:
         return False
@@ -111,7 +112,7 @@ def is_poison_tail(p: Progress, x: Suspect) -> bool:
 
 
 def is_unusual(p: Progress, m: Message) -> bool:
-    """Tell whether a message is far larger than any accepted one, or has a new topic where topics repeat."""
+    """Tell whether a message is far larger than any accepted one, or has a new topic although topics usually repeat."""
     if m.size > 2 * p.largest + SIZE_MARGIN:
         return True
     return len(p.topics) < min(TOPICS_MAX, p.accepted // 2) and hash(m.topic) not in p.topics

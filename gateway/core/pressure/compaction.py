@@ -124,7 +124,7 @@ def _size(entries: list[Entry]) -> i64:
 
 
 def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], needed: list[Entry]) -> i64:
-    """Return the estimated size of what remains."""
+    """Compact one row and return the estimated size of its remaining messages."""
     before = _size(entries)
     freed = before - _size(needed)
     if freed * WASTE < before:

@@ -1,7 +1,8 @@
 """Choose the sessions whose messages are evicted when the store is full.
 
-Only sessions and groups above a fair share lose any: the log's room, divided by the number that have a queue.
-Undeclared ones go before declared collectors, uplinks and engines, and within each class the largest goes first.
+Only sessions and groups above a fair share lose messages. The fair share is the log's space divided by the number of
+sessions and groups with a queue. Undeclared sessions lose messages before declared collectors, uplinks and external log
+engines; within each class, the largest loses first.
 """
 
 from itertools import islice
@@ -38,7 +39,9 @@ ACK_MS: Final = 1000  # for so long an inflight message is left to be acknowledg
 
 @final
 class Holder:
-    """A session or shared group with messages in the log. There may be thousands, so it keeps no lists."""
+    """A session or shared group with messages in the log. There can be thousands of these objects, so they contain no
+    lists.
+    """
 
     def __init__(self, core: Core, name: str, backlog: Backlog, s: Session | None, g: Group | None) -> None:
         self.name = name
@@ -69,7 +72,9 @@ def _bytes(core: Core, b: Backlog, sample: i64) -> int:
 
 
 def _queue_bytes(core: Core, b: Backlog, sample: i64) -> int:
-    """Estimate the disk space of a queue's messages from ``sample`` segments at each end; 0 = recent commits."""
+    """Estimate the disk space of a queue's messages from ``sample`` segments at each end; with 0, from
+    recent commits.
+    """
     size: int = b.bytes + b.count * MESSAGE_BYTES
     plain = 0
     stored = 0
@@ -86,7 +91,7 @@ def _queue_bytes(core: Core, b: Backlog, sample: i64) -> int:
 
 
 def uncompressed(core: Core, h: Holder, stored: int) -> int:
-    """Estimate how many bytes of the holder's oldest messages take ``stored`` bytes on disk."""
+    """Estimate the uncompressed size of the holder's oldest messages that take ``stored`` bytes on disk."""
     ids = [next(iter(b.owed)) for b in h.queues if b.owed]
     segment = core.log.segments.get(min(ids)) if ids else None
     if segment is None or not segment.stored:
@@ -95,7 +100,7 @@ def uncompressed(core: Core, h: Holder, stored: int) -> int:
 
 
 def _gap_bytes(gap: Gap) -> int:
-    """Estimate a gap's part of its segments, which may mostly hold other queues' messages."""
+    """Estimate the disk space of a gap (unreadable messages). Its segments might mostly hold other queues' messages."""
     segments = set(gap.rows.values())
     count = max(gap.count, 1)  # an unknown count still pins its segments
     return sum([one.stored for one in segments]) * count // max(sum([one.messages for one in segments]), count)

@@ -100,7 +100,9 @@ def _outlook(core: Core) -> str:
 
 
 def _at_risk(core: Core) -> list[str]:
-    """Name the sessions above their fair share: the first to lose messages, and the declared ones that would follow."""
+    """Name the sessions above their fair share of the store: the first to lose messages, and the declared ones that
+    would follow.
+    """
     victims = eviction.victims(core)
     return [h.name for h in victims if h is victims[0] or h.declared][: reclaim.NAMES_MAX]
 
@@ -111,8 +113,8 @@ def _evicts(core: Core) -> bool:
 
 
 def _full_in_s(core: Core) -> int | None:
-    """Estimate the seconds until the store is full from the last minute, or the last seconds if that is sooner; None
-    without growth.
+    """Estimate the seconds until the store is full; None if it is not growing. Uses the growth of the last minute or of
+    the last seconds, whichever gives the shorter time.
     """
     q = core.quota
     if q.full or _evicts(core):
@@ -127,7 +129,9 @@ def _full_in_s(core: Core) -> int | None:
 
 
 def _lasts_s(core: Core) -> int | None:
-    """Estimate how long the rest of the quota lasts if nobody collects; None without traffic for a persistent queue."""
+    """Estimate how long the remaining disk quota lasts if no queue is drained; None if no persistent queue gets
+    traffic.
+    """
     q = core.quota
     if len(q.entered) < 2 or q.entered[-1][1] == q.entered[0][1]:
         return None

@@ -1,8 +1,8 @@
 """The broker-wide limit on RAM for slow clients (``mqtt.max_waiting_bytes``).
 
-Messages are shared between clients, so no running sum can tell what is really held. An audit counts it: once a
-second, and sooner under heavy traffic. Above half of the limit, buffers and windows shrink, and what can be read
-from the log again is released. Above the limit, the clients that have stalled longest are disconnected.
+Messages are shared between clients, so a running sum cannot give the real memory use. An audit measures it once a
+second, and sooner under heavy traffic. Above half of the limit, buffers and inflight windows shrink, and messages that
+can be reread from the log are released. Above the limit, the clients that have stalled longest are disconnected.
 """
 
 from typing import Final, final

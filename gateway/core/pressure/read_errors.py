@@ -1,8 +1,8 @@
-"""Retries of log reads that failed with an I/O error. Such an error never deletes a message.
+"""Retry log reads that failed with an I/O error. Such an error never deletes a message.
 
-A queue waits at an unreadable row, with backoff, so a passing error does not even change the order. When the error
-lasts while the disk can read its newest row, the fault is local (a bad sector). The queue then passes over the row,
-which leaves a gap (gaps.py). Gaps are retried for as long as the queue exists, and what they yield joins its end.
+A queue waits at an unreadable row, with backoff, so a temporary error does not even change the order. If the error
+persists while the newest row is readable, the fault is local (a bad sector). The queue then skips the row, which leaves
+a gap (gaps.py). Gaps are retried for as long as the queue exists, and recovered messages are appended to the queue.
 """
 
 from typing import Final
@@ -65,7 +65,9 @@ def probed(core: Core, b: Backlog, rows: list[ReadRow]) -> None:
 
 
 def close_recovered(core: Core, now: i64) -> None:
-    """Close the gaps whose copies are on disk, with the next commit: until then a restart would copy them again."""
+    """Close, with the next commit, the gaps whose recovered messages are on disk. Until then a restart would recover
+    them again.
+    """
     core.read_errors.closing = False
     for b in list(core.read_errors.gapped):
         for gap in gaps.of(b):
@@ -88,7 +90,7 @@ def check(core: Core, now: i64) -> None:
 
 
 def _retry_gap(core: Core) -> None:
-    """Read the next gap, in turn over queues and their gaps."""
+    """Retry reading the next gap, round-robin over the queues and their gaps."""
     errors = core.read_errors
     if errors.recovering or not errors.gapped:
         return

@@ -1,4 +1,4 @@
-"""Making room in the store: compaction first, then eviction.
+"""Free space in the store: compaction first, then eviction.
 
 The work goes in small rounds, so that the event loop stays responsive. A round reads some segments, drops and
 rewrites, and waits for the commit that frees the space before the next one looks at the store's size.

@@ -43,7 +43,9 @@ def check_disk(core: Core, now: i64) -> None:
 
 
 def check_hang(core: Core, now: i64) -> None:
-    """Detect a commit that never returns, as on a removed card. Acknowledgements keep waiting; pings do not."""
+    """Detect a commit that never returns, as on a removed SD card. Acknowledgements keep waiting; pings are still
+    answered.
+    """
     committing = core.committing
     if committing is not None and committing.submitted and not committing.hangs and now - committing.since >= HANG_MS:
         committing.note_hang()
@@ -53,7 +55,7 @@ def check_hang(core: Core, now: i64) -> None:
 
 
 def failed(core: Core, text: str, now: i64) -> None:
-    """Schedule the retry of a failed commit; its publishers keep waiting."""
+    """Schedule the retry of a failed commit; the publishers of its messages keep waiting for their acknowledgements."""
     committing = core.committing
     assert committing is not None
     if not core.health.error_since:

@@ -41,8 +41,8 @@ def connect_refusal(core: Core, p: Connect, proof: int, realm: int = DEFAULT_REA
 
 
 def may_change_realm(core: Core, s: Session, proof: int, realm: int, rights: Rights | None) -> bool:
-    """Tell whether a session may move to another realm: not to a same-named user of another password file, nor with its
-    queue to a narrower ACL.
+    """Tell whether a session is allowed to move to another authentication realm. It must not go to a same-named user of
+    another password file, nor take its queue to a narrower ACL.
     """
     same_users = users_of(core.limits, s.realm) is users_of(core.limits, realm)
     if has_owner(core, s) and not same_users and not (proof == CERTIFICATE and s.proof == CERTIFICATE):
@@ -67,7 +67,7 @@ def may_use(core: Core, s: Session, user: str, proof: int, rights: Rights | None
 
 
 def has_owner(core: Core, s: Session) -> bool:
-    """Tell whether the session's user name was verified, or may have been."""
+    """Tell whether the session's user name was verified, or might have been."""
     if not s.user or s.proof == UNVERIFIED:
         return False
     users = core.limits.users
@@ -77,7 +77,7 @@ def has_owner(core: Core, s: Session) -> bool:
 def needs_proof(core: Core, s: Session) -> bool:
     """Tell whether a client must authenticate as the session's user, rather than only state the user name.
 
-    If no authentication is recorded, the rightful client may never have had credentials, unless the operator knows that
+    If no authentication is recorded, the legitimate client might have no credentials, unless the operator knows that
     user.
     """
     if not has_owner(core, s):
@@ -87,7 +87,7 @@ def needs_proof(core: Core, s: Session) -> bool:
 
 
 def may_read_queue(core: Core, s: Session, rights: Rights) -> bool:
-    """Tell whether these permissions cover the session's subscriptions and the messages that they queued."""
+    """Tell whether these permissions cover the session's subscriptions and its queued messages."""
     filters = plain_filters(core, s)
     denials: list[str] = []
     if s.owed():
@@ -98,7 +98,7 @@ def may_read_queue(core: Core, s: Session, rights: Rights) -> bool:
 
 
 def is_private(core: Core, client_id: str) -> bool:
-    """Tell whether no client may use this dead-letter queue, because no topic was configured for it."""
+    """Tell whether this dead-letter queue is closed to all clients because no topic was configured for it."""
     s = core.sessions.get(client_id)
     source = core.sessions.get(source_of(client_id))
     if source is not None and source.uplink is not None and source.uplink.dead_topic:
@@ -107,7 +107,9 @@ def is_private(core: Core, client_id: str) -> bool:
 
 
 def may_read_dead_letters(core: Core, client_id: str, rights: Rights | None) -> bool:
-    """Require the right to read all of a dead-letter queue, because it is filled regardless of the ACL."""
+    """Tell whether a client has permission to read all of a dead-letter queue, which is filled
+    regardless of the ACL.
+    """
     if rights is None:
         return True
     s = core.sessions.get(client_id)

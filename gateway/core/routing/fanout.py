@@ -45,7 +45,9 @@ def deliver_all(core: Core, route: Route, m: Message, s: Session | None, defer: 
 
 
 def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: bool, now: i64) -> None:
-    """Append to the log. This precedes delivery, because a queue that refills must find the message."""
+    """Append the message to the log. This precedes delivery, because a queue that refills from the log must find the
+    message.
+    """
     if route.no_local and s is not None:
         own = [t for t in route.durable if not (t.no_local and t.owner is s)]
         if not own:
@@ -129,7 +131,9 @@ def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i6
 
 
 def publish_retained(core: Core, route: Route, payload: bytes, now: i64) -> None:
-    """Retain and deliver a QoS 1 message of the gateway itself. There are few, so no share of the quota limits them."""
+    """Retain and deliver a QoS 1 message of the gateway itself. Such messages are few, so no share of the disk quota
+    limits them.
+    """
     m = Message(route.topic, payload, 1, True)
     keep_retained(core, route, m)
     deliver_own(core, route, m, None, now)
@@ -170,8 +174,8 @@ def qos0_blocked(s: Session) -> bool:
 
 
 def retain(core: Core, route: Route, m: Message) -> None:
-    """Retain a published message. The primary host's STATE is recorded, but not retained while the gateway acts for
-    that host.
+    """Retain a published message. The Sparkplug primary host's STATE is recorded, but not retained while the gateway
+    acts on behalf of that host.
     """
     if not (note_state(core, route, m) and core.limits.stands_in):
         store_retained(core, route, m)
@@ -192,7 +196,9 @@ def note_state(core: Core, route: Route, m: Message) -> bool:
 
 
 def retain_at_interval(core: Core, route: Route, m: Message, now: i64) -> bool:
-    """Retain a value without a commit if ``store.retained_interval`` is set. False: it needs ``retain``."""
+    """Retain a value without a commit if ``store.retained_interval`` is set. Return False if the caller must use
+    ``retain`` instead.
+    """
     limits = core.limits
     if not limits.retained_interval_ms or not m.payload or route.source is not None or route.name in limits.host_topics:
         return False

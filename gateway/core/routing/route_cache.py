@@ -47,7 +47,9 @@ def resolve(core: Core, c: Channel, topic: bytes) -> Route:
 
 
 def charge(core: Core, size: int) -> None:
-    """Make room in the caches. They are emptied together, since any of them keeps a route alive."""
+    """Account for a new route, and empty the caches if they are full. All are emptied together, since any of them keeps
+    a route in memory.
+    """
     cache = core.routes
     limit = core.limits.waiting_bytes_max
     most = min(max(limit // 4 if limit else CACHE_BYTES_MAX, CACHE_BYTES_MIN), CACHE_BYTES_MAX)
@@ -72,7 +74,7 @@ def local_route(core: Core, topic: bytes) -> Route:
 
 
 def remote_route(core: Core, remote: Remote, topic: bytes) -> Route:
-    """Resolve a topic from an uplink's remote; the route rejects messages if no rule covers it.
+    """Resolve a topic received from an uplink's remote broker; the route rejects messages if no rule covers the topic.
 
     A topic with too many levels is rejected the same way, since disconnecting would only cause a retransmission.
     """
@@ -154,7 +156,7 @@ def parse_delayed(route: Route, limits: Limits) -> None:
 
 
 def add_targets(core: Core, route: Route, host: bool, others: bool) -> None:
-    """Add the subscribers: the primary host, the ``others``, or both."""
+    """Add the subscribers to a route: the Sparkplug primary host, the ``others``, or both."""
     topic = route.topic
     name = route.name
     merged: dict[int, list[Subscription]] = {}
@@ -227,7 +229,9 @@ def intern_targets(core: Core, route: Route) -> None:
 
 
 def is_closed(limits: Limits, name: str) -> bool:
-    """Tell whether a topic is closed to direct publishing: $delayed, $SYS, certificates and the gateway's own."""
+    """Tell whether clients are barred from publishing directly on a topic: $delayed, $SYS, Sparkplug certificates and
+    the gateway's own topics.
+    """
     if name.startswith(DELAYED) or (limits.decoded_prefix and name.startswith(limits.decoded_prefix + "/")):
         return True
     ours = name.startswith("$SYS/") and not name.startswith("$SYS/broker/connection/")  # bridge status

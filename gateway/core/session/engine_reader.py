@@ -1,5 +1,5 @@
-"""APPLICATION sessions that read from an external log engine: queue its messages in memory and report each one
-acknowledged or dropped.
+"""APPLICATION-type sessions that read from an external log engine: queue the engine's messages in memory and report
+each one as acknowledged or dropped.
 
 Pending messages are discarded on disconnect, since the engine still has them.
 """
@@ -31,7 +31,9 @@ def filters_of(core: Core, s: Session) -> list[str]:
 
 
 def update_source(core: Core, s: Session) -> None:
-    """Attach the session to the engine if there is one and it is an APPLICATION; otherwise detach it."""
+    """Attach an APPLICATION-type session to the external log engine, if one is configured; otherwise detach the
+    session.
+    """
     wanted = core.engine.on and s.uplink is None and of_session(core, s) is not None
     if wanted == (s.external is not None):
         return
@@ -45,7 +47,7 @@ def update_source(core: Core, s: Session) -> None:
 
 
 def announce(core: Core, s: Session) -> None:
-    """Announce an offline session at start-up."""
+    """Announce an offline session and its filters to the external log engine at start-up."""
     if s.incomplete and s.client_id in core.limits.collectors and ("*" in s.client_id or "?" in s.client_id):
         return  # it queues locally until a client gives it its id
     update_source(core, s)

@@ -1,4 +1,4 @@
-"""Internal sessions, which the broker creates for uplinks, dead letters and the engine."""
+"""Internal sessions, which the broker creates for uplinks, dead letters and the external log engine."""
 
 from mypy_extensions import i64
 

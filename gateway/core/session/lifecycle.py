@@ -108,7 +108,7 @@ def client_id_refusal(core: Core, p: Connect) -> str:
 
 
 def keep_alive_refusal(core: Core, p: Connect) -> str:
-    """Check for too long a keep alive, which a server cannot lower before 5.0. mosquitto refuses it with
+    """Check whether the keep alive is too long, since a server cannot lower it before MQTT 5. mosquitto refuses it with
     the same code.
     """
     most = core.limits.max_keep_alive_s
@@ -118,7 +118,7 @@ def keep_alive_refusal(core: Core, p: Connect) -> str:
 
 
 def server_keep_alive(core: Core, p: Connect) -> int:
-    """Return the keep alive that replaces a 5.0 client's own, in seconds; 0 = none does."""
+    """Return the Server Keep Alive for an MQTT 5 client, in seconds; 0 = the client's own value applies."""
     forced = core.limits.server_keep_alive_s
     most = core.limits.max_keep_alive_s
     if p.version != V5:
@@ -250,7 +250,9 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
 
 
 def claim(core: Core, c: Channel, client_id: str, user: str) -> Session | None:
-    """Rename the session that waits under a declared collector's id pattern, if this client is that collector."""
+    """If this client is a declared collector, give it the session that is stored under the collector's client id
+    pattern.
+    """
     for collector in core.limits.declared:
         if collector.user == user and matches(client_id, collector.client_id):
             s = core.sessions.get(collector.client_id)

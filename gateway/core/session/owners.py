@@ -16,7 +16,7 @@ from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION, NOT_AUTHORIZED
 
 
 def disconnect_unauthorized(core: Core, now: i64) -> None:
-    """Close the connections that new users or rules no longer admit."""
+    """Close the connections that are no longer authorized after a change of users or rules."""
     core.trie.generation += 1  # their wills must not take routes of the old rules
     for s in list(core.by_sid.values()):
         c = s.client
@@ -30,7 +30,7 @@ def disconnect_unauthorized(core: Core, now: i64) -> None:
 
 
 def reassign(core: Core, client_id: str, user: str, now: i64) -> str:
-    """Give a session and its queue to ``user`` ("" = to nobody). Return why that is impossible, "" when done."""
+    """Give a session and its queue to ``user`` ("" = no owner). Return the reason if that is impossible, else ""."""
     s = core.sessions.get(client_id)
     if s is None:
         return f"no session of {client_id}"

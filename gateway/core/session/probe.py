@@ -46,7 +46,7 @@ def closed(c: Channel, now: int) -> None:
 
 
 def refused(core: Core, p: Connect, now: int) -> bool:
-    """Tell whether a probe wants this CONNECT closed without a CONNACK."""
+    """Tell whether a probe requires this connection to be closed without a CONNACK."""
     for w in core.watches:
         if w.refuse and w.fits(p.client_id, p):
             w.note(REFUSED, now)

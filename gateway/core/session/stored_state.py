@@ -35,7 +35,7 @@ def connecting(core: Core, s: Session, version: int) -> None:
 
 
 def connected(core: Core, s: Session, now: i64) -> None:
-    """Clear the damage mark once the CONNACK with Session Present 0 is sent."""
+    """Clear the session's "damaged" flag once the CONNACK with Session Present 0 is sent."""
     if s.incomplete:
         s.incomplete = False
         core.commit.put_counter(s.sid, DAMAGE_COUNTER, 0)
@@ -94,7 +94,9 @@ def restore_inflight(core: Core, entry: str) -> None:
 
 
 def drop_orphans(core: Core, now: i64) -> None:
-    """Count the queues whose session row is lost. Their placeholder sessions have expiry 0 and end right after."""
+    """Drop and count the messages of queues whose session row is lost. Their placeholder sessions have expiry 0 and end
+    right afterwards.
+    """
     for s in core.by_sid.values():
         if s.incomplete and s.expiry_s == 0 and s.client_id.startswith(ORPHAN_PREFIX):
             count = sum([end(core, b, DAMAGED, now) for b in s.backlogs()])

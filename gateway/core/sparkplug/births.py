@@ -34,7 +34,8 @@ def row_key(source: Source, birth: Birth) -> str:
 
 
 def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -> None:
-    """Store the current birth and retain its certificate. ``id`` is its ingest id, or the next one if unqueued.
+    """Store the current birth and retain its certificate. ``id`` is its ingest id, or the next ingest id if the birth
+    is not queued.
 
     [tck-id-conformance-mqtt-aware-store, tck-id-conformance-mqtt-aware-nbirth-mqtt-retain]
     """
@@ -63,8 +64,8 @@ def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -
 
 
 def store_backlog(core: Core, node: Node, now: i64) -> None:
-    """Store since when a node's backlog may be unfinished, so that a restart does not resolve its aliases by the last
-    birth.
+    """Store the log offset from which a node's backlog might be unfinished, so that a restart does not resolve the
+    backlog's aliases with the last birth.
     """
     backlog = node.backlog
     since: i64 = -1
@@ -161,7 +162,9 @@ def in_force(since: int, until: int, heads: set[tuple[int, int]]) -> bool:
 
 
 def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None:
-    """Restore births, certificates and node state. With the bridge off, delete them, since they would go stale."""
+    """Restore births, certificates and node state. If the Sparkplug bridge is off, delete them, since they would go
+    stale.
+    """
     backlogs: dict[str, bytes] = {}
     for key, data in rows:
         if key.startswith(BACKLOG_KEY):
@@ -225,7 +228,7 @@ def load_backlogs(core: Core, rows: dict[str, bytes], now: i64) -> None:
 
 
 def forget_births(core: Core, now: i64) -> None:
-    """Delete all births when the bridge is switched off."""
+    """Delete all births when the Sparkplug bridge is switched off."""
     for source in core.nodes.sources.values():
         forget_source(core, source, now)
     for node in core.nodes.by_key.values():

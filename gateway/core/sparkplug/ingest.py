@@ -135,9 +135,9 @@ def reset_duplicates(core: Core) -> None:
 
 
 def admits_command(core: Core, source: Source, payload: bytes) -> bool:
-    """Pass a command of the primary host, which may be a rebirth request, to the Sparkplug replay.
+    """Pass a command of the primary host, such as a rebirth request, to the Sparkplug replay.
 
-    Return False, and count it as expired, if its aliases may not be those of the node's current births.
+    Return False, and count the command as expired, if its aliases might differ from those of the node's current births.
     """
     requests = core.nodes.host_requests
     if source.kind == NCMD and len(payload) <= REQUEST_BYTES_MAX and len(requests) < REQUESTS_MAX:

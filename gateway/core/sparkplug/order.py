@@ -1,9 +1,9 @@
-"""Decide whether a node's message belongs to its current birth or to a backlog that was made before it.
+"""Decide whether a node's message belongs to its current birth or to a backlog from before that birth.
 
-After a birth, two sequences may arrive on one connection: that of the birth, and the rest of the earlier one, which an
-MQTT client retransmits. Both are followed. The connection, bdSeq and the DUP flag come first as evidence, then the two
+After a birth, two sequences can arrive on one connection: the birth's own, and the rest of the earlier one, which an
+MQTT client retransmits. Both are tracked. The connection, bdSeq and the DUP flag come first as evidence, then the two
 sequences, and the node's clock only breaks ties. A late message gets an origin, which tells the readers of the stored
-stream which births may name it.
+stream which births could define its metrics.
 """
 
 from typing import Final
@@ -54,7 +54,7 @@ def late(core: Core, node: Node, origin: i64, since: i64) -> i64:
 
 
 def is_resuming(node: Node, now: i64) -> bool:
-    """Tell whether a backlog is arriving, or may begin because no data has followed the birth yet."""
+    """Tell whether a backlog is arriving, or could still begin because no data has followed the birth yet."""
     return not node.in_sequence and (node.backlog.running or now - node.born_at < RESUME_MS)
 
 
@@ -64,7 +64,7 @@ def was_away(node: Node, time: i64) -> bool:
 
 
 def end_sequence(core: Core, node: Node, now: i64) -> None:
-    """Make the birth's sequence the one that a backlog would continue, unless an older backlog is unfinished."""
+    """End the current birth's sequence, and expect a backlog to continue it, unless an older backlog is unfinished."""
     backlog = node.backlog
     if node.expected >= 0 and not is_resuming(node, now):
         backlog.seq = node.expected
@@ -173,7 +173,7 @@ def old_birth(core: Core, source: Source, seq: i64, time: i64, contested: bool, 
 
 
 def doubt(core: Core, source: Source, now: i64) -> None:
-    """Report, once, that only a new birth can determine which messages are live."""
+    """Report, once, that live and late messages cannot be told apart until the next birth."""
     if not source.node.in_doubt:
         source.node.in_doubt = True
         emit(core, DOUBT, source.node, source, now, 0, 0)
@@ -211,7 +211,9 @@ def on_data(core: Core, c: Channel | None, source: Source, qos: i64, dup: bool, 
 
 
 def follows_stored_birth(core: Core, node: Node, seq: i64, time: i64) -> bool:
-    """Tell whether a birth from before a restart lies between the backlog's last message and this one."""
+    """Tell whether a birth stored before a restart was published between the backlog's last message and
+    this message.
+    """
     scan = core.nodes.will_scan
     if node.backlog.next_seq >= 0 or node.backlog.origin == UNSEEN:
         return False
@@ -266,7 +268,7 @@ def continues_backlog(core: Core, c: Channel | None, source: Source, qos: i64, n
 
 
 def on_expected(core: Core, source: Source, qos: i64, now: i64) -> i64:
-    """Handle the birth's next seq. Every 256th message of a backlog has it too."""
+    """Handle a message with the next seq of the current birth. Every 256th message of a backlog has that seq too."""
     node = source.node
     backlog = node.backlog
     scan = core.nodes.scan

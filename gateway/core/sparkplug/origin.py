@@ -1,7 +1,8 @@
-"""Store a late message's origin (which births may apply to it) for the replay streams, without changing the message
-that collectors share with them.
+"""Store a late message's origin (which births could apply to it) for the replay streams, without changing the message,
+which collectors also receive.
 
-The origin replaces the streams' subscription identifiers in the log. A stream never connects, so no version sends it.
+The origin replaces the streams' subscription identifiers in the log. A stream never connects, so no Forebay version
+sends the origin to a client.
 """
 
 from typing import Final

@@ -18,7 +18,9 @@ class BridgePort:
         self._core = core
 
     def begin_era(self, meta: Mapping[str, int | str], era: str, now: int) -> None:
-        """Expire the stored commands, unless the last start had the same ``era``: this boot and database file."""
+        """Expire the stored commands if ``era``, which identifies the system boot and the database file, has changed
+        since the last start.
+        """
         stored_commands.begin_era(self._core, meta, era, now)
 
     def take_events(self) -> list[Event]:
@@ -57,7 +59,9 @@ class BridgePort:
         return any(t.owner is c.session for t in route_of(self._core, topic).targets)
 
     def command(self, key: str, topic: str, payload: bytes, now: int) -> bool:
-        """Publish a command if its node can receive it at once and its births are certain; else return False."""
+        """Publish a command if its node can receive it at once and the node's current births are known for certain;
+        else return False.
+        """
         node = self.node(key)
         if node is None or node.backlog.contested:
             return False

@@ -19,8 +19,8 @@ FROM_KEY: Final = "commands.from"  # meta key: the commands below this log offse
 
 
 def begin_era(core: Core, meta: Mapping[str, int | str], era: str, now: i64) -> None:
-    """Expire the stored commands if ``era`` (boot and database) has changed; an empty one always differs. Call at
-    start-up, before sending.
+    """Expire the stored commands if ``era``, which identifies the boot and the database, is empty or has changed. Call
+    at start-up, before sending.
     """
     first = meta.get(FROM_KEY)
     if era and meta.get(ERA_KEY) == era and isinstance(first, int):

@@ -187,7 +187,7 @@ def flow_row(core: Core, seen: ClientHistory, topic: str, bits: int) -> Row:
 
 
 def targets_of(core: Core, route: Route) -> list[Target]:
-    """Return the route's targets, with the engine replaced by its readers."""
+    """Return the route's targets, with the external log engine replaced by the sessions that read from it."""
     out: list[Target] = []
     for t in [*route.targets, *route.groups]:
         if t.owner is None or t.owner is not core.engine.writer:

@@ -87,7 +87,9 @@ def drain_row(core: Core) -> DrainStatus:
 
 
 def plain_backlog(s: Session) -> Backlog | None:
-    """Return a session's only durable queue if all of it is unsent: the common case, which needs no lists."""
+    """Return a session's only durable queue if all its messages are unsent, else None. This is a fast path for the
+    common case.
+    """
     b = s.backlog
     return b if b is not None and s.ranks is None and not s.inflight.by_id and not b.gaps else None
 

@@ -1,7 +1,8 @@
-"""Detect a remote that answers PINGREQ but does not acknowledge a message.
+"""Detect a remote broker that answers PINGREQ but does not acknowledge a message.
 
-A PINGRESP proves that the remote has read everything sent before the PINGREQ, so a slow link is not taken for silence.
-Another Forebay is silent only under backpressure, which a reconnect would not end.
+A PINGRESP proves that the remote broker has read everything sent before the PINGREQ, so a slow link is not mistaken for
+a missing acknowledgement. Another Forebay withholds acknowledgements only under backpressure, which a reconnect would
+not end.
 """
 
 from typing import Final
@@ -32,7 +33,7 @@ def oldest(s: Session) -> Delivery | None:
 
 
 def is_overdue(core: Core, s: Session, c: Channel, remote: Remote, now: i64) -> bool:
-    """Time the oldest unacknowledged packet; runs once a second."""
+    """Tell whether the oldest unacknowledged packet has timed out; runs once a second."""
     d = oldest(s)
     p = remote.progress
     if remote.keep_alive_ms:

@@ -50,7 +50,9 @@ class DeadLetterPort:
         return True
 
     def add(self, client_id: str, m: Message, why: str, now: int) -> Message:
-        """Store a message that is in no queue. Keep the source until is_durable() holds for the returned copy."""
+        """Dead-letter a message that is in no queue. Keep the original until is_durable() is true for the returned
+        copy.
+        """
         return copy_privately(self._core, client_id, m, m.retain, why, now)
 
     def count(self, client_id: str) -> int:
@@ -59,7 +61,7 @@ class DeadLetterPort:
 
 
 def is_durable(copy: Message) -> bool:
-    """Tell whether a copy is committed or already consumed."""
+    """Tell whether a dead-letter copy is committed or already consumed."""
     segment = copy.segment
     return copy.missing == 0 or (segment is not None and segment.committed)
 

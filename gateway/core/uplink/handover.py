@@ -1,7 +1,7 @@
-"""Close a working uplink connection gracefully once its replacement has a CONNACK and has answered a PINGREQ.
+"""Close a working uplink connection gracefully once its replacement has a CONNACK and a PINGRESP.
 
-The replacement is not read meanwhile. If both lead to one broker, that broker has closed the old connection already,
-so the UNSUBSCRIBE sent here cannot touch the shared session.
+The replacement connection is not read meanwhile. If both connections lead to the same broker, that broker has closed
+the old one already, so the UNSUBSCRIBE sent here cannot affect their common session.
 """
 
 from typing import Final
@@ -55,7 +55,7 @@ def is_idle(c: Channel, s: Session) -> bool:
 
 
 def is_done(c: Channel, s: Session, remote: Remote, leaving: Leaving) -> bool:
-    """Tell whether the remote's queue is empty, as shown by a round trip without any message."""
+    """Tell whether the remote broker's queue is empty, as shown by a round trip without any message."""
     quiet = remote.pongs >= leaving.ping and remote.progress.received == leaving.received
     leaving.done = quiet and not remote.unsubscribing and is_idle(c, s)
     return leaving.done

@@ -191,7 +191,7 @@ def start(core: Core, c: Channel, s: Session, remote: Remote, p: Connack, now: i
 
 
 def apply_limits(core: Core, c: Channel, s: Session, remote: Remote, p: Connack) -> bool:
-    """Apply the remote's limits; return False if it supports only QoS 0 and a rule needs more."""
+    """Apply the remote broker's limits; return False if it supports only QoS 0 and a rule needs more."""
     uplink = s.uplink
     assert uplink is not None
     properties = p.properties if p.properties is not None else Properties()
@@ -219,7 +219,7 @@ def apply_limits(core: Core, c: Channel, s: Session, remote: Remote, p: Connack)
 
 
 def attach(core: Core, c: Channel, s: Session, remote: Remote, present: bool, now: i64) -> None:
-    """Attach the session to this connection; reset its protocol state if the remote has none."""
+    """Attach the session to this connection; reset its protocol state if the remote broker has no session."""
     assert s.uplink is not None
     remote.takes_commands = any(overlap(rule.here, filter) for rule in s.uplink.in_rules() for filter in COMMANDS)
     remote.fresh_at = 0 if present else remote.connack_at
@@ -315,7 +315,9 @@ def close_all(core: Core, name: str, text: str, now: i64) -> None:
 
 
 def closed(core: Core, c: Channel, remote: Remote, now: i64) -> Channel | None:
-    """Report the end of a connection. Return its replacement if that takes over; its early packets are then due."""
+    """Report the end of a connection. Return the replacement connection if one takes over; its buffered packets must
+    then be handled.
+    """
     uplinks = core.uplinks
     name = remote.login.uplink
     s = core.sessions.get(SESSION_PREFIX + name)
@@ -388,7 +390,9 @@ def check(core: Core, now: i64) -> None:
 
 
 def resend_retained(core: Core, s: Session, remote: Remote, now: i64) -> None:
-    """Queue the retained messages again for a remote that has lost its state, once no poison message is suspected."""
+    """Queue the retained messages again for a remote broker that has lost its state, once no poison message is
+    suspected.
+    """
     p = remote.progress
     if p.resend_retained and not p.isolating and remote.window:
         p.resend_retained = False

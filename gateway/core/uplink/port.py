@@ -83,7 +83,7 @@ class UplinkPort:
         return handshake.dial(core, link, peer, s, login, now)
 
     def close(self, name: str, now: int) -> None:
-        """Close the uplink's connection, if there is one; the remote publishes the will (status "0")."""
+        """Close the uplink's connection, if there is one; the remote broker publishes the will (status "0")."""
         handshake.close_all(self._core, name, "closed by this gateway", now)
 
     def abandon(self, name: str, now: int) -> None:
@@ -91,7 +91,8 @@ class UplinkPort:
         handshake.close_standby(self._core, name, now)
 
     def beat(self, name: str, data: bytes, now: int) -> bool:
-        """Publish ``data`` at QoS 0 on the remote's heartbeat topic; a BEAT event reports its return.
+        """Publish ``data`` at QoS 0 on the remote broker's heartbeat topic; a BEAT event reports when the message comes
+        back.
 
         Return False if the uplink is not connected, has no such topic, or withholds the heartbeat for now.
         """

@@ -1,4 +1,4 @@
-"""Rename an uplink's queues, and find those that have lost their uplink."""
+"""Rename an uplink's queues, and find queues whose uplink is no longer configured."""
 
 from mypy_extensions import i64
 

@@ -1,9 +1,9 @@
 """Decide after a CONNACK whether the remote session is the one that holds an uplink's open QoS 2 handshakes.
 
-Session Present 0 proves that it is not. 1 proves that it is only if nothing suggests another session: a new address, a
-takeover, or an address that may have several, because it has answered with a new session or led to another IP address.
-An unanswered CONNECT may hide such an answer, which session_probe.py recovers. In doubt, the old handshakes are
-finished and their messages are repeated under new packet ids.
+Session Present 0 proves that it is not. Session Present 1 is trusted unless there is a sign of another session: a new
+address, a takeover, or an address that might lead to several sessions (it has answered with a new session or led to
+another IP address). An unanswered CONNECT can hide such an answer; session_probe.py detects that. In doubt, the old
+handshakes are finished and their messages are resent under new packet ids.
 """
 
 import json
@@ -82,7 +82,7 @@ def note_outcome(core: Core, s: Session, login: Login, now: i64) -> None:
 
 
 def unanswered(core: Core, s: Session, remote: Remote, now: i64) -> None:
-    """Record that a connection ended before it could use the session that its CONNECT may have created."""
+    """Record that a connection ended before it could use the session that its CONNECT might have created."""
     sessions = core.uplinks.sessions.get(s.sid)
     address = address_of(remote.login)
     if sessions is None or address not in sessions.unanswered:
@@ -156,7 +156,7 @@ def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> N
 
 
 def is_downgraded(remote: Remote, d: Delivery) -> bool:
-    """Tell whether a QoS 2 message was sent at QoS 1 as a precaution, so that its retransmission may repeat it."""
+    """Tell whether a QoS 2 message was sent at QoS 1 as a precaution, so that a retransmission could duplicate it."""
     if d.qos != 1 or d.state != SENT or d.message.qos != 2 or not remote.knows_qos2:
         return False
     rule = rule_for(remote.rules, d.message.topic.decode(), True)
@@ -164,7 +164,9 @@ def is_downgraded(remote: Remote, d: Delivery) -> bool:
 
 
 def requeue_inflight(core: Core, s: Session, p: Progress, sessions: RemoteSessions) -> list[int]:
-    """Requeue the inflight messages, clear the QoS 2 state, and return the packet ids that the remote may hold."""
+    """Requeue the inflight messages, clear the QoS 2 state, and return the packet ids that the remote broker might
+    hold.
+    """
     abandoned: list[int] = []
     for packet_id, d in list(s.inflight.by_id.items()):
         b = d.backlog
@@ -186,7 +188,8 @@ def requeue_inflight(core: Core, s: Session, p: Progress, sessions: RemoteSessio
 
 
 def check(core: Core, c: Channel, s: Session, remote: Remote, now: i64) -> None:
-    """Trust an address again once a connection has outlasted every other session behind it.
+    """Trust an address again once the connection has lasted so long that all other sessions at that address have
+    expired.
 
     A 3.1.1 broker may keep a session for ever, as mosquitto does by default.
     """

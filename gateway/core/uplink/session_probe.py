@@ -1,7 +1,7 @@
 """Distinguish a remote session that the uplink has used from an empty one left by an unanswered CONNECT.
 
 Both give Session Present 1, but only the first has subscriptions. So the uplink publishes a heartbeat before it
-subscribes, and any message that arrives is the proof.
+subscribes, and any message that arrives proves that the session was used.
 """
 
 from typing import Final

@@ -1,7 +1,7 @@
-"""An uplink's status message and heartbeat, which make some remote brokers disconnect.
+"""Send an uplink's status message and heartbeat, which make some remote brokers disconnect.
 
-They are withheld while the uplink searches for a message that the remote rejects. If connections keep ending right
-after them, each is tried alone on a stable connection, and the driver is told which one the remote rejects.
+Both are withheld while the uplink searches for a message that the remote broker rejects. If connections keep ending
+right after they are sent, each is tried alone on a stable connection, and the rejected one is reported to the driver.
 """
 
 from typing import Final
@@ -22,7 +22,9 @@ TRIAL_ENDS: Final = 3  # in a row, for a verdict; one less if the remote gives a
 
 
 def begin(core: Core, c: Channel, s: Session, remote: Remote, now: i64) -> None:
-    """Subscribe and publish the status on a new connection, withholding whatever may make the remote disconnect."""
+    """Subscribe and publish the status on a new connection, withholding anything that might make the remote broker
+    disconnect.
+    """
     login = remote.login
     p = remote.progress
     remote.sent_own_at = now

@@ -26,7 +26,7 @@ def heartbeat_filter(topic: str, version: int) -> Filter:
 
 
 def subscribe_rules(core: Core, c: Channel, s: Session, remote: Remote, heartbeat: bool) -> None:
-    """Subscribe to the "in" rules and, with ``heartbeat``, to its topic."""
+    """Subscribe to the filters of the "in" rules and, with ``heartbeat``, to the heartbeat topic."""
     assert s.uplink is not None
     known = remote.present or (c.connected and remote.connack is not None and bool(remote.login.ends_filters))
     filters = [] if remote.login.visits else filters_of(s.uplink, c.version, known)
@@ -41,7 +41,7 @@ def subscribe_heartbeat(core: Core, c: Channel, s: Session, remote: Remote) -> N
 
 
 def subscribe(core: Core, c: Channel, s: Session, remote: Remote, filters: list[Filter]) -> None:
-    """Send SUBSCRIBE, split to fit the remote's Maximum Packet Size."""
+    """Send SUBSCRIBE, split to fit the remote broker's Maximum Packet Size."""
     if len(filters) > FILTERS_MAX:
         for at in range(0, len(filters), FILTERS_MAX):
             subscribe(core, c, s, remote, filters[at : at + FILTERS_MAX])
@@ -60,7 +60,7 @@ def subscribe(core: Core, c: Channel, s: Session, remote: Remote, filters: list[
 
 
 def unsubscribe(core: Core, c: Channel, s: Session, remote: Remote, filters: list[str]) -> None:
-    """Send UNSUBSCRIBE, split likewise. FORGOTTEN follows the last UNSUBACK."""
+    """Send UNSUBSCRIBE, split to fit the Maximum Packet Size. A FORGOTTEN event follows the last UNSUBACK."""
     if len(filters) > FILTERS_MAX:
         for at in range(0, len(filters), FILTERS_MAX):
             unsubscribe(core, c, s, remote, filters[at : at + FILTERS_MAX])

@@ -103,7 +103,9 @@ def _acl_of(settings: Settings, file: Access, realm: str) -> Acl | None:
 
 
 def _decoded_refusal(prefix: str, rights: Rights | None, access: str, topic: str, shared: bool) -> str:
-    """Return why a decoded topic is closed to a client, whatever the rules say of that topic; "" if it is not."""
+    """Return why a client may not access a decoded Sparkplug topic, regardless of that topic's own ACL rules; "" if
+    nothing forbids it.
+    """
     if prefix and access == "write" and topic.startswith(prefix + "/"):
         return "only the gateway publishes decoded topics"
     if prefix and access == "read" and rights is not None and (shared or not {"+", "#"} & set(topic)):

@@ -21,7 +21,7 @@ def status(gateway: Gateway) -> Status:
 
 @operation("GET", "/doctor/facts", READ_ONLY, control="doctor")
 def facts(gateway: Gateway) -> Any:
-    """Return the facts from which doctor's findings are derived."""
+    """Return the raw status data from which `forebay doctor` derives its findings."""
     return gateway.ask("doctor")
 
 

@@ -134,7 +134,9 @@ def _validate(settings: Settings, product: str, name: str, topics: list[str], cl
 
 
 def _decoded_topics(gateway: Gateway, topics: list[str]) -> tuple[tuple[str, ...], dict[str, object]]:
-    """Replace the Sparkplug filters by those of their decoded values; also return the settings that this needs."""
+    """Replace the Sparkplug topic filters with filters for the decoded JSON topics. Also return the settings that
+    decoding needs.
+    """
     settings = gateway.settings
     prefix = settings.decoded_prefix
     if not any(is_sparkplug(topic) or topic.startswith(f"{prefix}/") for topic in topics):
@@ -178,7 +180,7 @@ def _report_fault(gateway: Gateway, saved: dict[str, Any]) -> None:
 
 
 def _allow(settings: Settings, wanted: CollectorSpec) -> None:
-    """Grant read access to its topics. A user with its own rules is denied everything else.
+    """Grant the collector read access to its topics. A user with its own ACL rules is denied everything else.
 
     A primary host may also publish its STATE, and commands to the groups that it reads.
     """

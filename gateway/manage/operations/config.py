@@ -90,7 +90,9 @@ def reload(gateway: Gateway) -> Any:
 
 @operation("DELETE", "/settings/faults", OPERATOR)
 def dismiss(gateway: Gateway) -> dict[str, Any]:
-    """Stop reporting the card's present errors, and a change that was undone at a start."""
+    """Stop reporting the current errors in the card's forebay.toml, and any settings change that was reverted at
+    start-up.
+    """
     (gateway.data_dir / CARD_ERRORS).unlink(missing_ok=True)
     last_good.dismiss(gateway.settings_file)
     with contextlib.suppress(NoBrokerError):

@@ -28,7 +28,9 @@ def login(gateway: Gateway) -> dict[str, Any]:
 
 @operation("POST", "/setup", ADMIN)
 def setup(gateway: Gateway, user: str, password: str) -> dict[str, Any]:
-    """Exchange the setup code (HTTP Basic, user `setup`) for the first admin user and a token. The code then ends."""
+    """Exchange the setup code (HTTP Basic, user `setup`) for the first admin user and a token. The code is then
+    invalid.
+    """
     if gateway.caller.user != setup_code.USER:
         raise RefusedError("expected the setup code")
     passwords, access = Passwords(gateway.active.passwords), Access(gateway.active.access_file)

@@ -1,4 +1,6 @@
-"""Device probes. Each holds a control connection; closing that removes the faults that the probe injected."""
+"""Device probes, which record a client's traffic and inject faults. Each holds a control connection; closing it removes
+the probe's faults.
+"""
 
 from typing import Any, Final
 

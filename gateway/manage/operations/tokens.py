@@ -18,7 +18,7 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
 
 @operation("POST", "/tokens", ADMIN)
 def add(gateway: Gateway, name: str, role: str = READ_ONLY) -> dict[str, Any]:
-    """Create a token and return it, once."""
+    """Create a token and return it. It cannot be shown again."""
     token = _tokens(gateway).make(name, role)
     if not gateway.settings.http_listen_tls:
         gateway.warn("no HTTPS listener is configured: set http.listen_tls to use this token")

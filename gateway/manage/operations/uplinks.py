@@ -199,7 +199,7 @@ def _replay(gateway: Gateway, name: str) -> dict[str, Any] | None:
 
 
 def _refuse_stopped_replay(gateway: Gateway, name: str, otherwise: str) -> None:
-    """Raise RefusedError if an uplink has history from a time when it forwarded Sparkplug."""
+    """Raise RefusedError if an uplink no longer forwards Sparkplug but still has stored Sparkplug history."""
     if not _replay(gateway, name) and (history := _backlog(gateway, name, REPLAY_PREFIX)):
         raise RefusedError(
             f"{name} has {history} Sparkplug messages but no [uplink.sparkplug] table: add it again, or {otherwise}"
@@ -207,8 +207,8 @@ def _refuse_stopped_replay(gateway: Gateway, name: str, otherwise: str) -> None:
 
 
 def _client_id(gateway: Gateway, row: UplinkRow) -> tuple[str, bool]:
-    """Return the test's client id, and whether it is the uplink's own. A suffixed id keeps the uplink's ACLs without a
-    takeover.
+    """Return the client id for the uplink test, and whether it is the uplink's own. An id with a suffix matches the
+    uplink's ACLs without causing a session takeover.
     """
     try:
         rows = gateway.ask("uplinks")

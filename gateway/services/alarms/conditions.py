@@ -56,8 +56,8 @@ class Observed(NamedTuple):
 
 @final
 class Conditions:
-    """The alarm state. ``active`` has each alarm's text, and ``dropped`` the drop counts already seen; both survive a
-    restart.
+    """The alarm state. ``active`` has each alarm's text, and ``dropped`` the counts of dropped messages already seen;
+    both survive a restart.
     """
 
     def __init__(self, active: dict[Key, str], dropped: dict[str, int] | None, now: int) -> None:

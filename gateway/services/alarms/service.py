@@ -32,7 +32,9 @@ Notice = dict[str, Any]
 
 @final
 class Alarms(Service):
-    """Runs on the event loop. The file and the webhook have a task each, since either may hang."""
+    """The alarm service, which runs on the event loop. The state file and the webhook each have their own task, since
+    either may hang.
+    """
 
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
@@ -58,7 +60,7 @@ class Alarms(Service):
         self._tasks[0].cancel()  # the shutdown must raise no alarm
 
     async def finish(self) -> None:
-        """Give a pending write a moment, so that a restart repeats no notice."""
+        """Wait briefly for a pending write of the alarm state, so that no notification is repeated after a restart."""
         for _ in range(20):
             if self._changed.is_set() or self._saving:
                 await asyncio.sleep(0.05)
@@ -148,7 +150,7 @@ class Alarms(Service):
                 await self._due.wait()
 
     async def _attempt(self, notice: Notice | None) -> None:
-        """Post the notice, or without one read the webhook's files ahead, and record the result."""
+        """Post the notification, or preload the webhook's files if there is no notification. Record the result."""
         settings, error = self._settings, ""
         if self._has_webhook() and (notice or settings.alarms_webhook_file or settings.alarms_webhook_ca):
             try:
@@ -181,7 +183,9 @@ class Alarms(Service):
 
 
 def _read(path: Path, log: Log) -> tuple[dict[Key, str], dict[str, int] | None, list[Notice]]:
-    """Return the active alarms, the known drops and the undelivered notices of the last run."""
+    """Return the active alarms, the known counts of dropped messages and the undelivered notifications
+    of the last run.
+    """
     try:
         state = json.loads(path.read_bytes())
         active = {Key(row["alarm"], str(row["subject"])): str(row["text"]) for row in state["active"]}

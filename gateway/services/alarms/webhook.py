@@ -24,7 +24,9 @@ T = TypeVar("T")
 
 
 class _NoRedirects(urllib.request.HTTPRedirectHandler):
-    """urllib would repeat the request as a GET, and report success without delivering the notice."""
+    """Refuses HTTP redirects. urllib would repeat the request as a GET, and report success without delivering the
+    notification.
+    """
 
     def redirect_request(self, *_: Any, **__: Any) -> None:
         return None
@@ -57,7 +59,7 @@ class Webhook:
         self._url, self._ca = _File(_read_url), _File(trusting)
 
     def preload(self, settings: AlarmSettings) -> str:
-        """Read the files while the disk works."""
+        """Read the webhook's files in advance, so that they are available if the disk fails."""
         try:
             self._target(settings)
         except (ValueError, TlsError) as error:

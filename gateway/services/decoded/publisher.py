@@ -1,8 +1,8 @@
 """Publish the decoded topics from the stored Sparkplug stream.
 
-The position is stored only when the output up to it is durable, and the stream is released only when the position is.
-A crash therefore repeats messages but skips none. Names need no state of their own: the gateway keeps a birth for as
-long as a queued message refers to it.
+The read offset is stored only once the output up to it is durable, and stream messages are released only once that
+offset is durable. A crash therefore repeats messages but skips none. Metric names need no state of their own: the
+gateway keeps a birth for as long as a queued message refers to it.
 """
 
 import asyncio
@@ -28,7 +28,9 @@ SLICE: Final = 100  # messages published in one iteration of the event loop
 
 @final
 class Decoding:
-    """Runs on the event loop between ``start`` and ``stop``. ``position``: the stored offset of the last run."""
+    """Publishes the decoded topics on the event loop between ``start`` and ``stop``. ``position`` is the stream offset
+    that the last run stored.
+    """
 
     def __init__(self, context: Context, settings: Settings, position: int) -> None:
         self.stream = Stream(context.turn, STREAM)
@@ -68,7 +70,9 @@ class Decoding:
                 self._store(self._published_to)
 
     def finish(self) -> int:
-        """Stop for good, release what was published, and return the position."""
+        """Stop permanently, release the stream messages whose decoded output was published, and return the stream
+        offset.
+        """
         self.stop()
         self.stream.release(self._stored)
         return self._stored
@@ -137,8 +141,8 @@ class Decoding:
         self._waits = False
 
     def _take(self, record: Record) -> int:
-        """Decode and publish a message, and return the amount of work. One published before a restart only updates
-        metric names.
+        """Decode and publish a message, and return the amount of work done. A message that was already published before
+        a restart only updates the metric names.
         """
         try:
             result = self._decoder.decode(record)

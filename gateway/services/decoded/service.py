@@ -47,7 +47,9 @@ class DecodedTopics(Service):
         return None if self._decoding is None else self._decoding.view()
 
     def _clear_retained(self, prefix: str) -> None:
-        """Delete retained values that are no longer updated, nor protected by the ACL of their sources."""
+        """Delete retained decoded values that are no longer updated and no longer protected by the ACL of their source
+        topics.
+        """
         if prefix == self._retained_below or (self.context.held and not prefix):
             return
         router, now = self.context.turn.router, self.context.turn.now()

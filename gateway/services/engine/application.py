@@ -1,4 +1,6 @@
-"""Deliver one APPLICATION's messages from the engine to the core, and pass its acknowledgements back."""
+"""Deliver one APPLICATION-type client's messages from the external log engine to the core, and pass its
+acknowledgements back.
+"""
 
 import asyncio
 import contextlib
@@ -22,7 +24,9 @@ FAILURES: Final = 3  # in a row before an error is reported; a reconnect causes 
 
 @final
 class Application:
-    """Runs on the event loop. ``up`` is set while the engine is connected."""
+    """Delivers messages to one APPLICATION-type client, on the event loop. ``up`` is set while the external log engine
+    is connected.
+    """
 
     def __init__(self, client_id: str, engine: Engine, turn: Turn, log: Log, up: asyncio.Event) -> None:
         self.client_id = client_id
@@ -68,7 +72,7 @@ class Application:
         self._told.set()
 
     def settled(self, position: int) -> None:
-        """Note that the core has acknowledged or dropped this message."""
+        """Record that the core has acknowledged or dropped this message."""
         cursor = self._cursor
         if cursor is None and self._retired:
             cursor = self._retired[-1]
@@ -136,7 +140,7 @@ class Application:
             await cursor.narrow(filters)
 
     def _is_connected(self) -> bool:
-        """Check again after an await: the client may have disconnected."""
+        """Return whether the client is still connected. It may have disconnected during an await."""
         return self._connected
 
     def _missing(self, before: Sequence[str]) -> bool:

@@ -1,4 +1,4 @@
-"""Append the core's messages to the engine in order, and acknowledge them once stored.
+"""Append the core's messages to the external log engine in order, and acknowledge them once stored.
 
 While the engine is down, the core queues them in the local store.
 """
@@ -59,7 +59,7 @@ Queued = tuple[int, int, Record]  # number, packet id, record
 
 @final
 class Driver:
-    """Runs on the event loop from ``start`` to ``stop``."""
+    """Feeds the core's messages to the log engine. Runs on the event loop from ``start`` to ``stop``."""
 
     def __init__(self, settings: Settings, turn: Turn, log: Log) -> None:
         self._turn = turn
@@ -108,7 +108,7 @@ class Driver:
     # from the core
 
     def run(self) -> None:
-        """Call after each event-loop iteration."""
+        """Process pending work. Call after each event-loop iteration."""
         port = self._port
         for event in port.take_events():
             self._on_event(event)
@@ -205,7 +205,9 @@ class Driver:
         self.run()
 
     async def _append(self, batch: list[Queued], ahead: bool = False) -> Rejected | None:
-        """Return the error if the engine rejects a record; the rest is then queued again, unless sent ``ahead``."""
+        """Append a batch, and return the error if the engine rejects a record. The remaining records are then queued
+        again, unless they were sent ``ahead``.
+        """
         self._batch, self._kept = batch, 0
         try:
             if ahead:
@@ -265,9 +267,10 @@ class Driver:
             self._witness_due = number
 
     async def _find_witness(self, head: int) -> None:
-        """Send later records ahead, in order, until one is stored and proves that the engine works.
+        """Send later records ahead of the failing record, in order, until one is stored, which proves that the engine
+        works.
 
-        Pause if none is.
+        Pause if none is stored.
         """
         for _ in range(WITNESSES_MAX):
             witness = self._witness() or await self._await_witness()
@@ -424,7 +427,7 @@ class Driver:
                     await self._look_now.wait()
 
     async def _upkeep(self, step: Callable[[], Awaitable[None]]) -> None:
-        """Run one step, whose failure must not prevent the others."""
+        """Run one maintenance step. Its failure must not prevent the other steps."""
         try:
             await step()
         except EngineError as e:

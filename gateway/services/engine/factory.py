@@ -76,7 +76,7 @@ def _login(settings: Settings, tls: bool) -> Files:
 
 
 def identity(folder: Path) -> str:
-    """Return this gateway's persistent ID among those that share an engine. Raises OSError."""
+    """Return the persistent ID that distinguishes this gateway from others that share an engine. Raises OSError."""
     path = folder / IDENTITY
     with contextlib.suppress(FileNotFoundError):
         known = path.read_text(errors="replace").strip()

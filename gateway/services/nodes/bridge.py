@@ -1,4 +1,4 @@
-"""The Sparkplug bridge: handles the core's node events, stores what is known of each node, and requests rebirths."""
+"""The Sparkplug bridge: handles the core's node events, stores each node's observed state, and requests rebirths."""
 
 import base64
 from collections.abc import Iterable, Iterator
@@ -108,7 +108,7 @@ class Bridge:
         return (self.observer.report(found[key]) for key in sorted(found))
 
     def totals(self) -> NodeTotals:
-        """Return the counters of all nodes together. They persist across restarts."""
+        """Return the counters summed over all nodes. They persist across restarts."""
         facts = [seen.facts for seen in self.observer.nodes.values()]
         return {
             "nodes": len(facts),

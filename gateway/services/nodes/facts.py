@@ -53,7 +53,7 @@ class NodeFacts:
         del self.loss_windows[:-LOSS_WINDOWS_MAX]
 
     def mark(self) -> None:
-        """Start a new QoS count, because the node reconnected or was told to change its QoS."""
+        """Restart the per-QoS message counts, because the node reconnected or was commanded to change its QoS."""
         self.since = {name: list(counts) for name, counts in self.qos.items()}
 
     def data_counts(self) -> list[int]:

@@ -1,7 +1,8 @@
-"""The gateway's own STATE: a primary host that is online while the store accepts writes.
+"""Publish the gateway's own Sparkplug STATE, as a primary host that is online while the store accepts writes.
 
-A device with this primary host buffers its data as soon as the gateway cannot. No client may publish on these topics
-(``Limits.own_topics``), and a STATE retained from before a crash is replaced before clients are accepted.
+A device that uses this primary host starts buffering its data as soon as the gateway cannot store it. No client may
+publish on these topics (``Limits.own_topics``), and a STATE retained from before a crash is replaced before clients are
+accepted.
 """
 
 from typing import Final, final
@@ -23,7 +24,7 @@ class HostState:
         self._said: bool | None = None  # None: nothing by this process
 
     def configure(self, host_id: str, now: int) -> None:
-        """Change the host id. The previous one goes offline permanently."""
+        """Change the host id. The previous host id goes offline permanently."""
         if host_id == self._id:
             return
         self._say(False, now)

@@ -34,9 +34,10 @@ class Names:
         self._births: dict[tuple[str, str | None], _BirthMetrics] = {}
 
     def read(self, topic: str, payload: bytes) -> tuple[MessageType, str, str | None, Payload] | None:
-        """Return a message's type, "group/edge node", device and named content, or None if it is not a node message.
+        """Return a message's type, "group/edge node", device and content with metric names, or None if it is not a node
+        message.
 
-        A metric that no birth names keeps its alias alone. Raises TopicError and PayloadError.
+        A metric whose alias is in no birth keeps only its alias. Raises TopicError and PayloadError.
         """
         found = parse(topic.removeprefix(CERTIFICATES))
         if isinstance(found, StateTopic):

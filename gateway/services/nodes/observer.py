@@ -35,8 +35,8 @@ Counts = dict[str, dict[str, list[int]]]  # device ("" = the node) -> message ty
 
 @final
 class Observed:
-    """The observed state of one node. ``away``: since when and why its data is not received; None while connected or
-    after a clean exit.
+    """The observed state of one node. ``away``: since when and why no data is received; None while connected or after a
+    clean exit.
 
     ``gap``: the start, end and size of a sequence gap that may still be filled.
     """
@@ -65,7 +65,9 @@ class Observed:
 
 @final
 class Observer:
-    """The facts of all nodes, by "group/edge node". ``retained`` returns the retained payload of a topic."""
+    """Tracks the observed behaviour of all nodes, by "group/edge node". ``retained`` returns the retained payload of a
+    topic.
+    """
 
     def __init__(self, retained: Callable[[str], bytes] = lambda topic: b"") -> None:
         self._retained = retained
@@ -126,7 +128,9 @@ class Observer:
             self._check_host(event)
 
     def _check_host(self, event: Event) -> None:
-        """Open a loss window if the node stops because its primary host is offline."""
+        """Start a loss window (a period of possible data loss) if the node stops because its primary
+        host is offline.
+        """
         seen = self.of(event.node.key)
         if any(_says_offline(self._retained(topic)) for topic in seen.state_topics):
             seen.away = (event.heard or event.at, HOST_OFFLINE)
@@ -159,7 +163,7 @@ class Observer:
         self.changed.add(event.node.key)
 
     def mark(self, node: Node) -> None:
-        """Start a new QoS count for a node."""
+        """Restart a node's per-QoS message counts."""
         self.refresh(node).facts.mark()
 
     def _connected(self, seen: Observed, node: Node, client: Channel, bd_seq: int) -> None:
@@ -217,14 +221,14 @@ class Observer:
         self.changed.add(key)
 
     def upgraded(self, node: Node) -> None:
-        """Note that a node has had time to apply an upgrade of its QoS."""
+        """Record that a node has had time to apply an upgrade of its QoS."""
         facts = self.refresh(node).facts
         facts.mark()
         facts.upgrade_written = facts.data_counts()
         self.changed.add(node.key)
 
     def refresh(self, node: Node) -> Observed:
-        """Copy the core's counters into the facts."""
+        """Copy the core's message counters into the node's ``NodeFacts``."""
         seen = self.of(node.key)
         facts = seen.facts
         facts.qos = {}

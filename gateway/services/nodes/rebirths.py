@@ -40,7 +40,7 @@ _IN_DOUBT: Final = (
 
 @final
 class _Gap:
-    """A gap that may still be filled."""
+    """A sequence gap that late messages may still fill."""
 
     def __init__(self, node: Node, due: int, from_ms: int, to_ms: int) -> None:
         self.node = node
@@ -143,7 +143,8 @@ class RebirthScheduler:
             self.ask(key, now)
 
     def ask(self, key: str, now: int) -> bool:
-        """Send the request now. Return False if the node is offline, is not subscribed, or has no rebirth metric.
+        """Send the rebirth request now. Return False if the node is offline, is not subscribed, or has no rebirth
+        metric.
 
         Some libraries disconnect on a request that they do not know.
         """

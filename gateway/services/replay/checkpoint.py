@@ -70,7 +70,7 @@ class Checkpoints:
         return self._turn.router.streams.is_stored(f"{self._prefix}bdSeq {id}")
 
     def changed(self, node: NodeReplay, after: int, now: int) -> None:
-        """Note that a node's state has changed through messages after this offset."""
+        """Record that messages after this offset have changed a node's state, and schedule its checkpoint."""
         if node not in self._unsaved:
             wait_ms = min(self.interval_ms + len(self._rows.get(f"node {node.id}", b"")), INTERVAL_MS_MAX)
             self._unsaved[node] = (after, now + wait_ms)
@@ -94,7 +94,7 @@ class Checkpoints:
             self._keep(key, data)
 
     def tick(self, now: int) -> None:
-        """Store the nodes that are due."""
+        """Store the state of each node whose checkpoint is due."""
         if self._turn.router.streams.is_stored(self._prefix + "head"):
             self.head = self._written
         room = ROUND_BYTES

@@ -23,8 +23,8 @@ _PACKET_MARGIN: Final = 32  # for MQTT 5 properties
 
 @final
 class Direct:
-    """A directly connected primary host. While the replay is ``paused`` or the disk fails, it gets the nodes' messages
-    as they are published.
+    """A replay destination for a directly connected primary host. While the replay is ``paused`` or the disk fails, the
+    host gets the nodes' messages as they are published.
     """
 
     def __init__(self, pump: Pump, host_id: str, stand_in: bool) -> None:

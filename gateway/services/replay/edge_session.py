@@ -98,7 +98,10 @@ class EdgeSession:
             link.check()
 
     def close(self, host_lost: bool) -> None:
-        """Publish the node's death and disconnect. The next session repeats what the host may have missed."""
+        """Publish the node's death and disconnect.
+
+        The next session resends any messages that the host may have missed.
+        """
         born = self.node.end() if self._started and not self._leaving else False
         if born:
             self.link.publish_death(*node_death(self.node.id, self.bd_seq, self._upstream.context.utc()))

@@ -9,7 +9,7 @@ SPAN_MS_MIN: Final = 1000
 
 @final
 class Forecast:
-    """Extrapolates how the backlog has shrunk lately, so new messages that join it are allowed for."""
+    """Extrapolates the backlog's recent rate of decrease, which also accounts for newly arriving messages."""
 
     def __init__(self) -> None:
         self._samples: deque[tuple[int, int]] = deque()

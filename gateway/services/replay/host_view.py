@@ -1,4 +1,4 @@
-"""Follow a primary host's STATE, and remember why one was ignored."""
+"""Track a primary host's STATE messages, and record the reason when one is ignored."""
 
 from typing import final
 
@@ -7,10 +7,11 @@ from sparkplug import state
 
 @final
 class HostView:
-    """The primary host's state as seen on one connection. Without a ``topic`` there is no primary host, which counts as
-    online.
+    """The primary host's state as seen on one connection. Without a ``topic`` no primary host is configured, and the
+    state is online.
 
-    ``ignored`` explains the last STATE if it was ignored. An online host is then ``in_doubt``: it may have left.
+    ``ignored`` says why the last STATE was ignored, if it was. An online host is then ``in_doubt``: it may have gone
+    offline.
     """
 
     def __init__(self, topic: str) -> None:

@@ -1,6 +1,6 @@
-"""The control connection of a Sparkplug uplink: it finds a broker, and follows the primary host's STATE there.
+"""The control connection of a Sparkplug uplink: it finds a broker, and tracks the primary host's STATE on that broker.
 
-The nodes connect only while it is up, so an outage costs one connection attempt at a time.
+The nodes connect only while the control connection is up, so an outage costs one connection attempt at a time.
 """
 
 import asyncio
@@ -34,10 +34,10 @@ def view_of(sparkplug: SparkplugRow) -> HostView:
 
 @final
 class HostWatch:
-    """Follows the primary host. ``lost(host_lost)`` is called when all sessions must end, and ``seen(time)`` when the
-    host was online at that time.
+    """Tracks the primary host. Calls ``lost(host_lost)`` when all sessions must end, and ``seen(time)`` with a time at
+    which the host was online.
 
-    ``found(away_ms)`` is called when the host is available, after a time in which nothing was known about it.
+    Calls ``found(away_ms)`` when the host is available after a period in which its state was unknown.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""A clean MQTT session that publishes at QoS 0 and confirms by ping.
+"""A clean MQTT session that publishes at QoS 0 and uses PINGREQ to confirm that the broker received the messages.
 
 A broker answers PINGREQ only after it has read everything before it. Unlike the general client, this one writes whole
 batches, and uses connections opened by the uplink's connection code.
@@ -55,7 +55,8 @@ class Ping(NamedTuple):
 class Link(asyncio.Protocol):
     """A QoS 0 MQTT session. ``now`` returns monotonic ms. ``on_message`` gets the topic, payload and retain flag.
 
-    ``closed`` is resolved with the reason. ``fresh_at``: whatever arrives now was sent by the broker after this time.
+    The future ``closed`` is resolved with the reason for closing. Any data that arrives now was sent by the broker
+    after the time ``fresh_at``.
     """
 
     def __init__(self, version: int, now: Callable[[], int], on_message: Callable[[str, bytes, bool], None]) -> None:

@@ -32,7 +32,7 @@ class MissedBirths:
         self._expected = deque(record for _, _, record in sorted(found))
 
     def before(self, record: Record, now: int) -> None:
-        """Give the replay the births that should have come before this message."""
+        """Pass the replay any missed births that should have preceded this message."""
         while self._expected and self._expected[0].offset <= record.offset:
             birth = self._expected.popleft()
             if birth[:2] != record[:2]:

@@ -55,7 +55,7 @@ class Destination(Protocol):
 
     @property
     def available(self) -> bool:
-        """Whether the host can receive."""
+        """Whether the host can receive messages."""
 
     def room(self) -> int:
         """Return how many bytes of history may be sent now."""
@@ -134,7 +134,7 @@ class Pump:
             self.checkpoints.save_all()
 
     def wake(self, node: NodeReplay | None = None) -> None:
-        """Run a step soon, which serves this node."""
+        """Schedule a replay step soon, to send this node's output."""
         if node is not None:
             self.replay.touched.add(node)
         self.stream.wake()
@@ -371,7 +371,9 @@ class Pump:
         self._forecast.note(sum(node.backlog for node in nodes) if sending else 0, now)
 
     def _is_suspect(self, node: NodeReplay) -> bool:
-        """Tell whether a node that is alive in the cache has left or is deselected. Its NDEATH may be unread."""
+        """Return whether a node that the cache shows as online has disconnected or is no longer selected. Its NDEATH
+        may be unread.
+        """
         local = self.context.turn.router.bridge.node(str(node.id)) if node.cache.alive else None
         if local is None or (local.client is not None and _selects(self.options.nodes, local)):
             self._suspects.pop(node, None)

@@ -23,7 +23,8 @@ EARNED_MAX: Final = 500
 class Pace:
     """A rate limiter for replayed history; 0 = no limit. Times are monotonic ms.
 
-    With ``default``, the default limits apply as well, and messages that join the backlog are sent on top of them.
+    With ``default``, the default limits apply as well, and new messages that join the backlog are sent in addition to
+    those limits.
     """
 
     def __init__(self, max_rate: int, max_bytes_per_s: int, default: bool = False) -> None:
@@ -60,19 +61,19 @@ class Pace:
         return not self.wait_ms(now)
 
     def earn(self, count: int) -> None:
-        """Add allowance for new messages that queue behind the backlog, since the host would have
-        received them anyway.
+        """Raise the send budget for new messages that queue behind the backlog, since the host would have received them
+        anyway.
         """
         if self._default:
             self._earned = min(self._earned + count, EARNED_MAX)
 
     def is_burst(self, now: int) -> bool:
-        """Tell whether there was enough history lately to overflow a broker's queue."""
+        """Return whether enough history was sent recently to overflow a broker's queue."""
         return sum(self._recent(now)) >= BURST_MIN
 
     def host_missed(self, now: int) -> bool:
-        """Cut the rate to a quarter if a rebirth request follows a burst of history. Return True if it has never been
-        this low.
+        """Cut the rate to a quarter if a rebirth request follows a burst of history. Return True if the rate is a new
+        minimum.
         """
         if not self.is_burst(now) or (self._changed_at is not None and now - self._changed_at < GRACE_MS):
             return False

@@ -80,7 +80,7 @@ class Replays(Service):
         pump.configure(pump.options)
 
     def _retire(self, wanted: set[str]) -> None:
-        """End the streams that are no longer configured once they are empty, and delete their state."""
+        """Remove each stream that is no longer configured, once it is empty, and delete its state."""
         router, now = self.context.turn.router, self.context.turn.now()
         for name in router.streams.names():
             ours = name == "host" or name.startswith("uplink/")
@@ -126,7 +126,7 @@ class Replays(Service):
         return pump
 
     def _look(self) -> None:
-        """Follow the pausing of uplinks, and keep the local STATE current."""
+        """Track which uplinks are paused, and keep the locally published STATE current."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(LOOK_S, self._look) if self._pumps else None

@@ -67,7 +67,9 @@ class OpenConnection(asyncio.Protocol):
                 self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 0)
 
     def traffic(self) -> Traffic:
-        """Return the byte counts. Those of the sending side come from Linux, and are 0 elsewhere."""
+        """Return the connection's byte counts. The counts for sending come from the Linux kernel, and are 0 on other
+        systems.
+        """
         if self.socket is not None and self.transport is not None and not self.lost and hasattr(socket, "TCP_INFO"):
             with contextlib.suppress(OSError, ValueError):  # already closed
                 info = self.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, BYTES_ACKED_AT + 8)

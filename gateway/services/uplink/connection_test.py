@@ -1,4 +1,4 @@
-"""Test one address of an uplink step by step, with a separate client that sends what the uplink sends."""
+"""Test one address of an uplink step by step, with a separate client that sends the same packets as the uplink."""
 
 import secrets
 import time
@@ -39,10 +39,10 @@ async def trial(
     topics: Sequence[str] = (),
     shared: bool = False,
 ) -> None:
-    """Report each successful step, and raise DialError for the one that fails.
+    """Report each successful step, and raise DialError for the step that fails.
 
-    ``client_id`` should differ from the uplink's, which may be connected; ``shared`` says that it does not. An empty
-    message is published on each of the local ``topics``; without them, no data topic is touched.
+    ``client_id`` should differ from that of the uplink, which may be connected; ``shared`` means that the two ids are
+    the same. An empty message is published on each of the local ``topics``; without them, no data topic is used.
     """
     if problem := rule_problem(row):
         raise DialError("rules", problem)

@@ -1,7 +1,8 @@
-"""The remote sessions that were still subscribed when their address or client id was removed from an uplink's settings.
+"""Track former sessions: remote sessions that were still subscribed when their address or client id was removed from an
+uplink's settings.
 
-Each is reconnected only with its original credentials, so that its broker never sees newer ones. No credentials are
-stored: after a restart, the current ones must match a fingerprint.
+Each session is reconnected only with its original credentials, so that its broker never sees newer credentials. No
+credentials are stored: after a restart, the current credentials must match a stored fingerprint.
 """
 
 import hashlib
@@ -32,8 +33,8 @@ def place_of(remote: Remote) -> str:
 
 @final
 class FormerSessions:
-    """Tracks an uplink's former remote sessions, and the filters that each of its sessions may have. The caller saves
-    ``saved``.
+    """Tracks an uplink's former remote sessions, and the filters that each session might be subscribed to. The caller
+    persists ``saved``.
     """
 
     def __init__(self, row: UplinkRow, client_id: str, saved: SavedState, warn: Callable[[str], None]) -> None:
@@ -47,7 +48,7 @@ class FormerSessions:
                 warn(f"the session at the removed address {key} may still queue messages: delete it there")
 
     def use(self, row: UplinkRow, client_id: str) -> None:
-        """Note the current settings."""
+        """Record the uplink's current settings."""
         self._row, self._client_id = row, client_id
         self._saved.set_client_id(row.name, client_id)
 

@@ -1,7 +1,7 @@
-"""Measure an uplink's health as the time without progress. It does no I/O; times are monotonic ms.
+"""Measure an uplink's health as the time without progress. This module does no I/O; times are monotonic ms.
 
-That time passes while the uplink is disconnected, while messages wait and none is delivered, and while a heartbeat is
-missing on an idle link. It stands still while a slow link carries bytes, and during an operator's pause.
+The timer runs while the uplink is disconnected, while messages wait and none is delivered, and while a heartbeat is
+missing on an idle link. It stops while a slow link is transferring bytes, and while an operator has paused the uplink.
 """
 
 from typing import Final, NamedTuple, final

@@ -5,7 +5,7 @@ from gateway.net.connection import Connection, Turn
 
 
 def attach(turn: Turn, login: Login, peer: str) -> Connection:
-    """Return the protocol whose connection_made() sends CONNECT, or raises KeyError for an unknown uplink.
+    """Return a protocol whose connection_made() sends CONNECT. Raises KeyError for an unknown uplink.
 
     The CONNACK and the disconnect arrive through UplinkPort.take_events. ``peer`` appears in ``forebay sessions``.
     """

@@ -1,4 +1,4 @@
-"""Resolve a remote broker's name, and order its IP addresses so that one that has failed is tried last."""
+"""Resolve a remote broker's name, and order its IP addresses so that an address that has failed is tried last."""
 
 import socket
 from typing import Any, Final, final

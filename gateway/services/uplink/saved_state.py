@@ -80,7 +80,9 @@ class SavedState:
         self._unsaved = True
 
     def set_client_id(self, name: str, client_id: str) -> None:
-        """Record an uplink's client id. The subscriptions of its previous one move to the keys "BROKER CLIENT_ID"."""
+        """Record an uplink's client id. The subscriptions of its previous client id move to the keys "BROKER
+        CLIENT_ID".
+        """
         before = self._client_ids.get(name) or client_id
         moved = {key: self._asked.pop(f"{name} {key}") for key in self.remotes(name)} if before != client_id else {}
         for key, filters in moved.items():
@@ -97,15 +99,15 @@ class SavedState:
         self._used = {key: some for key, some in (self._used | {name: sessions}).items() if some}
 
     def asked(self, name: str, remote: str) -> set[str]:
-        """The filters that this uplink's session at that broker may have."""
+        """The filters that this uplink's session on the given remote broker might be subscribed to."""
         return set(self._asked.get(f"{name} {remote}", ()))
 
     def remotes(self, name: str) -> list[str]:
-        """The brokers at which this uplink may have subscriptions."""
+        """The remote brokers on which this uplink might have subscriptions."""
         return [key.removeprefix(f"{name} ") for key in self._asked if key.startswith(f"{name} ")]
 
     def ask(self, name: str, remote: str, filters: set[str]) -> None:
-        """Record the filters that the remote session may have."""
+        """Record the filters that the remote session might be subscribed to."""
         if self.asked(name, remote) != filters:
             self._asked[f"{name} {remote}"] = sorted(filters)
             self._asked = {key: some for key, some in self._asked.items() if some}

@@ -84,7 +84,7 @@ class UplinkStateMachine:
         self._escapes = self._escape_at = 0
 
     def dialling(self, address: int, now: int) -> None:
-        """Note a connection attempt while there is no working connection."""
+        """Record a connection attempt made while there is no working connection."""
         self.address = address
         self._enter(DIALLING, now, FAR)
 
@@ -97,7 +97,9 @@ class UplinkStateMachine:
         self._refusals = self._skipped = 0
 
     def failed(self, error: str, now: int, chance: float, refused: bool = False, again: bool = False) -> None:
-        """Handle a failed attempt. ``refused``: it needs an operator. ``again``: the name has an untried IP address."""
+        """Handle a failed attempt. ``refused``: an operator must fix the cause. ``again``: the host name has an untried
+        IP address.
+        """
         if again:
             return self.retry(error, now, chance)
         self.error = error

@@ -252,7 +252,7 @@ class Supervisor:
             self._course.retry("", now, random.random())
 
     def _try_next_ip(self, link: Link) -> bool:
-        """Prefer the name's next IP address, and tell whether that one is still untried."""
+        """Prefer the host name's next IP address, and return whether that address is still untried."""
         candidate = link.held.candidate
         if candidate is None:
             return False
@@ -357,7 +357,9 @@ class Supervisor:
         self._former.note(Target(self.row, link.remote, self.client_id), link.login)
 
     def _forget(self, link: Link, present: bool, now: int) -> None:
-        """Unsubscribe from the filters of removed rules, or the remote would send and queue their messages forever."""
+        """Unsubscribe from the filters of removed rules, or the remote broker would send and queue their messages
+        forever.
+        """
         wanted = self._wanted(link.login)
         gone = self._asked(link.login) - wanted if present else set()
         self._subscribing(link, wanted | gone)
@@ -366,9 +368,9 @@ class Supervisor:
             self._site.log.info(f"uplink {self.row.name}: no longer subscribed to {', '.join(sorted(gone))}")
 
     def _unvisited(self) -> int:
-        """Return an address whose session was left subscribed and so queues incoming messages, or 0.
+        """Return an address whose remote session is still subscribed and therefore queues incoming messages, or 0.
 
-        The former sessions are numbered after the configured ones.
+        Addresses of former sessions are numbered after the configured addresses.
         """
         first, *others = map(place_of, self.row.addresses)
         found = [

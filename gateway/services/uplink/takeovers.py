@@ -1,8 +1,8 @@
 """Detect that another client uses an uplink's client id. Times are monotonic ms.
 
-Only some MQTT 5 brokers report a session takeover. With the others, the sign is that working connections keep being
-closed while every reconnect succeeds. A broker closes gracefully, so TCP resets alone point to the link and raise no
-alarm.
+Only some MQTT 5 brokers report a session takeover. With other brokers, the symptom is that working connections keep
+being closed while every reconnect succeeds. A broker closes gracefully, so TCP resets alone indicate a network fault
+and raise no alarm.
 """
 
 from typing import Final, final
@@ -37,7 +37,9 @@ class Takeovers:
         self._unexplained = self._in_a_row = self._orderly = 0
 
     def unstable(self) -> None:
-        """Note a failure that no other client can cause. It suppresses the alarm, but not the precautions."""
+        """Record a failure that another client cannot cause. It suppresses the takeover alarm, but not the precautions
+        against takeover.
+        """
         self._in_a_row = self._orderly = 0
 
     def contested(self, now: int) -> bool:
@@ -57,7 +59,7 @@ class Takeovers:
         return notes[0] if notes and (self._named >= NAMED_MIN or self._orderly >= NAMED_MIN) else ""
 
     def notes(self, client_id: str, now: int) -> list[str]:
-        """Return a warning if there are signs of another client, even too weak ones for the alarm."""
+        """Return a warning if there are signs of a duplicate client id, even if they are too weak for the alarm."""
         self._expire(now)
         advice = "give each gateway its own client_id"
         if self._named >= NAMED_MIN:

@@ -1,4 +1,4 @@
-"""The data folder, logging and imports."""
+"""The settings for the data folder, logging and imports."""
 
 from pathlib import Path
 

@@ -1,5 +1,5 @@
-"""Outbound delivery settings (docs/reference/delivery.md). The three paths use TBMQ's names and defaults; priorities
-and retransmission use EMQX's.
+"""Outbound delivery settings (docs/reference/delivery.md). The three delivery paths use TBMQ's names and defaults;
+priorities and retransmission use EMQX's.
 """
 
 from gateway.settings.entry import group, setting

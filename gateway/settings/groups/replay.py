@@ -74,7 +74,7 @@ KEYS: Final[dict[str, tuple[str, Kind, object]]] = {  # attribute, kind and defa
 
 @final
 class SparkplugTable:
-    """A table, which may be empty; false = none."""
+    """The setting type of ``[uplink.sparkplug]``: a table, which may be empty, or false for none."""
 
     allowed = f"a table with the optional keys {', '.join(KEYS)}"
 

@@ -336,7 +336,7 @@ def _check_together(uplink: UplinkRow, at: str) -> None:
 
 
 def inbound_only(uplink: UplinkRow) -> list[Rule]:
-    """Return the rules whose topics are never sent out, because MQTT 3.1.1 would bring them back."""
+    """Return the rules that only receive, because on MQTT 3.1.1 the remote broker would echo sent messages back."""
     return [] if uplink.version == VERSIONS["5"] else host_rules(list(uplink.rules))
 
 

@@ -91,7 +91,7 @@ def take(
     """Back up ``data_dir`` and ``files`` (path -> content), whether or not the gateway is running.
 
     Includes everything acknowledged before the call, and reports data lost to damage through ``warn``. ``keeps`` is
-    False if the caller deletes the backup soon. Raises BackupError and leaves ``target`` unchanged.
+    False if the caller deletes the backup soon. On failure, raises BackupError and leaves ``target`` unchanged.
     """
     # a pipe would be read for ever
     if os.path.lexists(target) and not (target.is_file() and is_backup(target)):
@@ -323,7 +323,7 @@ def private(path: Path) -> IO[bytes]:
 
 @contextmanager
 def removed(*paths: Path) -> Iterator[None]:
-    """Delete these files when the block ends."""
+    """Delete these files when the ``with`` block ends."""
     try:
         yield
     finally:

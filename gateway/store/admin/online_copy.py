@@ -55,7 +55,9 @@ def _copy_pages(source: Path, copy: Path, progress: Progress) -> None:
 
 
 def _copy_rows(source: Path, copy: Path, progress: Progress) -> None:
-    """Copy the message log in short transactions, then its changes and all other tables in a last one."""
+    """Copy the message log in short transactions, then copy its recent changes and all other tables in one final
+    transaction.
+    """
     with closing(_create(copy)) as target:
 
         def run(sql: str, *values: object) -> list[Any]:

@@ -121,8 +121,9 @@ def _target_lists(db: sqlite3.Connection, last: int, left_out: set[int]) -> Iter
 
 
 def _gaps(text: object) -> dict[int, dict[int, SessionState]]:
-    """Return, by segment and sid, the position at which a queue passed over an unreadable segment
-    (core/log/gaps.py)."""
+    """Return, by segment and session id (sid), the position at which a queue skipped an unreadable segment
+    (core/log/gaps.py).
+    """
     found: dict[int, dict[int, SessionState]] = {}
     for line in str(text).splitlines():
         with suppress(ValueError):

@@ -32,9 +32,9 @@ from gateway.util.files import copy_owner, sync_folder
 
 
 class Confinement(NamedTuple):
-    """The only places that an uploaded backup may write to: below ``folders``, or one of ``files``.
+    """The only places that an uploaded backup may write to: under ``folders``, or one of ``files``.
 
-    Those of the ``state`` files that the backup lacks are set aside, so that no user or token outlives the restore.
+    Any ``state`` file that the backup lacks is moved aside, so that no old user or token survives the restore.
     """
 
     data_dir: Path

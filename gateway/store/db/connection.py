@@ -64,9 +64,10 @@ def _opening(name: str, uri: bool) -> Iterator[sqlite3.Connection]:
 
 
 def checkpoint(connection: sqlite3.Connection, wait_ms: int) -> tuple[int, int]:
-    """Return the frames of the write-ahead log, and how many of them the database has. Raises sqlite3.Error.
+    """Checkpoint, and return the number of frames in the write-ahead log and how many are now in the database. Raises
+    sqlite3.Error.
 
-    With ``wait_ms``, it waits that long for readers, so that the next transaction begins the log again.
+    With ``wait_ms``, wait that long for readers, so that the next transaction restarts the log from its beginning.
     """
     with reading():
         if not wait_ms:
@@ -82,7 +83,7 @@ def checkpoint(connection: sqlite3.Connection, wait_ms: int) -> tuple[int, int]:
 
 @contextmanager
 def transaction(connection: sqlite3.Connection) -> Iterator[None]:
-    """Run the block in a write transaction, or as a part of the one that is open."""
+    """Run the ``with`` block in a write transaction, or as part of the transaction that is already open."""
     if connection.in_transaction:
         yield
         return

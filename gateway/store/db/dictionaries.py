@@ -1,7 +1,7 @@
-"""Compression dictionaries: a small commit compresses poorly alone, but well against a sample of recent ones.
+"""Compression dictionaries: a small commit compresses poorly alone, but well against a sample of recent commits.
 
-A segment that needs a dictionary uses the one with the highest id up to its own. The format with a journal stores
-each one in two tables, so that no single page costs all the segments that share it.
+A segment that needs a dictionary uses the one with the highest id not above the segment's id. The journaled format
+stores each dictionary in two tables, so that one damaged page cannot destroy all the segments that share it.
 """
 
 import logging
@@ -165,7 +165,7 @@ class DictionaryWriter:
         connection.execute("DELETE FROM dictionary_copy WHERE id NOT IN (SELECT id FROM dictionary)")
 
     def stop(self) -> None:
-        """Use no dictionary until the next one is stored."""
+        """Stop using a dictionary until the next dictionary is stored."""
         self._current = self._plain
 
     def _renew(self, connection: sqlite3.Connection) -> None:

@@ -125,7 +125,9 @@ class Journal:
         self._descriptor, self._inode, self._in_use = descriptor, os.fstat(descriptor).st_ino, True
 
     def append(self, outline: bytes, content: bytes, messages: int) -> bool:
-        """Write and sync a record; False if it does not fit or the file is gone. Then none fits until ``rewind``."""
+        """Append and sync a record. Return False if it does not fit or the file is gone; later appends then fail until
+        ``rewind``.
+        """
         parts = self._outline, outline, content
         size = _CHECK.size + _HEAD.size + len(self._outline) + len(outline) + len(content)
         offset, self._offset = self._offset, FILE_BYTES
@@ -144,8 +146,8 @@ class Journal:
         return True
 
     def bypassed(self, messages: int) -> None:
-        """Count the messages of a commit that went straight to SQLite, so that the next record reveals if that commit
-        was lost.
+        """Count the messages of a commit that bypassed the journal, so that the next journal record reveals whether
+        that commit was lost.
         """
         self._messages += messages
 
@@ -168,7 +170,9 @@ class Journal:
         return max(0, FILE_BYTES - file_bytes(self._path))
 
     def is_gone(self) -> bool:
-        """Tell whether the open file was deleted, renamed, replaced or truncated, so that no start would read it."""
+        """Return whether the open file was deleted, renamed, replaced or truncated, so that the next start-up would not
+        read it.
+        """
         if not self.is_open:
             return False
         try:
@@ -230,7 +234,9 @@ class JournalContent:
             self._data, self._absent = b"", True
 
     def _read(self, descriptor: int, skip_unreadable: bool) -> bytes:
-        """Read backwards: a running gateway writes forwards, so no record that precedes one that was seen is missed."""
+        """Read the journal backwards. A running gateway writes forwards, so all records before any record that was read
+        are also read.
+        """
         os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_RANDOM)  # see Journal.open
         pages = []
         for offset in reversed(range(0, min(os.fstat(descriptor).st_size, FILE_BYTES), PAGE_BYTES)):
@@ -244,7 +250,7 @@ class JournalContent:
         return b"".join(reversed(pages))
 
     def replay(self, position: Position) -> Replay:
-        """Merge the records after ``position``, and count the messages of those that are missing among them."""
+        """Merge the records after ``position``, and count the messages of any records missing from that sequence."""
         pending, missing, bypassed = Pending(), 0, 0
         number, total = position.number, position.messages
         records = sorted(self._records(position.id))

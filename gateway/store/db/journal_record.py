@@ -1,8 +1,8 @@
-"""One commit as the body of a journal record, in two parts.
+"""Encode one commit as the body of a journal record, in two parts: the outline and the content.
 
 The outline has everything but the messages: the target lists of its rows, sessions, cursors and deletes. The next
-record repeats it, so a destroyed record costs only its messages, and each queue can count its own. The content has the
-rows' records and the retained and delayed messages.
+record repeats the outline, so a destroyed record loses only its messages, and each queue can count its own losses. The
+content has the rows' records and the retained and delayed messages.
 """
 
 import json

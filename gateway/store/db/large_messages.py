@@ -1,6 +1,7 @@
-"""Large retained and delayed messages, which the format with a journal keeps in padded rows of the table ``large``.
+"""Large retained and delayed messages, which the journaled format keeps in padded rows of the table ``large``.
 
-In their own tables eight of them would begin in one page, and be lost with it. The key is a topic or a delayed id.
+In their usual tables, eight such messages would begin in one page and be lost with that page. The key is a topic or a
+delayed message id.
 """
 
 import json
@@ -18,7 +19,9 @@ LARGE_BYTES: Final = BLOCK_LOSS_BYTES // 8
 
 
 def write(connection: sqlite3.Connection, changes: Mapping[K, bytes | None]) -> dict[K, bytes | None]:
-    """Apply the changes to the table, inside a transaction. Return those for the messages' own table."""
+    """Apply the changes to the table ``large``, inside a transaction. Return the changes left for the messages' usual
+    table.
+    """
     rest = dict(changes)
     if not rest:
         return rest

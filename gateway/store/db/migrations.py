@@ -172,7 +172,10 @@ def create(path: Path) -> None:
 
 
 def min_reader_of(path: Path) -> int:
-    """The oldest schema whose program can read this database, 0 where there is none. Raises StoreError."""
+    """Return the oldest schema version whose program can read this database, or 0 if there is none.
+
+    Raises StoreError.
+    """
     if not path.exists():
         return 0
     try:

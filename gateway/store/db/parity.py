@@ -1,4 +1,4 @@
-"""XOR parity for compressed rows, in which one corrupt byte would cost every message.
+"""XOR parity for compressed rows, in which one corrupt byte would otherwise destroy every message of the row.
 
 The data is cut into 16 stripes. Their parity repairs one run of corrupt bytes that is no longer than a stripe.
 """

@@ -1,4 +1,4 @@
-"""The commits that only the journal has so far, merged so that SQLite can take them in one transaction."""
+"""The commits that are so far only in the journal, merged so that they can be written to SQLite in one transaction."""
 
 import sqlite3
 from collections.abc import Mapping, Sequence
@@ -90,7 +90,7 @@ class Pending:
             connection.execute(NOTE_LOST, (self.lost,))
 
     def overlay(self, snapshot: Snapshot) -> None:
-        """Apply everything to a snapshot instead, for a database that cannot or must not be written."""
+        """Apply the pending commits to an in-memory snapshot, for a database that cannot or must not be written."""
         if not self.commits:
             return
         self._overlay_sessions(snapshot)

@@ -13,7 +13,7 @@ from gateway.store.db.damage.read_errors import retrying
 
 @final
 class SegmentRows(Sequence[SegmentRow]):
-    """Packed (segment_id, segment_last, targets) rows. As tuples, each would leave 200 bytes behind in the heap."""
+    """Packed (segment_id, segment_last, targets) rows. As tuples, each row would add 200 bytes to the heap."""
 
     def __init__(self) -> None:
         self._numbers = array("Q")  # id, last, end of its targets

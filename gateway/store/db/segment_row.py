@@ -76,7 +76,7 @@ def _share(uncompressed: int) -> int:
 
 
 def padding_for(values: Iterable[int | str | bytes], uncompressed: int) -> int:
-    """Size a padding column so that the row fills its share of a leaf page, since a lost leaf loses every row that
+    """Size a padding column to limit the rows per leaf page, since a lost leaf page loses every row that
     begins in it.
     """
     wanted, rest, padding = _share(uncompressed), 1 + sum(map(_value_bytes, values)), 0

@@ -71,7 +71,7 @@ def _merge(connection: sqlite3.Connection, first: int, upto: int) -> Iterator[Sp
 
 
 def usable(connection: sqlite3.Connection, snapshot: Snapshot) -> Iterator[Span]:
-    """Yield, in order, the spans that each queue needs whole or not at all. Raises sqlite3.Error."""
+    """Yield, in order, the spans of which each queue needs either all messages or none. Raises sqlite3.Error."""
     gaps = sorted(int(id) for id in _gap_rows(snapshot) if id.isdecimal())
     positions: dict[int, list[int]] = {}
     for sid, data in snapshot.cursors.items():

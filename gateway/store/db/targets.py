@@ -122,5 +122,5 @@ def _rebuild(
 
 
 def _estimate(last: object, segments: SegmentRows) -> int:
-    """Estimate the messages of a destroyed segment from its log offsets; 1 if it is the first."""
+    """Estimate the number of messages in a destroyed segment from its log offsets; 1 for the first segment."""
     return max(1, last - segments[-1][1]) if segments and isinstance(last, int) else 1

@@ -132,9 +132,10 @@ def prepare(connection: sqlite3.Connection) -> None:
 def write(
     connection: sqlite3.Connection, batch: Batch, rows: list[SegmentRow], compacted: list[SegmentRow], deletes: bool
 ) -> None:
-    """Write all of a batch and its encoded rows or nothing, on a prepared connection. Raises sqlite3.Error.
+    """Write a batch and its encoded rows atomically, on a prepared connection. Raises sqlite3.Error.
 
-    Without ``deletes`` its dead segments stay. This is for the formats that keep no total of the log.
+    Without ``deletes``, the batch's dead segments are not deleted. This is for the formats that store no total of the
+    log.
     """
     if compacted or len(rows) > 1:
         write_counted(connection, batch, rows, compacted, deletes)
@@ -157,7 +158,7 @@ def write_counted(
     deletes: bool,
     journaled: bool = False,
 ) -> None:
-    """As ``write``, in several statements, which also keep the total of the log."""
+    """Like ``write``, but in several statements, which also update the stored total of the log."""
     with transaction(connection):
         insert_segments(connection, compacted)
         if batch.dead_segments and deletes:  # a segment may be both compacted and dead
@@ -167,7 +168,9 @@ def write_counted(
 
 
 def write_state(connection: sqlite3.Connection, batch: Batch, journaled: bool = False) -> None:
-    """Write everything but the log, inside a transaction. ``journaled``: the database has that format."""
+    """Write everything but the message log, inside a transaction. ``journaled``: the database uses the journaled
+    format.
+    """
     retained, delayed = batch.retained, batch.delayed
     if journaled:
         retained, delayed = large_messages.write(connection, retained), large_messages.write(connection, delayed)

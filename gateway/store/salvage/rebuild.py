@@ -77,7 +77,7 @@ def set_aside_damaged_log(path: Path) -> tuple[list[str], int]:
 
 
 def set_aside_journal(path: Path) -> str:
-    """Keep a damaged journal, and return the end of the line that reports it."""
+    """Move a damaged journal aside, and return the end of the log line that reports this."""
     if not beside(path, JOURNAL).exists():
         return ""
     aside = beside(_aside_name(path), JOURNAL)
@@ -91,10 +91,11 @@ def _raise_if_io_error(error: OSError) -> None:
 
 
 def salvage(path: Path, reason: str, bad: BadSectors, log_frames: int = 0) -> list[str]:
-    """Replace the damaged database with one that has the readable rows; return the lines to report.
+    """Replace the damaged database with a new one that has the readable rows; return the lines to report.
 
-    ``log_frames`` were applied from a damaged write-ahead log. Raises OSError or sqlite3.Error when there is no room
-    for the new one, or when a read fails outside the ``bad`` sectors; then the damaged one is still in place.
+    ``log_frames`` is the number of frames applied from a damaged write-ahead log. Raises OSError or sqlite3.Error if
+    there is no room for the new database, or if a read fails outside the ``bad`` sectors. The damaged database then
+    stays in place.
     """
     fresh = beside(path, ".new")
     _delete(fresh)
@@ -178,7 +179,9 @@ def _copy(path: Path, harvest: RowCopier) -> None:
 
 @contextmanager
 def _patchable(path: Path) -> Iterator[Path]:
-    """Yield a database whose first pages may be changed: a copy if it fits, or else the file, which is restored."""
+    """Yield a database whose first pages can be changed: a copy if there is room, or else the original, which is
+    restored afterwards.
+    """
     if space.free_bytes(path.parent) >= 2 * space.salvage_bytes(path):
         copy = beside(path, ".patched")
         try:

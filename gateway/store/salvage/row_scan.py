@@ -130,7 +130,9 @@ class RowCopier:
             self.note(f"about {lost} message(s) in destroyed rows are counted as damaged")
 
     def _lost_from_log(self) -> int:
-        """Count lost log messages from the stored total, and estimate the losses that the total does not cover."""
+        """Count the lost log messages using the stored message total, and estimate the losses that this total does not
+        cover.
+        """
         totals = dict(self._target.execute("SELECT name, value FROM counter WHERE sid = ?", (ROWS_SID,)))
         missing: int = max(0, totals.get(LOG_TOTAL, 0) - self._deliveries)
         if self._format >= JOURNALED:
@@ -140,7 +142,9 @@ class RowCopier:
         return max(missing, self._lost_rows + sum(map(self._lost_after, {*self._log_gaps, *self._recent_gaps()})))
 
     def _recent_gaps(self) -> list[int]:
-        """Return the segment id before each gap in the recent ids, which the damaged write-ahead log may have held."""
+        """Return the segment id before each gap in the recent ids. The missing segments may have been in the damaged
+        write-ahead log.
+        """
         rows = self._target.execute("SELECT id FROM segment ORDER BY id DESC LIMIT ?", (self.log_frames,)).fetchall()
         if len(rows) < self.log_frames:
             rows.append((0,))
@@ -391,7 +395,7 @@ def _compare(keys: Row, values: Row) -> int | None:
 
 
 def _leaps(last: Value | None, kind: str) -> Iterator[Value]:
-    """Yield values above ``last`` at growing distances."""
+    """Yield key values above ``last``, at growing distances from it."""
     if kind == "i":
         start = last if isinstance(last, int) else 0
         for power in range(62):

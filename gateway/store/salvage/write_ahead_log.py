@@ -44,8 +44,8 @@ def has_good_header(log: Path) -> bool:
 
 
 def recovery_of(log: Path) -> Recovery | None:
-    """Return the recoverable data if only the header is bad or a transaction began after a bad frame; otherwise None.
-    Raises OSError.
+    """Return the recoverable data of a log in which only the header is bad, or a transaction began after a bad frame.
+    Return None for any other log. Raises OSError.
     """
     with log.open("rb") as file:
         start = _start(file.read(_HEADER_BYTES))
@@ -73,7 +73,9 @@ def recovery_of(log: Path) -> Recovery | None:
 
 
 def apply(log: Path, recovery: Recovery, database: Path) -> bool:
-    """Write the recovered pages to the database, as a checkpoint would. False if it had them all already."""
+    """Write the recovered pages to the database, as a checkpoint would. Return False if the database already had them
+    all.
+    """
     changed = False
     with log.open("rb", buffering=0) as source, database.open("r+b", buffering=0) as target:
         for page, offset in sorted(recovery.offsets.items()):
@@ -90,8 +92,8 @@ def apply(log: Path, recovery: Recovery, database: Path) -> bool:
 
 
 def _continues(frames: list[_Frame]) -> bool:
-    """Tell whether the log continues after a bad frame. Failed transactions also leave commit frames past the end, but
-    never consecutive ones or gaps.
+    """Tell whether the log has further commits after a bad frame. Failed transactions also leave commit frames past the
+    end, but never consecutive commit frames or gaps.
     """
     committed = hole = False
     for before, frame in pairwise(frames):
@@ -111,7 +113,7 @@ def _start(header: bytes) -> tuple[bytes, str, _Sum] | None:
 
 
 def _salt_of_frames(file: BinaryIO) -> bytes:
-    """Return the salt of the first frames, if two of them follow each other."""
+    """Return the salt of the log's first frames, if two of them are consecutive."""
     for at in range(_SALT_FRAMES):
         salt = os.pread(file.fileno(), 8, _HEADER_BYTES + at * _FRAME_BYTES + 8)
         if any(frame.follows for frame in islice(_frames(file, salt, "<", (0, 0)), _SALT_FRAMES)):

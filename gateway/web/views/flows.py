@@ -17,7 +17,7 @@ Row = dict[str, Any]
 
 
 def flows(report: Row) -> Row:
-    """Return the findings, worst first, and the flows that they concern."""
+    """Return the findings, worst first, and the message flows that they concern."""
     counts = report["counts"]
     outage = span(report["outage_s"] * 1000)
     if not report["flows"]:

@@ -38,7 +38,7 @@ def readers(bench: Bench, count: int, run_ms: int) -> Figures:
 def drain(bench: Bench, count: int, live_ms: int, rounds: int) -> Figures:
     """Drain ``count`` messages while more arrive, then repeat at half speed.
 
-    The median round counts, because a 10 ms disturbance can decide a 99th percentile.
+    The median round is used, because a 10 ms disturbance can determine a 99th percentile.
     """
     found = at_pace(bench, 0, count, live_ms)
     runs = []
@@ -50,7 +50,9 @@ def drain(bench: Bench, count: int, live_ms: int, rounds: int) -> Figures:
 
 
 def harm(run: Figures) -> float:
-    """Return the live p99 during a paced drain, relative to that before it. A drain below its rate fails."""
+    """Return the p99 latency of live traffic during a rate-limited drain, relative to the p99 before the drain. Return
+    infinity if the drain is below its rate.
+    """
     if run["rate"] < 0.95 * run["pace"]:
         return math.inf
     return float(run["beside"]["transit_us"][1] / run["before"]["transit_us"][1])

@@ -24,8 +24,8 @@ TRICKLE: Final = {
 
 
 def measure(bench: Bench, count: int) -> Figures:
-    """Return per engine: messages/s, and per message the CPU us of gateway and engine and the bytes written; or "why"
-    it is unavailable.
+    """Return for each engine its messages/s and, per message, the CPU microseconds of gateway and engine and the bytes
+    written. For an unavailable engine, "why" has the reason.
     """
     found: Figures = {}
     for kind in KINDS:

@@ -1,4 +1,4 @@
-"""A Sparkplug uplink catches up after an outage, with live_first, while its nodes keep publishing.
+"""Measure how a Sparkplug uplink catches up after an outage, with live_first, while its nodes keep publishing.
 
 The backlog is published at full speed, and max_rate is unlimited. The central broker is mosquitto, and the host only
 counts what it receives.
@@ -72,7 +72,7 @@ class Nodes:
 
 @final
 class Host(threading.Thread):
-    """Counts the messages below number ``backlog``, and measures the age of the live ones."""
+    """A host that counts the messages numbered below ``backlog``, and measures the age of the live ones."""
 
     def __init__(self, port: int, backlog: int) -> None:
         super().__init__(daemon=True)
@@ -126,7 +126,7 @@ class Host(threading.Thread):
 
 
 def catch_up(bench: Bench, outage_s: int, nodes: int = NODES) -> Figures:
-    """Measure from the first birth at the host until it has the whole backlog."""
+    """Measure the time from the first birth at the host until the host has the whole backlog."""
     port, backlog = free_port(), RATE * outage_s
     uplink = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{port}"], "sparkplug": {"primary_host": "host"}}
     uplink["max_rate"] = "unlimited"

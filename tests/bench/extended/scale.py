@@ -20,7 +20,9 @@ SETTLE_S: Final = 0.4
 
 
 def connections(bench: Bench, kind: str, counts: tuple[int, ...]) -> Figures:
-    """Measure RSS without clients and per idle connection; the largest count also with subscriptions."""
+    """Measure RSS without clients and per idle connection. The largest number of connections is also measured with
+    subscriptions.
+    """
     with bench.serving(kind, {}, 20) as broker:
         time.sleep(SETTLE_S)
         found: Figures = {"idle_rss": broker.rss_bytes()}

@@ -1,4 +1,4 @@
-"""Compare an uplink's drain with a local subscriber's, and the disk use of several uplinks with one."""
+"""Compare an uplink's drain rate with a local subscriber's, and the disk use of several uplinks with that of one."""
 
 import json
 from typing import Final

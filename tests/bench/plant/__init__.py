@@ -1,1 +1,3 @@
-"""The plant-shaped benchmark: many devices and topics, one packet at a time, and one persistent collector."""
+"""A benchmark modelled on an industrial plant: many devices and topics, one packet at a time, and one persistent
+collector.
+"""

@@ -1,4 +1,4 @@
-"""Costs outside the message path: logins after a restart, ``forebay status``, and the disk's own sync rate."""
+"""Measure costs outside the message path: logins after a restart, ``forebay status``, and the disk's own sync rate."""
 
 import os
 import resource
@@ -59,7 +59,9 @@ def status_cpu_s(directory: Path, runs: int) -> float:
 
 
 def syncs_per_s(directory: Path, seconds: float) -> float:
-    """Return how often the disk can overwrite a page and sync it: the limit for one message at a time."""
+    """Return how often per second the disk can overwrite and sync a page, which limits the rate if each message has its
+    own commit.
+    """
     pages, count = 1024, 0
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         for _ in range(pages):  # one large write could be cached, and then synced, as one large page

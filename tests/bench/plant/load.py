@@ -56,7 +56,7 @@ class Load:
     """The plant's load generator. ``sent`` and ``received`` count messages; ``payload_bytes`` is their average size."""
 
     def __init__(self, port: int, shape: Shape, seconds: float) -> None:
-        """Connect, and prepare the messages for this long."""
+        """Connect, and prepare enough messages for the given duration."""
         self.shape = shape
         self.sent = self.received = 0
         self._scheduled = 0
@@ -98,7 +98,7 @@ class Load:
         return total
 
     def run(self, seconds: float) -> None:
-        """Publish for this long, then wait until everything is acknowledged and delivered."""
+        """Publish for the given duration, then wait until all messages are acknowledged and delivered."""
         rate, began, first = self.shape.rate, time.monotonic(), self._scheduled
         for device in self._devices:
             device.due = device.sent if rate else 1 << 60
@@ -117,7 +117,7 @@ class Load:
         self._until(lambda: self.shape.away or self.received >= self.sent, "a message")
 
     def confirm(self) -> None:
-        """Wait until the broker has handled everything, which QoS 0 does not show otherwise."""
+        """Wait until the broker has handled all messages, since QoS 0 has no acknowledgement."""
         for device in self._devices:
             device.sock.sendall(mqtt.frame(mqtt.PINGREQ << 4, b""))
             device.waits = True

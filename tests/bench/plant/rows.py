@@ -1,4 +1,4 @@
-"""The rows and brokers of the plant benchmark, and one run of a row."""
+"""The cases (rows) and brokers of the plant benchmark, and the function that runs one case."""
 
 import subprocess
 import tempfile
@@ -85,7 +85,7 @@ def stored_bytes(folder: Path) -> int:
 
 
 def connected(port: int, broker: Server, shape: Shape, seconds: float) -> Load:
-    """Retry briefly, because nats-server opens its MQTT port last."""
+    """Connect, with brief retries because nats-server opens its MQTT port last."""
     for _ in range(100):
         try:
             return Load(port, shape, seconds)

@@ -76,7 +76,7 @@ class Client:
             self.broker.run()
 
     def abandon(self) -> None:
-        """Leave the connection half-open, so that the next one takes the session over."""
+        """Leave the connection half-open, so that the next connection takes the session over."""
         self.socket.on_data = lambda data: None
         self.socket.on_close = lambda: None
         self.socket.to_broker = b""

@@ -1,6 +1,7 @@
-"""The simulated disk in the compressed format: rows take less than their size, and start-up reads real spans.
+"""The simulated disk in the compressed format: rows occupy less than their uncompressed size, and start-up reads real
+spans.
 
-The simulation's payloads are mostly padding, so zstd itself would keep the quota from ever being reached.
+The simulation's payloads are mostly padding, so with real zstd compression the quota would never be reached.
 """
 
 import sqlite3

@@ -36,7 +36,7 @@ class Message:
 
 @dataclass(eq=False)
 class Account:
-    """One session or shared group, from its creation to its end."""
+    """The history of one session or shared group, from its creation to its end."""
 
     name: str
     filters: dict[str, int] = field(default_factory=dict)  # confirmed by SUBACK

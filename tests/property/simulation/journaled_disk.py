@@ -1,4 +1,6 @@
-"""The simulated disk in the format with a journal: a real store takes every commit, and must agree after each crash."""
+"""The simulated disk in the journaled format. Every commit also goes to a real store, which must match the simulated
+disk after each crash.
+"""
 
 import shutil
 from pathlib import Path

@@ -102,7 +102,7 @@ class Oracle:
                 assert len(numbers) <= counted, f"lost: {account.name} never got {numbers}, drops {drops}"
 
     def check_drained(self, unordered: set[str]) -> None:
-        """Check every account, once all queues are empty."""
+        """Check the history of every session and shared group, once all queues are empty."""
         rows = self.sessions()
         retained = [values[0] for values in self._retained_values().values() if len(values) == 1 and values[0]]
         for name, account in list(self.history.accounts.items()):
@@ -144,7 +144,10 @@ class Oracle:
                 newest[stream] = m
 
     def _retained_values(self) -> dict[str, list[Message | None]]:
-        """Return the messages that each topic may retain now. None stands for no message."""
+        """Return, for each topic, the messages that are valid as its retained message now.
+
+        None stands for no message.
+        """
         by_topic: dict[str, list[Message]] = defaultdict(list)
         for m in self.history.messages:
             if m.retain:

@@ -1,4 +1,4 @@
-"""One seed: random actions and faults, then recovery with the liveness checks."""
+"""Run one seed: random actions and faults, then recovery with the liveness checks."""
 
 import random
 from collections.abc import Callable
@@ -235,7 +235,7 @@ class Simulation:
         self.connect()
 
     def _excuse_replaced_wills(self) -> None:
-        """Known limit: the store holds one will per client.
+        """Tolerate wills lost to a known limit: the store holds one will per client.
 
         If a client reconnects while the disk rejects its published will, that will is only in RAM.
         """
@@ -332,8 +332,8 @@ class Simulation:
         return found + (["the store reports an error"] if self.oracle.status()["store"]["error"] else [])
 
     def _accept_the_rest(self) -> None:
-        """Stop refusing once the uplink has only suspected poison messages left, which it keeps until another message
-        is accepted.
+        """Make the remote broker stop refusing messages once only suspected poison messages are left. The uplink keeps
+        those until another message is accepted.
         """
         row = self.broker.router.uplinks.row("up", self.broker.now)
         if row is not None and 0 < self.broker.router.core.sessions[UPLINK].owed() <= row["suspects"]:

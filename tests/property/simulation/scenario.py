@@ -1,6 +1,7 @@
 """The features, faults, limits and clients of one seed.
 
-Each seed enables a random subset. With everything enabled, almost any loss would have a permitted reason.
+Each seed enables a random subset. With everything enabled, almost any message loss could be explained by a permitted
+drop reason.
 """
 
 import random

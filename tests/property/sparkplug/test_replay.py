@@ -1,6 +1,7 @@
-"""Nodes die and change their births while the link, the host and the gateway fail at random.
+"""Nodes go offline and change their births while the link, the host and the gateway fail at random.
 
-Whatever happens, the host gets every value under its name, no old one as live, and only conforming traffic.
+The host must always get every value under the right metric name, no old value marked as live, and only conforming
+traffic.
 """
 
 import json

@@ -1,4 +1,5 @@
-"""Sources die, return with other metrics and send late data, while the destination disconnects and reconnects.
+"""Source nodes go offline, return with other metrics and send late data, while the destination disconnects and
+reconnects.
 
 The republishing node's output always meets the requirements, and each value arrives once, with its time and name. Only
 a late value of a source that has changed its aliases may be refused instead.

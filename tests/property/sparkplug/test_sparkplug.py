@@ -89,7 +89,7 @@ class Links(RuleBasedStateMachine):
         new_id=st.booleans(),
     )
     def node_breaks(self, number: int, unseen: int, away: int, restarts: bool, new_id: bool) -> None:
-        """The link breaks, perhaps unseen by the server, perhaps because the node restarts."""
+        """Break the node's link, possibly without the server noticing, and possibly by restarting the node."""
         peer = self.peers[number]
         peer.cut(unseen)
         if restarts:
@@ -136,7 +136,7 @@ class Links(RuleBasedStateMachine):
         self.requirements_are_met()
 
     def differences(self) -> list[str]:
-        """List the differences between the host's state and the truth."""
+        """List the differences between the host's state and the nodes' actual state."""
         found = []
         for node in self.nodes:
             view = self.host.nodes.get(node.id)

@@ -1,4 +1,4 @@
-"""Every receiver gets each value under its name and at its time, or the gateway reports what is missing.
+"""Every receiver gets each value with the correct name and timestamp, or the gateway reports the missing values.
 
 FOREBAY_SEEDS sets the number of seeds and FOREBAY_FIRST_SEED the first; ``make sparkplug-model`` runs 5,000.
 """

@@ -1,4 +1,4 @@
-"""Sparkplug at QoS 0 with deferred writes and batched commits: what a crash may lose, and what it may not."""
+"""Which Sparkplug QoS 0 messages a crash can lose with deferred writes and batched commits, and which must survive."""
 
 import random
 

@@ -1,4 +1,6 @@
-"""python -m tests.property.uplinks [--mosquitto] [--first N] [--jobs N] COUNT"""
+"""Run the uplink scenarios: python -m tests.property.uplinks [--mosquitto] [--first N] [--jobs N] COUNT [--mosquitto],
+[--first N], [--jobs N].
+"""
 
 import argparse
 import sys

@@ -41,7 +41,9 @@ class Endpoint(asyncio.Protocol):
 
 
 class Client(Endpoint):
-    """Adds the payloads that were acknowledged to ``acknowledged``, and the arrival times of others to ``got``."""
+    """A minimal MQTT client. It adds its acknowledged payloads to ``acknowledged``, and the arrival times of received
+    ones to ``got``.
+    """
 
     def __init__(self, name: str, filters=(), acknowledged=None, got=None, clean: bool = True) -> None:
         super().__init__(Decoder(0, 4))

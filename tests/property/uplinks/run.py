@@ -189,8 +189,8 @@ class Run:
             assert not (repeats and scenario.exactly_once()), f"needless duplicates: {repeats}, {row}"
 
     def _check_alarms(self) -> None:
-        """Check the alarms against the recorded traffic, which shows when progress was certain and when it was
-        possible.
+        """Check the alarms against the recorded traffic, which shows when the uplink certainly or possibly made
+        progress.
         """
         scenario, record, slack_s = self.scenario, self.record, self.world.slack_s
         certain = [self.excused[0], *(record.acknowledged if scenario.out else record.published)]

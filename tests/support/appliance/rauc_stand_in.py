@@ -14,7 +14,7 @@ from pathlib import Path
 
 
 def put_on_path(folder: Path, root: Path) -> str:
-    """Return a PATH with the stand-in and a systemctl that only records its arguments."""
+    """Return a PATH with the fake rauc and a systemctl that only records its arguments."""
     folder.mkdir()
     texts = {
         "rauc": f'#!/bin/sh\nexec {sys.executable} {Path(__file__).resolve()} {root} "$@"\n',

@@ -71,7 +71,9 @@ def _cgroups() -> Path | None:
 
 @final
 class Machine:
-    """Boots the folder ``root``; it has this machine's network. ``data`` is a block device for /var/lib/forebay."""
+    """A container that boots the folder ``root`` and shares this machine's network. ``data`` is a block device for
+    /var/lib/forebay.
+    """
 
     def __init__(self, root: Path, data: str = "") -> None:
         self.root = root
@@ -115,7 +117,7 @@ class Machine:
         self.__enter__()
 
     def run(self, *command: str, check: bool = True, env: dict[str, str] | None = None) -> str:
-        """Run a command and return both its outputs. A failure fails the test."""
+        """Run a command and return its stdout and stderr. A failing command fails the test."""
         done = self._inside(command, env or {})
         assert not check or done.returncode == 0, f"{command}: {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout + done.stderr

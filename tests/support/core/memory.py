@@ -314,7 +314,7 @@ class MemoryBroker:
         return True
 
     def fail(self, text: str = "disk I/O error") -> None:
-        """Fail the commit in progress, storing nothing."""
+        """Fail the commit in progress, so that none of it is stored."""
         batch, self.submitted = self.submitted, None
         assert batch is not None, "no commit is under way"
         self.router.on_commit_failed(batch.number, text, self.now)

@@ -16,7 +16,9 @@ def payload(number, size):
 
 
 def send(b, topic, numbers, size=10_000, wait_ms=0):
-    """Publish one at a time, waiting up to ``wait_ms`` for each PUBACK; return the wait of each acknowledged one."""
+    """Publish messages one at a time, waiting up to ``wait_ms`` for each PUBACK. Return the wait time of each
+    acknowledged message.
+    """
     client = connect(b, "publisher", clean=True, expiry=0)
     waits = []
     for number in numbers:
@@ -51,7 +53,9 @@ def drops(b, name):
 
 
 def break_reads(b):
-    """Return a set: stored rows whose ids are in it give an I/O error."""
+    """Return a set of row ids to which the test can add. Reading a stored row whose id is in the set gives an I/O
+    error.
+    """
     bad, read = set(), b.store.read_now
     b.store.read_now = lambda ids: [(id, None if id in bad else data) for id, data in read(ids)]
     return bad

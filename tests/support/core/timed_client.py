@@ -11,8 +11,8 @@ EXPIRY_S = 3600
 
 @final
 class TimedClient:
-    """One connection; with ``persistent`` its session outlives it. ``connack`` is None until the broker sends the
-    CONNACK.
+    """One client connection; with ``persistent``, the session outlives the connection. ``connack`` is None until the
+    CONNACK arrives.
     """
 
     def __init__(

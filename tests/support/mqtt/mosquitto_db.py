@@ -7,7 +7,7 @@ NEVER = 0xFFFFFFFF
 
 
 class Writer:
-    """``padding`` is False for 32-bit x86, which aligns 64-bit fields to 4 bytes."""
+    """Writes a mosquitto.db file. ``padding`` is False for 32-bit x86, which aligns 64-bit fields to 4 bytes."""
 
     def __init__(self, version: int = 6, order: Literal["little", "big"] = "little", padding: bool = True) -> None:
         self.version, self.order, self.padding = version, order, bytes(4 * padding)

@@ -1,4 +1,4 @@
-"""Files as mosquitto writes them."""
+"""Build files in the formats that mosquitto writes."""
 
 import base64
 import hashlib

@@ -35,7 +35,7 @@ class Peer:
         return frame
 
     async def until(self, kind: int) -> bytes:
-        """Return the next packet of a type, only recording those before it."""
+        """Return the next packet of a type. Earlier packets are recorded and skipped."""
         while True:
             frame = await self.packet()
             if frame[0] >> 4 == kind:

@@ -167,7 +167,7 @@ class Packet:
 
 @final
 class Reader:
-    """Takes values from the body of one packet; running over its end is a WireError."""
+    """Reads values from the body of one packet. Reading past its end raises WireError."""
 
     def __init__(self, raw: bytes, start: int, end: int) -> None:
         self.raw, self.at, self.end = raw, start, end

@@ -10,7 +10,9 @@ CONTINUATION, BINARY, CLOSE, PING, PONG = 0, 2, 8, 9, 10
 
 @final
 class WebSocketSocket:
-    """The methods of a socket that ``Wire`` uses; each ``sendall`` is a message, in frames of ``cut`` bytes."""
+    """A WebSocket with the socket methods that ``Wire`` uses. Each ``sendall`` sends one message, in frames of ``cut``
+    bytes.
+    """
 
     def __init__(self, sock: socket.socket, cut: int = 1 << 20) -> None:
         self.sock = sock

@@ -1,4 +1,4 @@
-"""Real engines for the tests: NATS servers, built once from the sources of a Go module, and a Kafka from its jars."""
+"""Real external log engines for the tests: NATS servers, built once from a Go module, and Kafka, run from its jars."""
 
 import functools
 import itertools

@@ -14,7 +14,7 @@ from tests.support.process.harness import Server, beside_env, free_port
 
 @final
 class Installed(Server):
-    """``program`` is an installed ``forebay``; by default it is the one under test."""
+    """A gateway run through the CLI. ``program`` is an installed ``forebay``; by default it is the one under test."""
 
     def __init__(self, folder: Path, program: Sequence[str] = ()) -> None:
         super().__init__(folder / "var")

@@ -197,14 +197,13 @@ class Server:
 
 @final
 class Broker(Server):
-    """The gateway itself.
+    """The gateway as a real process.
 
     ``settings`` become ``--set key=value``; ``preload`` are libraries for LD_PRELOAD; ``entry`` replaces ``-m gateway``
-    by a script of the tests; ``root`` is the directory that ``gateway`` comes from instead; ``faketime`` (``+14d``,
-    ``-1y``, ``+0``) runs it under libfaketime with a true monotonic clock, and ``set_faketime`` moves the wall clock
-    while it runs.
+    by a test script; ``root`` is another directory to import ``gateway`` from; ``faketime`` (``+14d``, ``-1y``, ``+0``)
+    runs it under libfaketime with a true monotonic clock, and ``set_faketime`` moves the wall clock while it runs.
 
-    Loading the command line takes two thirds of a start. So a broker that has only ``settings`` is started the way
+    Loading the CLI takes two thirds of the start-up time. So a broker that has only ``settings`` is started the way
     ``forebay run`` would start it, without that command. ``cli=True`` always uses the real command.
     """
 

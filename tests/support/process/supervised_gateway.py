@@ -43,8 +43,8 @@ class Supervised:
         self.token = ""
 
     def provision(self, settings: dict[str, object] | None = None, more: str = "") -> list[str]:
-        """Boot with a provisioning file that also has these settings, and ``more`` above its sections. Return the
-        errors.
+        """Boot with a provisioning file that has these extra settings, and the text ``more`` above its sections. Return
+        the errors.
         """
         lines = "".join(f"{name} = {toml(value)}\n" for name, value in (self.settings | (settings or {})).items())
         user = f'[[user]]\nname = "admin"\nrole = "admin"\npassword = "{"" if self.config.exists() else PASSWORD}"\n'
@@ -52,7 +52,7 @@ class Supervised:
         return apply(self.system.places, contextlib.nullcontext, read_clocks().wall_ms, "boot").errors
 
     def call(self, method: str, path: str, body: object = None, token: str = "") -> tuple[int, Any]:
-        """Return the status, 0 without a response, and the result or the error."""
+        """Call an operation, and return the HTTP status (0 without a response) and the result or the error."""
         by_password = (method, path) == ("POST", "/login")
         headers = basic("admin", PASSWORD) if by_password else {"Authorization": f"Bearer {token or self.token}"}
         try:
@@ -83,7 +83,7 @@ class Supervised:
         self.service.wait_for(done, "no login")
 
     def restart(self) -> None:
-        """Restart the service. Its web process ends first, so every later response is from a new one."""
+        """Restart the service. Its web process ends first, so every later response comes from a new process."""
         self.service.restart()
 
 

@@ -29,9 +29,10 @@ _ABORT_S: Final = 8.0  # TimeoutAbortSec: from SIGABRT to SIGKILL
 
 @final
 class Supervisor:
-    """Starts ``command`` with the sockets of ``listen`` (name, address), and again whenever it ends (Restart=always).
+    """Starts ``command`` with the sockets of ``listen`` (name, address), and restarts it whenever it ends
+    (Restart=always).
 
-    ``command`` is asked at each start, so that an upgrade can change it. Usable from one thread; close at the end.
+    ``command`` is evaluated at each start, so that an upgrade can change it. Use from one thread, and close at the end.
     """
 
     def __init__(

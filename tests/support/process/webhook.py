@@ -11,7 +11,7 @@ from typing import Any
 
 @contextmanager
 def webhook(port: int, *first_statuses: int, tls: ssl.SSLContext | None = None) -> Iterator[list[dict[str, Any]]]:
-    """Yield the notices that it has accepted, each with the header Authorization."""
+    """Run a webhook server, and yield the list of notices that it has accepted, each with its Authorization header."""
     accepted, statuses = [], list(first_statuses)
 
     class Handler(BaseHTTPRequestHandler):

@@ -46,7 +46,7 @@ def connected(bd_seq: int = 0, *, version: int = 4, **changes: object) -> Connec
 
 
 def session(*more: Observation, bd_seq: int = 0, version: int = 4) -> list[Observation]:
-    """Return a conforming session of a node with a device, followed by more events (next seq: 2)."""
+    """Return a conforming session of a node with a device, followed by the given extra events (next seq: 2)."""
     return [
         connected(bd_seq, version=version),
         Subscribed("n", T0, (NCMD, DCMD)),

@@ -140,7 +140,7 @@ class Relay:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def cut(self, client: str) -> None:
-        """Break that client's connection on both sides."""
+        """Break the named client's connection on both sides of the relay."""
         self.connections[client].abort()
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

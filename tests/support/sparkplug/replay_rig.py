@@ -11,7 +11,7 @@ Publisher = Callable[[str, bytes], object]
 
 
 def control(gateway: Broker, command: str, **arguments: object) -> Any:
-    """Ask a running gateway through its control socket."""
+    """Send a command to a running gateway through its control socket."""
     return ask(gateway.data_dir / "control.sock", {"cmd": command, **arguments}, 60)
 
 
@@ -95,9 +95,11 @@ class Source:
 
 @final
 class StrictHost:
-    """Fails on anything that would make a host request a rebirth. ``live`` has the values of the online sources.
+    """A host that fails the test on anything that would cause a rebirth request. ``live`` has the values of the online
+    sources.
 
-    ``last`` has the same for a host that applies historical values too. ``nulls`` has the marks of offline periods.
+    ``last`` has the values for a host that applies historical values too. ``nulls`` has the null values that mark
+    offline periods.
     """
 
     def __init__(self) -> None:

@@ -58,7 +58,9 @@ class _Closed(Exception):
 
 @final
 class CloudMock:
-    """``payloads`` are those of the accepted messages. Publishes above ``rate`` per second are discarded silently."""
+    """A mock cloud broker. ``payloads`` has the accepted messages' payloads. Publishes above ``rate`` per second are
+    discarded silently.
+    """
 
     def __init__(self, service: Service, rate: int = 0) -> None:
         self.service, self.rate = service, rate

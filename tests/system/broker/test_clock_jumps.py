@@ -1,4 +1,4 @@
-"""Wall clock jumps of two weeks, one year and ten years must not affect gateway time.
+"""Wall clock jumps of two weeks, one year and ten years must not affect the gateway's monotonic time.
 
 A real broker runs under libfaketime. The clock jumps while it runs and while it is stopped.
 """
@@ -71,7 +71,7 @@ def wait_until_gone(broker: Broker, client_id: str) -> float:
 
 
 class Queued:
-    """A session that expires soon, and two offline ones with a short-lived and a one-hour message."""
+    """Test sessions: one that expires soon, and two offline sessions that hold a short-lived and a one-hour message."""
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker

@@ -53,7 +53,7 @@ def _closed() -> Iterator[None]:
 
 
 class Taker:
-    """A subscriber of its own topic; ``read`` is one read of the socket, with the time it took to come."""
+    """A subscriber to its own topic. ``read`` returns the packets of a single socket read."""
 
     count = 0
 
@@ -132,7 +132,9 @@ levels = pytest.mark.parametrize("qos", [0, 1])
 @pytest.mark.parametrize("path", ALL)
 @levels
 def test_write_and_flush_sends_each_message_immediately(tmp_path: Path, path: str, qos: int) -> None:
-    """Two paths flush at once by default. The third batches, and flushes at the end of each batch."""
+    """Two outbound paths flush at once by default. The APPLICATION-client path batches, and flushes at the end of each
+    batch.
+    """
     with Broker(tmp_path / "data", {"client_type": "app-*=application"}) as started:
         taker, giver = Taker(started, path, qos), Giver(started)
         for number in range(3):
@@ -179,7 +181,7 @@ def test_message_count_of_0_or_1_disables_buffering(tmp_path: Path, count: int) 
 
 @pytest.mark.parametrize("flush", [True, False])
 def test_messages_of_one_event_loop_iteration_share_a_socket_write(tmp_path: Path, flush: bool) -> None:
-    """No message waits for a later iteration. ``flush`` disables batching on the third path."""
+    """No message waits for a later event-loop iteration. ``flush`` disables batching on the APPLICATION-client path."""
     settings = {
         "client_type": "app-*=application",
         "mqtt.persistent-session.app.persisted-messages.write-and-flush": flush,

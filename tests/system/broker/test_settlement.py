@@ -1,7 +1,8 @@
-"""The consumer's settlement table, checked case by case on the wire.
+"""The consumer's rules for acknowledging, retrying and dead-lettering, checked case by case on the wire.
 
-It runs against Forebay, which delays retry copies itself, and mosquitto, which does not. Unlike in RustStream, a copy
-is confirmed before its original is acknowledged, and a delayed copy is on disk (docs/reference/consumer.md).
+The tests run against Forebay, which delays retry copies itself, and mosquitto, which does not. Unlike in RustStream, a
+retry copy is confirmed before its original is acknowledged, and a delayed retry copy is on disk
+(docs/reference/consumer.md).
 """
 
 import asyncio
@@ -48,7 +49,9 @@ def broker(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 
 @final
 class Case:
-    """A consumer behind a recorder. ``says`` gives the outcome of the n-th delivery of a test's topic."""
+    """A consumer that connects through a packet recorder. ``says`` lists the handler's outcome for each delivery on the
+    test's topic.
+    """
 
     def __init__(self, broker: Server, recorder: Recorder, path: Path, name: str) -> None:
         self.broker, self.recorder, self.name = broker, recorder, name
@@ -95,7 +98,7 @@ class Case:
             wire.disconnect()
 
     async def settled(self, count: int = 1) -> None:
-        """Wait until this many deliveries have arrived and are settled."""
+        """Wait until this many deliveries have arrived and their outcomes have been applied."""
         await until(lambda: len(self.got) >= count)
         await until(lambda: not self.app.stats.copies)
         with Wire.connect(self.broker.port) as wire:
@@ -103,7 +106,7 @@ class Case:
         await asyncio.sleep(0.05)  # what must not be sent has its chance
 
     async def passed(self, *names: str, lines: list[str]) -> None:
-        """Check that exactly these packets passed for the messages."""
+        """Check that exactly these packets were exchanged for the messages."""
         await until(lambda: len(self.recorder.of(*names)) >= len(lines))
         assert self.recorder.of(*names) == lines
 
@@ -203,7 +206,7 @@ async def test_retry_with_max_attempts_republishes_the_message_at_once(case: Cas
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 async def test_retry_after_outcome_republishes_the_message_with_a_delay(case: Case, qos: int) -> None:
-    """The copy is at the broker or in the journal before the original is acknowledged."""
+    """The retry copy is at the broker or in the journal before the original is acknowledged."""
     case.subscribe(qos=qos)
     case.says = [retry_after(1)]
     loop = asyncio.get_running_loop()
@@ -279,7 +282,9 @@ async def test_unacknowledged_deliveries_fill_the_window_until_the_session_resum
 
 
 async def test_acknowledgements_are_sent_in_the_order_of_receipt(case: Case) -> None:
-    """[MQTT-4.6.0-2]: a slow handler delays later acknowledgements; a message left unsettled does not."""
+    """[MQTT-4.6.0-2]: a slow handler delays later acknowledgements; a message deliberately left unacknowledged does
+    not.
+    """
     going = {b"slow": asyncio.Event()}
 
     async def handler(message: Message[bytes]) -> Outcome | None:
@@ -444,7 +449,7 @@ async def test_retry_copy_reaches_every_subscription_whose_filter_matches(case: 
 
 
 async def test_delayed_retry_copy_survives_a_consumer_restart(case: Case) -> None:
-    """A delayed copy is on the broker's disk or in the journal, not only in memory."""
+    """A delayed retry copy is on the broker's disk or in the journal, not only in memory."""
     case.subscribe()
     case.says = [retry_after(2)]
     async with case.running():
@@ -510,7 +515,9 @@ async def test_overlapping_filters_are_refused_on_mqtt_3_1_1(case: Case) -> None
 
 
 async def test_delayed_retry_and_dead_lettering_work_on_mqtt_3_1_1(broker: Server, tmp_path: Path) -> None:
-    """Without user properties nothing is counted; retry_after and a dead letter alone need no count."""
+    """Without user properties, attempts cannot be counted; retry_after and dead-lettering alone need no
+    attempt count.
+    """
     async with Recorder(broker.port, 4) as recorder:
         case = Case(broker, recorder, tmp_path, "old")
         case.consumer(version="3.1.1")

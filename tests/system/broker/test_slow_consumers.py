@@ -141,7 +141,9 @@ def flood(kind: int) -> bytes:
 def test_flood_of_acknowledgements_with_unknown_ids_does_not_affect_others(
     broker: Broker, path: str, reads: bool
 ) -> None:
-    """Each is answered or ignored as the standard says. Reading pauses for a client that reads no responses."""
+    """Each acknowledgement is answered or ignored as the standard says. Reading pauses for a client that reads no
+    responses.
+    """
     before = broker.rss_bytes()
     name = f"flood{reads}"
     healthy = consumer(broker, path, name + ".good", 1)

@@ -23,7 +23,7 @@ def say(*words: object) -> None:
 
 
 class Watched(PersistentStorage):  # type: ignore[misc]
-    """Prints A when the client discards a stored publish after its acknowledgement."""
+    """gmqtt's message storage. Prints ``A`` when the client discards a stored publish after its acknowledgement."""
 
     def __init__(self) -> None:
         super().__init__()

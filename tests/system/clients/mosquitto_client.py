@@ -1,8 +1,8 @@
 """mosquitto_pub and mosquitto_sub as real clients (see drivers.py).
 
-mosquitto_pub reconnects by itself, but keeps nothing between its runs: should one end, what it had not seen
-acknowledged is submitted again, in order, by the next, which is another client. Its debug output names each PUBACK and
-PUBCOMP; packet ids count the lines of a run.
+mosquitto_pub reconnects by itself, but keeps no state between runs. If a run ends, the next run, which is a new client,
+resubmits the unacknowledged messages in order. The debug output names each PUBACK and PUBCOMP; packet ids equal the
+line numbers within a run.
 """
 
 import os

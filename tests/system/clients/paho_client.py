@@ -1,6 +1,7 @@
 """paho-mqtt as a real client (see drivers.py).
 
-One thread: publish() from a second one can write between the connect and the resending, in front of older messages.
+It uses one thread, because publish() from a second thread could send a new message after the connect but before older
+messages are retransmitted.
 """
 
 import contextlib

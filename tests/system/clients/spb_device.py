@@ -1,10 +1,9 @@
 """A Sparkplug edge node as a process: KIND PORT GROUP NODE INTERVAL_MS KEEP_ALIVE_S STATE_FILE.
 
-It counts up at its interval whether it is connected or not. Kinds: ``paho1`` and ``paho0`` publish with paho-mqtt at
-QoS 1 and 0; ``native`` at QoS 0, and keeps what it makes while away; ``forgetful`` at QoS 1, and never sends again;
-``switchable`` is ``paho0`` until a command writes 1 to its QoS metric;
-``journal`` at QoS 1, and keeps what is not acknowledged in its state file.
-Prints ``C`` for each connection.
+It increments a counter at its interval, connected or not. Kinds: ``paho1`` and ``paho0`` publish with paho-mqtt at QoS
+1 and 0; ``native`` uses QoS 0 and buffers values while offline; ``forgetful`` uses QoS 1 and never retransmits;
+``switchable`` is ``paho0`` until a command writes 1 to its QoS metric; ``journal`` uses QoS 1 and keeps unacknowledged
+messages in its state file. Prints ``C`` for each connection.
 """
 
 import contextlib
@@ -28,7 +27,7 @@ RETRY_S = 0.2
 
 
 class Node:
-    """Counter, seq and bdSeq, and the payloads that carry them."""
+    """An edge node's counter, seq and bdSeq, and the payloads that carry them."""
 
     def __init__(self, group: str, node: str, count: int = 0) -> None:
         self.group, self.node, self.count = group, node, count

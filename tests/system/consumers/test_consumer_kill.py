@@ -85,7 +85,7 @@ class Run:
                 wire.publish_done(topic, b"m%d" % number, self.qos)
 
     def done(self) -> set[str]:
-        """Return the messages whose second or later attempt was handled, and how often each was tried."""
+        """Return the messages that were handled on a second or later attempt, and the number of attempts for each."""
         return set(self.notes.read_text().split("\n")) if self.notes.exists() else set()
 
     def all_done(self) -> bool:
@@ -106,7 +106,7 @@ def packets(run: Run) -> list[str]:
 async def disturbed(
     broker: Server, path: Path, name: str, qos: int, step: "int | str", passes: bool, takeover: bool
 ) -> None:
-    """Kill the consumer at this packet or internal step, then let another continue."""
+    """Kill the consumer at this packet or internal step, then let another consumer continue."""
     async with Recorder(broker.port) as recorder:
         run = Run(broker, recorder, path, name, qos)
         try:

@@ -61,7 +61,7 @@ def rows(path: Path) -> list[dict[str, Any]]:
 
 
 def publish(plc: Wire, phase: int) -> Values:
-    """Publish JSON, and Sparkplug values by alias at QoS 0. A birth begins each phase."""
+    """Publish JSON, and Sparkplug values by alias at QoS 0. Each phase starts with a birth."""
     numbers = range(phase * EACH + 1, (phase + 1) * EACH + 1)
     plc.publish("spBv1.0/g/NBIRTH/e", nbirth(phase, 0, T + numbers[0] - 1, metric("Oven/Temp", 0, 1)), 0)
     for seq, number in enumerate(numbers, 1):
@@ -78,7 +78,9 @@ def check_outage(
     received: Callable[[], Values],
     set_up: Callable[[], None] = lambda: None,
 ) -> None:
-    """Publish before the first connection, while it runs, and while it is away, with a crash of the gateway."""
+    """Publish before the collector first connects, while it runs, and while it is offline, including a
+    gateway crash.
+    """
     with gateway.plc() as plc:
         sent = publish(plc, 0)
         with running(line, log):

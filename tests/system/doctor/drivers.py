@@ -55,7 +55,7 @@ class Device(Protocol):
 
 @final
 class Paho:
-    """A paho client. With ``never_ack`` it acknowledges nothing, like a collector whose output never writes. With
+    """A paho client. With ``never_ack`` it acknowledges nothing, like a collector whose output plugin is stuck. With
     ``once`` it subscribes only if no session is present, like Telegraf.
     """
 
@@ -205,7 +205,7 @@ class Gmqtt:
         self.loop.run(hand_over())
 
     def settle(self, numbers: Iterable[int]) -> None:
-        """Wait until no message is unacknowledged, since gmqtt reports no acknowledgements."""
+        """Wait until gmqtt has no unacknowledged messages, since it does not report individual acknowledgements."""
         wait_until(lambda: bool(self.client._persistent_storage.is_empty), f"{self.client_id}: acknowledgements")
 
     def is_connected(self) -> bool:

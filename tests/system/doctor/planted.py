@@ -1,4 +1,4 @@
-"""Test deployments with one misconfiguration each, and correct ones.
+"""Test deployments: some with one deliberate misconfiguration each, and some correct.
 
 A case builds its clients on a port, with ids named after it. A case with its own ``settings`` gets its own gateway.
 """
@@ -35,7 +35,9 @@ class Plant:
 @final
 @dataclass(frozen=True, slots=True)
 class Case:
-    """``code`` is the expected finding, or "". It must name ``setting``, and ``where`` is the machine to change."""
+    """One test deployment. ``code`` is the expected doctor finding, or "". The finding must name ``setting``, and
+    ``where`` is the machine to change.
+    """
 
     name: str
     code: str

@@ -1,8 +1,8 @@
-"""Disk writes of a Raspberry Pi profile whose flash wear allowance is used up, counted at a block device.
+"""Disk writes on a Raspberry Pi profile whose flash write allowance is used up, counted at a block device.
 
-At 1,000 messages/s of 200 bytes, only the clock is written while the collector is online. While it is offline, at most
-four times the payload is written, including the drain. ``forebay size`` must predict both within 20%, for the rate that
-the machine achieved. FOREBAY_FLASH_S makes the run longer.
+At 1,000 messages/s of 200 bytes, only the clock state is written while the collector is online. While it is offline, at
+most four times the payload is written, including the drain. ``forebay size`` must predict both within 20%, for the rate
+that the machine achieved. FOREBAY_FLASH_S makes the run longer.
 """
 
 import json
@@ -38,7 +38,7 @@ LONG_S = 100
 
 @final
 class Publisher:
-    """Publishes at QoS 1 at the rate, as long as PUBACKs come."""
+    """Publishes QoS 1 messages at a fixed rate, as long as PUBACKs arrive."""
 
     def __init__(self, port: int) -> None:
         self._wire = Wire.connect(port, "plc", timeout=60)
@@ -91,7 +91,9 @@ def collect(port: int, taken: Any, stop: Any) -> None:
 
 @final
 class Collector:
-    """Runs in its own process, so that the publisher cannot delay it beyond the commit window."""
+    """A collector in its own process, so that the publisher cannot delay its acknowledgements beyond the
+    commit window.
+    """
 
     def __init__(self, port: int) -> None:
         context = multiprocessing.get_context("fork")
@@ -132,7 +134,7 @@ def store(broker: Broker) -> dict[str, Any]:
 
 
 def predicted(count: int, seconds: float) -> tuple[float, float]:
-    """Return the predicted bytes per message offline, and bytes per second online."""
+    """Return the predicted bytes written per message with the collector offline, and per second with it online."""
     load = Load(rate=count / seconds, payload=PAYLOAD, topic=len(TOPIC), drain=5 * RATE)
     sized = size(load, board(BOARD), allowance=0)
     return sized.written_per_message, sized.written_s_online

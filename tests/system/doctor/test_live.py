@@ -1,4 +1,4 @@
-"""Doctor findings that need a remote, a disk or time, on running gateways."""
+"""Doctor findings that need a remote broker, a real disk or elapsed time, on running gateways."""
 
 import json
 import os
@@ -130,7 +130,7 @@ def test_doctor_reports_a_store_that_rejects_writes(tmp_path: Path) -> None:
 
 @pytest.fixture(scope="module")
 def linked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    """A gateway with four uplinks to one broker, of which only one has all permissions."""
+    """A gateway with four uplinks to one broker. Only one uplink has all permissions."""
     folder = tmp_path_factory.mktemp("uplinks")
     far = Broker(folder / "far", {"allow_anonymous": "false", "acl": RULES})
     far.data_dir.mkdir()

@@ -1,7 +1,8 @@
-"""Doctor finds each planted misconfiguration and its fix, and an outage then loses exactly what it predicted.
+"""Doctor finds each deliberate misconfiguration and its fix, and an outage then loses exactly the messages that doctor
+predicted.
 
-In the outage the collector leaves, messages arrive, the gateway is killed, the publisher continues, the gateway starts
-and the collector returns.
+In the outage the collector disconnects, messages arrive, the gateway is killed, the publisher continues, the gateway
+starts and the collector reconnects.
 """
 
 import contextlib
@@ -79,7 +80,7 @@ class Stage:
         self.each(lambda case, plant: come_back(case, plant, losses(self, case)))
 
     def all_found(self) -> bool:
-        """Run doctor until all findings appear, since some take a moment."""
+        """Run doctor until all expected findings appear, since some appear only after a delay."""
         for name, broker in self.brokers.items():
             self.reports[name] = report(ask(broker.data_dir / "control.sock", {"cmd": "doctor"}), ASK)
         return all(not case.code or case.code in codes(self, case) for case in CASES)
@@ -110,7 +111,7 @@ def is_in(name: str, text: str) -> bool:
 
 
 def findings(stage: Stage, case: Case) -> list[dict[str, Any]]:
-    """Return the findings for this case's clients, or all if it has its own gateway."""
+    """Return the findings for this case's clients, or all findings if the case has its own gateway."""
     report = stage.report(case)
     ids = {case.name}
     for flow in report["flows"]:  # a client id that is made up does not tell whose it is

@@ -1,4 +1,6 @@
-"""The model of ``forebay size`` against a real broker: bytes on disk, bytes written, RAM. No times."""
+"""Compare the model of ``forebay size`` with a real broker: bytes on disk, bytes written and RAM. Timing
+is not tested.
+"""
 
 import os
 import threading
@@ -44,7 +46,9 @@ def store(broker: Broker) -> dict[str, Any]:
 
 
 def settled(broker: Broker) -> dict[str, Any]:
-    """Return the figures after a commit too large for the journal, which moves all data into SQLite."""
+    """Return the store's statistics after forcing all data into SQLite with a commit that is too large
+    for the journal.
+    """
     with Wire.connect(broker.port, "flush") as wire:
         wire.publish_done("flush", bytes(BLOCK_LOSS_BYTES + 1))
     time.sleep(1.3)  # the checkpoint that follows is metered after an idle second

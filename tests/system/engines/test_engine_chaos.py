@@ -1,5 +1,5 @@
 """Three nats-servers and their gateways are killed under load: no acknowledged message is lost, order is kept, and only
-inflight messages are duplicated. An application that changes gateways continues at its position.
+inflight messages are duplicated. An APPLICATION-type client that changes gateways continues at its position.
 
 FOREBAY_ENGINE_S is how long servers are killed (6 s), FOREBAY_ENGINE_MOVES how often the application moves (4 times; 20
 in the long form), FOREBAY_SEED the random seed.
@@ -35,7 +35,7 @@ MOVES_LONG: Final = 20
 
 @final
 class Cluster:
-    """The servers, and ``count`` gateways that have them as their engine."""
+    """The NATS servers, and ``count`` gateways that use them as their external log engine."""
 
     def __init__(self, folder: Path, count: int) -> None:
         self.servers = nats_cluster(folder)
@@ -111,7 +111,7 @@ def test_killing_servers_and_gateways_loses_no_acknowledged_message(tmp_path: Pa
 
 @final
 class Nomad(threading.Thread):
-    """An application that moves between gateways on request. ``numbers`` has the received payloads."""
+    """An APPLICATION-type client that moves between gateways on request. ``numbers`` has the received payloads."""
 
     def __init__(self, ports: list[int]) -> None:
         super().__init__(daemon=True)

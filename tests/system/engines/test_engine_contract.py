@@ -1,4 +1,6 @@
-"""The contract of every APPLICATION log engine, tested from outside: append, read, acknowledge, commit, trim."""
+"""Black-box tests that every log engine for APPLICATION-type clients must pass: append, read, acknowledge, commit,
+trim.
+"""
 
 import contextlib
 import time

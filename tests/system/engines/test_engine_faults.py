@@ -1,4 +1,4 @@
-"""Limits, permissions and poison messages on real NATS and Kafka servers, counted at the application."""
+"""Limits, permissions and poison messages on real NATS and Kafka servers, checked at an APPLICATION-type subscriber."""
 
 import asyncio
 import contextlib
@@ -245,7 +245,7 @@ def test_messages_are_kept_for_a_client_whose_nats_consumer_cannot_be_created(
 
 @pytest.fixture(scope="module")
 def kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kafka]:
-    """A server with ACLs that cannot delete topics, and disconnects on a large request."""
+    """A Kafka server that has ACLs, does not allow topic deletion, and disconnects on a large request."""
     if why := missing():
         pytest.skip(why)
     settings = {

@@ -1,4 +1,4 @@
-"""The engine against a real Kafka: confirmed records are stored once and in order, despite kills."""
+"""Test the external log engine against a real Kafka: confirmed records are stored once and in order, despite kills."""
 
 import asyncio
 import logging

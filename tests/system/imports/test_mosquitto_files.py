@@ -1,6 +1,6 @@
 """Twelve typical mosquitto configurations are imported and started, and real clients check the result.
 
-Exactly the keys without a counterpart are reported.
+The import must report exactly the keys that have no Forebay equivalent.
 """
 
 import os
@@ -172,8 +172,8 @@ def wait_for(guest: Guest, *messages: tuple[str, bytes]) -> None:
 
 @dataclass(frozen=True)
 class Case:
-    """A test configuration. ``said`` has the expected remarks in order, ``users`` is its password file, and ``listens``
-    is true if it has a listener.
+    """A test configuration. ``said`` has the import's expected remarks in order, ``users`` is the password file, and
+    ``listens`` is true if the configuration has a listener.
     """
 
     text: str

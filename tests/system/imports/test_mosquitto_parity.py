@@ -1,6 +1,8 @@
-"""Bridges, password files, WebSocket and limits run on real mosquitto and on their import.
+"""Compare bridges, password files, WebSocket and limits on real mosquitto with the same configuration imported into
+Forebay.
 
-The import never admits more. Where it admits less, it names a setting, and that setting restores mosquitto's behaviour.
+The imported configuration never allows more. Where it allows less, the import names a setting that restores mosquitto's
+behaviour.
 """
 
 import base64
@@ -33,7 +35,9 @@ OPEN = "allow_anonymous true\n"
 
 
 def compare(folder: Path, lines: str, probe: Callable[[int], set]) -> str:
-    """Return "identical", "restored" (by the settings that the import names) or "refused"."""
+    """Compare mosquitto with its imported configuration. Return "identical", "restored" (by the settings that the
+    import names) or "refused" (the import failed).
+    """
     port = free_port()
     text = f"user root\nlistener {port} 127.0.0.1\n{lines}"
     (folder / "mosquitto.conf").write_text(text)
@@ -158,7 +162,7 @@ def test_imported_websocket_bound_to_a_host_name_allows_no_more_than_mosquitto(
 def test_imported_bridge_tls_options_allow_no_more_than_mosquitto(
     tmp_path: Path, trusted: list, issuer: Party, lines: str, connects: bool, outcome: str
 ) -> None:
-    """The remote speaks TLS 1.2 only, and its certificate has another host name."""
+    """The remote broker supports only TLS 1.2, and its certificate is for another host name."""
     (tmp_path / "ca.crt").write_bytes(b"".join(one.pem for one in trusted))
     (tmp_path / "remote.pem").write_bytes(Party("elsewhere", issuer, ca=False).with_key())
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

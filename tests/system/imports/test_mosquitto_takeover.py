@@ -1,4 +1,4 @@
-"""A real mosquitto is stopped, imported and replaced on the same port. Unchanged clients get everything."""
+"""A real mosquitto is stopped, imported and replaced on the same port. Unchanged clients get all their messages."""
 
 import shutil
 import subprocess

@@ -1,4 +1,4 @@
-"""Install with pip outside the checkout, as a user does, and go from there to collected data in four commands."""
+"""Install with pip outside the checkout, as a user does, and collect data with four commands."""
 
 import os
 import re

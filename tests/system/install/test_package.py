@@ -55,7 +55,7 @@ def page() -> int:
 
 @pytest.fixture(scope="module")
 def disk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """A block device with a small ext4."""
+    """A block device with a small ext4 file system."""
     image = tmp_path_factory.mktemp("disk") / "data.img"
     with image.open("wb") as out:
         out.truncate(192 << 20)

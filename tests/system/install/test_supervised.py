@@ -1,4 +1,4 @@
-"""The broker under a systemd-like supervisor: readiness, watchdog, and sockets that outlive the process."""
+"""The broker under a systemd-like supervisor: readiness, watchdog, and sockets that stay open across restarts."""
 
 import contextlib
 import os

@@ -18,7 +18,7 @@ from tests.support.process.managed_gateway import PASSWORD, Managed, managed
 
 @pytest.mark.timeout(900)
 def test_schemathesis_finds_no_server_error(forebay: Forebay, tmp_path: Path) -> None:
-    """Without the root service, so that no generated URL is fetched."""
+    """The root service is not started, so that no generated URL is fetched."""
     with managed(with_root_service=False) as gateway:
         assert forebay(*gateway.login("gw", "--setup-code", gateway.code), stdin=PASSWORD.encode()).code == 0
         done = subprocess.run(

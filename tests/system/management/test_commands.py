@@ -1,4 +1,4 @@
-"""Every command either works on a remote gateway, with only a saved login, or is local by nature."""
+"""Every command either works on a remote gateway, with only a saved login, or is inherently local."""
 
 import json
 import shlex

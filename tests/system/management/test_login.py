@@ -1,4 +1,4 @@
-"""Logging in, roles, fleets, and changes that could lock their author out."""
+"""Logins, roles, commands on several gateways, and changes that could lock out the admin who makes them."""
 
 import json
 import stat

@@ -1,7 +1,8 @@
 """Try plausible mistakes in every setting and SD card key: the change is refused, is undone, or its cause is reported.
 
-Each mistake is tried through the API and the card. Restarts are slow, so only a seeded sample of the accepted mistakes,
-and of those written into the file by hand, is followed by one. ``make sweep-settings`` restarts after all of them.
+Each mistake is tried through the API and the SD card. Restarts are slow, so the gateway restarts only after a seeded
+sample of the mistakes that were accepted or written into the file by hand. ``make sweep-settings`` restarts after all
+of them.
 """
 
 import json
@@ -68,7 +69,9 @@ def mistakes(unit: Supervised, busy: int) -> Iterator[tuple[str, dict[str, objec
 
 
 def outcome(unit: Supervised, name: str, change: dict[str, object]) -> str:
-    """Restart, and require management to work, and to name the cause unless the gateway works as before."""
+    """Restart the gateway and check that management works. Unless the gateway runs as before, management must report
+    the cause.
+    """
     unit.restart()
     status = unit.status(200, 503)
     if isinstance(status, str):

@@ -1,4 +1,6 @@
-"""Probe, upgrade and verification from another machine, with real client libraries as edge nodes."""
+"""Probe a node, upgrade its QoS and verify the result from another machine, with real client libraries
+as edge nodes.
+"""
 
 import contextlib
 import json

@@ -21,7 +21,7 @@ NEW = Version("1.3.0", SCHEMA, MIGRATIONS[-1][1])
 
 
 def put(gateway: Managed, path: str, body: bytes, length: int | None, cut: bool = False) -> str:
-    """Send an upload that may lie about its length, and return the response."""
+    """Send an upload, possibly with a false length, and return the response."""
     head = f"PUT /api/v1/{path} HTTP/1.1\r\nHost: x\r\nAuthorization: {logins.load('gw').authorization}\r\n"
     head += "Transfer-Encoding: chunked" if length is None else f"Content-Length: {length}"
     context = ssl.create_default_context(cafile=gateway.ca)

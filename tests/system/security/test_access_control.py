@@ -54,7 +54,7 @@ class Site:
             wire.publish_done(topic, b"x", 1)
 
     def received(self, wire: Wire, marker: str = "plant/end") -> list[str]:
-        """Return the topics that arrive before a marker that is published now."""
+        """Publish a marker message, and return the topics that arrive before it."""
         self.publish(marker)
         return list(iter(lambda: wire.take(1)[0]["topic"], marker))
 

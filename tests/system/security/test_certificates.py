@@ -46,7 +46,7 @@ class Plant(NamedTuple):
         return context
 
     def comes_in(self, context: ssl.SSLContext, user: str = "plc") -> bool:
-        """Tell whether a CONNECT is answered. TLS 1.3 refuses only after the handshake."""
+        """Tell whether a CONNECT is answered. TLS 1.3 rejects a client certificate only after the handshake."""
         try:
             with socket.create_connection(("127.0.0.1", self.mtls), WAIT_S) as sock:
                 with context.wrap_socket(sock, server_hostname="localhost") as secured:

@@ -1,4 +1,4 @@
-"""Listeners with their own users and rules, subscriptions wider than the ACL, and the keep alive limit."""
+"""Realms (listeners with their own users and rules), subscriptions wider than the ACL, and the keep alive limit."""
 
 from pathlib import Path
 

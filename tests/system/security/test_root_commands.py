@@ -18,7 +18,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to own fi
 
 @pytest.fixture
 def top() -> Iterator[Path]:
-    """Create the folders of a package installation, and one that only root can access."""
+    """Create the folders of a package installation, and a folder that only root can access."""
     with tempfile.TemporaryDirectory() as name:
         top = Path(name)
         top.chmod(0o755)

@@ -210,7 +210,7 @@ def test_changed_settings_file_is_shown_without_its_passwords(planted: Planted) 
 
 
 def test_no_process_has_a_secret_among_its_arguments(planted: Planted) -> None:
-    """The status page's environment also has no secret that it was not started with."""
+    """Also checks that the status page's environment has no secrets beyond those that it was started with."""
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
         try:

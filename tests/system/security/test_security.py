@@ -193,7 +193,7 @@ def test_wrong_credentials_and_certificates_from_another_ca_are_refused(plant: P
 
 
 def knock(context: ssl.SSLContext, port: int) -> None:
-    """Send a CONNECT and require an answer. TLS 1.3 refuses only after the handshake."""
+    """Send a CONNECT and require an answer. TLS 1.3 rejects a client certificate only after the handshake."""
     with socket.create_connection(("127.0.0.1", port), WAIT_S) as sock:
         with context.wrap_socket(sock, server_hostname="localhost") as secured:
             secured.sendall(mqtt.connect("stranger", 5))

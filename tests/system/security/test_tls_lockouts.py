@@ -1,4 +1,4 @@
-"""Whenever a real handshake refuses a good client because of a trust file, every report names that file."""
+"""Whenever a CA or revocation list file makes a real handshake refuse a valid client, every report names that file."""
 
 import datetime
 import io

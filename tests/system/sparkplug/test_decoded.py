@@ -1,4 +1,4 @@
-"""Decoded topics of a running gateway, counted at a subscriber."""
+"""The decoded Sparkplug topics of a running gateway, checked at a subscriber."""
 
 import json
 from pathlib import Path

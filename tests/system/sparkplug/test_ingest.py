@@ -97,15 +97,15 @@ def until_all_speak(collector: Collector, births: int) -> None:
 
 
 def known_on_disk(broker: Broker, restarts: int) -> bool:
-    """Wait until each node's facts are stored after this many restarts. They are saved only periodically."""
+    """Tell whether each node's state on disk records this many restarts. That state is saved only periodically."""
     facts = [json.loads(data) for key, data in on_disk(broker.data_dir).bridge if key.startswith(KEY)]
     windows = [len(one["facts"]["loss_windows"]) for one in facts if one["connected"]]
     return windows == [restarts] * NODES
 
 
 def sessions(messages: list[tuple[int, str, bytes]]) -> dict[str, list[list[int]]]:
-    """Return each node's sequence numbers from one NBIRTH to the next, without wills. The first list has those before
-    any NBIRTH.
+    """Return each node's sequence numbers from one NBIRTH to the next, without wills. The first list has the numbers
+    before any NBIRTH.
     """
     found: dict[str, list[list[int]]] = {}
     scan = Scan()
@@ -146,7 +146,7 @@ def test_ingested_messages_reach_all_collectors_in_order_births_first(broker: Br
         summary = json.loads(nodes.communicate(timeout=60)[0])
 
     def settled(*names: str) -> bool:
-        """Wait until the nodes are gone and these collectors have nothing queued or in flight."""
+        """Wait until the nodes have disconnected and these collectors have nothing queued or in flight."""
         status = ask(broker.data_dir / "control.sock", {"cmd": "status"})
         rows = [ask(broker.data_dir / "control.sock", {"cmd": "session", "client_id": name}) for name in names]
         return status["connections"] == len(names) and not any(row["queue_messages"] + row["inflight"] for row in rows)

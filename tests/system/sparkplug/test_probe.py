@@ -1,4 +1,6 @@
-"""forebay sparkplug probe against real clients over real sockets: each kind of device gets its verdict."""
+"""Run ``forebay sparkplug probe`` against real clients over real sockets: each kind of device gets the expected
+verdict.
+"""
 
 import contextlib
 import json
@@ -33,7 +35,7 @@ def environment() -> dict[str, str]:
 
 @final
 class Device:
-    """A device as a process; ``connections`` counts those that were accepted."""
+    """A device as a process; ``connections`` counts its accepted connections."""
 
     def __init__(self, kind: str, port: int, folder: Path) -> None:
         self.kind, self.port, self.folder = kind, port, folder
@@ -94,7 +96,7 @@ def until(true: Callable[[], bool], what: Callable[[], str]) -> None:
 
 @final
 class Probe:
-    """The command as a process, in a folder where it writes its profile."""
+    """The probe command as a process, in a folder where it writes its device profile."""
 
     def __init__(self, kind: str, broker: Broker, *options: str) -> None:
         self.file = broker.data_dir.parent / f"plant-{kind}.toml"

@@ -27,7 +27,7 @@ CLIENT = "forebay-republish-Out-edge"
 
 
 class Collector:
-    """A persistent session at the destination. It records Counter and the last message type of each device."""
+    """A persistent session at the destination. It records each device's Counter metric and last message type."""
 
     def __init__(self, port: int) -> None:
         self.names: dict[int, str] = {}
@@ -52,7 +52,7 @@ class Collector:
 
     def has_everything(self) -> bool:
         """Tell whether all values have arrived. A device whose birth is sent only for its backlog also gets a death
-        between two parts of it.
+        between two parts of that backlog.
         """
         return all(
             self.last.get(name) == "DDEATH" and any(value == COUNT for value, _, _ in seen)

@@ -1,4 +1,6 @@
-"""Our edge node, host and broker over real connections, with the requirements checker listening in between."""
+"""Forebay's edge node, host and broker over real connections, with the Sparkplug conformance checker observing the
+traffic.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -44,7 +46,7 @@ async def until(holds: Callable[[], object], what: str) -> None:
 
 
 class Plant:
-    """A host on two brokers, one node that uses it as its primary host, and one that does not."""
+    """A host application on two brokers, one node that uses it as its primary host, and one node that does not."""
 
     def __init__(self, checker: Checker, a: Relay, b: Relay) -> None:
         self.checker, self.a, self.b = checker, a, b
@@ -108,7 +110,7 @@ class Plant:
         await until(lambda: self.value(N1, "d", "temp") == -4, "with its device")
 
     async def disorder(self) -> None:
-        """Swap one message with the next, and lose another."""
+        """Swap one message with the next, and drop another."""
         fates = iter(["keep", "pass", "lose"])
 
         def fate(client: str, topic: str) -> str:

@@ -1,4 +1,6 @@
-"""Outage data reaches Eclipse Tahu's host application from Tahu's edge nodes, through mosquitto or directly."""
+"""Data stored during an outage reaches Eclipse Tahu's host application from Tahu's edge nodes, through mosquitto or
+directly.
+"""
 
 import asyncio
 import contextlib
@@ -41,8 +43,8 @@ def _peers() -> None:
 
 
 class Plant:
-    """Two edge nodes, a gateway and a host. The WAN link is either to the central broker or from a directly connected
-    host.
+    """Two edge nodes, a gateway and a host. The WAN link connects the gateway to either the central broker or the host
+    itself.
     """
 
     def __init__(self, folder: Path, gateway: Broker, wan: Wan, host_port: int, checker: Checker) -> None:
@@ -73,7 +75,7 @@ class Plant:
         await until(lambda: self.stored >= len(self.edges.of("published")))
 
     async def count_unseen(self, times: int = 300) -> None:
-        """Publish values that the host cannot receive now; more than a full round of seq."""
+        """Publish values that the host cannot receive now, enough to wrap the sequence number."""
         before = len(self.edges.events)
         await self.do(f"count {times}")
         made = {(event.source, event.value) for event in self.edges.of("published", since=before)}
@@ -90,8 +92,8 @@ class Plant:
                 await asyncio.sleep(0.2)
 
     async def recovers(self) -> None:
-        """Check that the host gets every value and no old one as live, without a rebirth storm or a specification
-        violation.
+        """Check that the host gets every value, with no old value marked as live, and without a rebirth storm or a
+        specification violation.
         """
         await self.is_live()
         published = {event[1:5] for event in self.edges.of("published") if event.name == "Counter"}
@@ -126,7 +128,7 @@ class Plant:
                 await asyncio.sleep(0.1)
 
     async def marked_offline(self, since: int) -> None:
-        """Wait until the host has both nodes offline, for as long as the documented limit."""
+        """Wait, up to the documented limit, until the host marks both nodes offline."""
         await until(
             lambda: {event.source for event in self.host.of("offline", since=since)} == set(NODES),
             1.5 * KEEP_ALIVE_S + 10,
@@ -178,7 +180,7 @@ async def direct(folder: Path, history: str, stand_in: bool) -> AsyncIterator[Pl
 
 
 def as_published(see: Callable[[Observation], None]) -> Callable[[Observation], None]:
-    """Judge what the gateway sends to a direct host as if the nodes had published it."""
+    """Check the messages that the gateway sends to a directly connected host as if the nodes had published them."""
 
     def observe(seen: Observation) -> None:
         if isinstance(seen, Delivered) and "/STATE/" not in seen.message.topic:

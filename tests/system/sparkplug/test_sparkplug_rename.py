@@ -1,4 +1,6 @@
-"""The history of a Sparkplug uplink follows its new name, or the command refuses and keeps it."""
+"""When a Sparkplug uplink is renamed, its stored history moves to the new name, or the command refuses and keeps the
+history.
+"""
 
 import asyncio
 import shutil
@@ -28,7 +30,7 @@ def uplink(site: Site, forebay: Forebay):
 
 
 async def with_backlog(site: Site) -> Host:
-    """Queue data that has only aliases, whose births are only in the stored cache."""
+    """Queue alias-only data whose births are only in the stored cache."""
     site.configure("replay_window = 0")
     host = await site.live()
     site.source.send("DATA", "plc", [Pb.Metric(alias=99, long_value=1)])

@@ -47,7 +47,7 @@ def say_births(link: Wire, bd_seq: int, time: int = T) -> None:
 
 @final
 class Watch:
-    """``forebay sparkplug watch`` as a process, with its output."""
+    """``forebay sparkplug watch`` as a process, with its captured output."""
 
     def __init__(self, broker: Broker, folder: Path) -> None:
         self._file = folder / "watch.out"
@@ -58,7 +58,7 @@ class Watch:
             )
 
     def rows(self) -> list[tuple[str, str | None, list[Any]]]:
-        """Type, device, and the names of the metrics (their aliases, where they have none) of each message."""
+        """Return each message's type, device and metric names (aliases for metrics without a name)."""
         whole = self._file.read_text().rpartition("\n")[0]  # the last line may be half there
         lines = [json.loads(line) for line in whole.splitlines()]
         return [
@@ -71,7 +71,7 @@ class Watch:
 
 
 def watching(broker: Broker) -> bool:
-    """Wait until both of its subscriptions exist."""
+    """Wait until both subscriptions of the watch command exist."""
     rows = ask(broker.data_dir / "control.sock", {"cmd": "sessions"})
     return any(len(row["subscriptions"]) == 2 for row in rows)
 

@@ -38,7 +38,7 @@ def fail(suffix: str = "*", start: int = 0, size: int = ALL, skip: int = 0, coun
 
 
 def heal() -> int:
-    """Return how many reads failed."""
+    """Stop injecting read faults, and return how many reads failed."""
     rule = Path(os.environ["READ_FAULTS"])
     failed = rule.read_text().count("!")
     rule.unlink()
@@ -46,7 +46,9 @@ def heal() -> int:
 
 
 def bursts(step: int = 1) -> Iterator[None]:
-    """Start a short burst at the first read of the loop's body, then at the second, and so on."""
+    """Inject a short burst of read failures in each loop iteration: at its first read, then at its
+    second, and so on.
+    """
     for skip in itertools.count(0, step):
         fail(skip=skip, count=1 + skip % 5)
         yield

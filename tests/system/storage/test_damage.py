@@ -1,4 +1,4 @@
-"""A damaged data directory: intact data is kept and the rest set aside, or the start fails with one line."""
+"""A damaged data directory: intact data is kept and the rest set aside, or the start fails with a one-line error."""
 
 import os
 import random
@@ -178,7 +178,7 @@ def test_invalid_data_directory_gives_a_one_line_error(tmp_path: Path, what: str
 
 
 def test_journal_survives_a_disk_filled_by_other_programs(tmp_path: Path) -> None:
-    """SQLite cannot take the journal's commits, and yet the gateway restarts and delivers them."""
+    """SQLite has no room for the journal's commits, but the gateway still restarts and delivers them."""
     with (
         small_disk(tmp_path / "disk", 40 * MIB) as disk,
         Broker(disk / "data", {"store.min_free_bytes": "1MiB"}) as broker,

@@ -72,8 +72,8 @@ def wait_for_all(accounts: Sequence[Published], got: Callable[[], list[tuple[str
 
 
 def seen_by(subscriber: Driver) -> list[tuple[str, int]]:
-    """Return the messages that a client saw. One that does not drop duplicates itself may first get a message with DUP
-    set.
+    """Return the messages that a client received. For a client that does not drop duplicates itself, a message's first
+    arrival can have DUP set.
     """
     known = set(subscriber.received)
     return list(subscriber.received) + [pair for pair in dict.fromkeys(subscriber.repeated) if pair not in known]
@@ -93,8 +93,8 @@ def came_back(subscriber: Driver) -> list[str]:
 @pytest.mark.timeout(400 + 20 * ROUNDS)
 @pytest.mark.parametrize("path", ["device", "application"])
 def test_real_clients_lose_no_message_when_the_broker_is_killed(tmp_path: Path, path: str) -> None:
-    """Each subscriber gets every message on either delivery path. Applications also read a log that is trimmed, rate
-    limited and retained.
+    """Each subscriber gets every message on either delivery path. APPLICATION-type clients also read a log that is
+    trimmed, rate limited and retained.
     """
     kinds = KINDS if path == "device" else KINDS[:2]
     for kind in kinds:
@@ -124,7 +124,10 @@ def test_real_clients_lose_no_message_when_the_broker_is_killed(tmp_path: Path, 
 @pytest.mark.timeout(400 + 20 * ROUNDS)
 @pytest.mark.parametrize("strategy", ["round_robin", "hash_topic"])
 def test_a_shared_group_loses_no_message_when_the_broker_is_killed(tmp_path: Path, strategy: str) -> None:
-    """Its members together get everything, QoS 2 exactly once; a member that comes later takes part."""
+    """The group's members together get every message, QoS 2 exactly once.
+
+    A member that joins later also gets messages.
+    """
     kinds = KINDS[:2]
     print("seed", SEED)
     with ExitStack() as stack:

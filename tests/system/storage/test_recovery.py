@@ -54,7 +54,7 @@ def safe(broker: Broker) -> dict[str, Any] | None:
 
 
 def uplinked(folder: Path, remote: Broker, **settings: object) -> Broker:
-    """A gateway with an uplink, its settings in a file."""
+    """Return a gateway that has an uplink and reads its settings from a file."""
     config = folder / "forebay.toml"
     config.write_text(
         f'[[uplink]]\nname = "up"\naddresses = ["mqtt://127.0.0.1:{remote.port}"]\n'
@@ -236,7 +236,9 @@ def on_an_image(folder: Path) -> tuple[Broker, Path]:
 
 
 def test_lost_database_is_not_treated_as_empty(tmp_path: Path) -> None:
-    """If the data partition cannot be mounted, the missing sessions must not be taken for no subscribers."""
+    """If the data partition cannot be mounted, the broker must not conclude from the missing sessions that there are no
+    subscribers.
+    """
     broker, found = on_an_image(tmp_path)
     found.write_text(FOUND % ("absent", "it cannot be mounted"))
     with broker.start():

@@ -110,7 +110,7 @@ class Site:
         self.gateway.start()
 
     def hammer(self) -> list[str]:
-        """Inject each fault once in any order, then random ones until the time is up."""
+        """Inject each fault once in any order, then random faults until the time is up."""
         faults: list[Callable[[], None]] = [self.cut, self.blackhole, self.kill_remote, self.kill_gateway, self.renew]
         due = self.chance.sample(faults, len(faults))
         told: list[str] = []
@@ -139,7 +139,9 @@ def site(folder: Path, kind: str) -> Iterator[Site]:
 
 @pytest.mark.timeout(4 * PATIENCE_S + 3 * SECONDS)
 def test_uplink_to_mosquitto_loses_nothing_under_random_faults(tmp_path: Path) -> None:
-    """A message that mosquitto has acknowledged counts as delivered, because mosquitto itself loses it when killed."""
+    """A message counts as delivered once mosquitto has acknowledged it, because mosquitto itself can lose messages when
+    it is killed.
+    """
     print("seed", SEED)
     with site(tmp_path, "mosquitto") as here:
         with Source(here.gateway.port, TOPIC, RATE) as source:

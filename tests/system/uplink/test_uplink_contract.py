@@ -1,7 +1,7 @@
-"""One contract for every kind of remote broker, counted at the receiver.
+"""Check the same delivery guarantee for every kind of remote broker, counted at the receiver.
 
-A backlog of 5,000 with 10 unacceptable messages and random link cuts ends with 4,990 messages that first arrive in
-order, and exactly those 10 in the dead-letter queue.
+A backlog of 5,000 messages, 10 of them unacceptable, is sent through random link cuts. The other 4,990 must arrive in
+order (ignoring duplicates), and exactly those 10 must be in the dead-letter queue.
 """
 
 import json
@@ -138,7 +138,7 @@ def test_backlog_arrives_in_order_and_only_poison_messages_are_dead_lettered(tmp
 
 
 def cut_a_connect(relay: Relay) -> None:
-    """Cut the connection, and the next one before its CONNACK."""
+    """Cut the connection, then cut the next connection before its CONNACK."""
     relay.freeze(True)
     relay.passed()  # returns once the relay is frozen
     dials = relay.dials

@@ -59,7 +59,7 @@ def forwards(broker: Broker) -> bool:
 
 
 def arrivals(made: dict[str, Broker]) -> dict[str, Counter[bytes]]:
-    """Return what each gateway's subscriber receives from each publisher, once traffic has stopped."""
+    """Return the messages that each gateway's subscriber received from each publisher, once traffic has stopped."""
     subscribers = {name: Wire.connect(broker.port, "sub") for name, broker in made.items()}
     for wire in subscribers.values():
         wire.subscribe("x/#", qos=1)

@@ -26,7 +26,7 @@ def test_encoding_matches_the_reference(case: Case) -> None:
 
 
 def meant_otherwise(case: Case, encoder: str) -> dict[str, Any]:
-    """Return the actual meaning of an encoder's bytes where it differs from the intended one."""
+    """Return the values that an encoder's bytes actually represent, where they differ from the intended values."""
     expected = case.expected
     metrics = [dict(metric) for metric in expected["metrics"]]
     if encoder == "aiospb8":

@@ -481,7 +481,9 @@ def test_backlog_whose_seq_restarts_is_refused_as_ambiguous() -> None:
 
 @pytest.mark.parametrize("seq", [1, 9])
 def test_timestamp_alone_does_not_match_late_data_to_a_birth(seq: int) -> None:
-    """A birth may be missing, or the clock was set back after the second one."""
+    """The timestamp is not enough: a birth may be missing, or the clock may have been set back after the
+    second birth.
+    """
     rig = Rig()
     rig.take(nbirth(T0))
     rig.take(swapped(T0 + 1000))

@@ -9,7 +9,9 @@ T0 = 1_000_000
 
 
 class Feed:
-    """Messages numbered from 0, seq = number mod 256, sent one each ms after the birth, which is number 0."""
+    """Feeds numbered messages to the reorder buffer. The birth is number 0, seq is the number mod 256, and one message
+    is sent each ms.
+    """
 
     def __init__(self) -> None:
         self.order: Reorder[int] = Reorder()

@@ -1,4 +1,4 @@
-"""The benchmark's load generator (against a real broker), results and targets."""
+"""Test the benchmark's load generator against a real broker, and its results and targets."""
 
 import io
 import json

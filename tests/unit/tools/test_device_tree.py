@@ -6,7 +6,9 @@ from tests.image.device_tree import Node, drivers, read, waits_for, write
 
 
 def a_tree() -> Node:
-    """Build a device tree: a controller with two clocks, a supply switched by a chip's pin, and a sibling device."""
+    """Build a device tree: a controller with two clocks, a power supply switched by a chip's pin, and a
+    sibling device.
+    """
     root = Node("")
     root.values["compatible"] = b"vendor,board\0vendor,chip\0"
     bus = Node("bus@0", root)

@@ -8,7 +8,7 @@ from tests.support.process.harness import REPO
 
 @pytest.mark.parametrize("pattern", [*tiers.SLOW, *tiers.SMOKE, *tiers.BOTH_BUILDS])
 def test_each_tier_pattern_matches_existing_tests(pattern: str) -> None:
-    """Otherwise a rename would silently remove a smoke test or an interpreted run."""
+    """Without this check, a rename would silently remove a test from the smoke tier or the interpreted run."""
     path, _, function = pattern.partition("[")[0].partition("::")
     files = list((REPO / "tests").glob(path))
     assert files

@@ -28,7 +28,7 @@ class Leaving:
 
 @final
 class Remote:
-    """Per-connection state. ``origin`` is this gateway's id."""
+    """The state of one connection to a remote broker. ``origin`` is this gateway's id."""
 
     def __init__(self, login: Login, rules: list[Rule], origin: str, hops_max: int) -> None:
         self.login = login
@@ -93,7 +93,7 @@ class Remote:
         self._names: dict[bytes, bytes] = {}
 
     def name(self, topic: bytes) -> bytes:
-        """Map a local topic to the remote one; b"" if no rule covers it or the remote rejects it."""
+        """Map a local topic to the remote topic; b"" if no rule covers it or the remote broker would reject it."""
         known = self._names.get(topic)
         if known is not None:
             return known
@@ -110,7 +110,7 @@ class Remote:
         return there
 
     def violation(self, topic: bytes) -> str:
-        """Return which of the remote's topic limits a local topic exceeds, "" if none."""
+        """Return which of the remote broker's topic limits a local topic exceeds, "" if none."""
         text = topic.decode()
         rule = rule_for(self.rules, text, True)
         limits = self.topic_limits

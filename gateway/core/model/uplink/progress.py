@@ -17,7 +17,9 @@ SILENT: Final = 5  # no acknowledgement on a working connection
 
 @final
 class Suspect:
-    """A message that the remote did not accept. It keeps its place in the queue, but later ones may pass it."""
+    """A message that the remote broker did not accept. It keeps its place in the queue, but later messages can overtake
+    it.
+    """
 
     def __init__(self, delivery: "Delivery") -> None:
         self.delivery = delivery
@@ -33,7 +35,9 @@ class Suspect:
 
 @final
 class AdaptiveRate:
-    """A limit in messages/s that halves when the remote throttles, and then grows ever faster until it is lifted."""
+    """A limit in messages/s that halves when the remote broker throttles, and then grows at an increasing rate until it
+    is lifted.
+    """
 
     def __init__(self) -> None:
         self.limit: int = 0  # 0 = none

@@ -8,7 +8,7 @@ OPEN_IDS_MAX: Final = 1024  # per address
 
 @final
 class RemoteSessions:
-    """An uplink's remote sessions by address, which here is the client id together with the host and port."""
+    """An uplink's sessions at remote brokers, by address. An address consists of the client id, host and port."""
 
     def __init__(self) -> None:
         self.last: str = ""  # the address of the last CONNACK
@@ -22,7 +22,7 @@ class RemoteSessions:
         self.duplicates: int = 0  # QoS 2 messages that were repeated although they may have arrived
 
     def continues(self, address: str) -> bool:
-        """Tell whether Session Present 1 from this address means the session of the last connection."""
+        """Tell whether Session Present 1 from this address refers to the session that the previous connection used."""
         return address == self.last and not self.doubted and address not in self.ambiguous
 
     def suspect(self, address: str) -> None:

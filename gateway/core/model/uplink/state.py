@@ -51,7 +51,8 @@ class Uplinks:
         self.events.append(event)
 
     def dials_as(self, client_id: str) -> bool:
-        """Tell whether an uplink awaits its CONNACK under this client id, which reveals a connection to ourselves.
+        """Tell whether an uplink awaits its CONNACK under this client id, which shows that the gateway has connected to
+        itself.
 
         MQTT 5 detects the loop by the origin property; with 3.1.1, messages would loop forever.
         """
@@ -61,6 +62,6 @@ class Uplinks:
         return False
 
     def count(self, s: Session, reason: int) -> None:
-        """Count a refusal by the remote."""
+        """Count a refusal by the remote broker."""
         counts = self.refused.setdefault(s.client_id, {})
         counts[reason] = counts.get(reason, 0) + 1

@@ -21,7 +21,9 @@ _SUM_BYTES: Final = 2
 
 
 class Login(NamedTuple):
-    """``token`` and ``sign`` come from a .creds file; ``sign`` returns the base64 signature of a challenge."""
+    """Credentials for the engine's servers. ``token`` and ``sign`` come from a .creds file; ``sign`` returns the base64
+    signature of a challenge.
+    """
 
     user: str = ""
     password: str = ""

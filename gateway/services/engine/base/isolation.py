@@ -1,7 +1,7 @@
-"""Tell a poison message from a failing engine.
+"""Distinguish a poison message from a failure of the external log engine.
 
 After a failed append, records are sent one at a time. When one keeps failing, a later record is sent ahead of it as a
-witness. A record is poison only if it fails again after the engine has stored a witness.
+test record (a witness). A record is poison only if it fails again after the engine has stored a witness.
 """
 
 import dataclasses
@@ -27,7 +27,7 @@ class _Suspect:
 
 @final
 class Isolation:
-    """Records are identified by their append numbers. Times are monotonic ms."""
+    """The state of poison-message isolation. Records are identified by their append numbers. Times are monotonic ms."""
 
     def __init__(self) -> None:
         self._until = 0

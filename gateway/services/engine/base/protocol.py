@@ -61,8 +61,8 @@ class Kept(Protocol):
     """Reports the progress of an append."""
 
     def __call__(self, n: int, undelivered: Mapping[int, str] = ..., /) -> None:
-        """Report that the first n records are done. ``undelivered`` maps each record that missed an application, by
-        number, to the reason.
+        """Report that the first n records are done. ``undelivered`` maps the number of each record that did not reach
+        an application to the reason.
         """
 
 
@@ -113,7 +113,8 @@ class Engine(Protocol):
 
         ``number`` identifies the first record and stays the same on retry. ``kept(n)`` reports that the first n are
         stored. Raises EngineDown; the caller then reconnects and retries the rest. No record is stored after a gap.
-        Only Unconfirmed and Rejected put the records under suspicion; a full or throttling engine raises neither.
+        Only Unconfirmed and Rejected mark the records as possible poison messages; a full or throttling engine raises
+        neither.
         """
 
     def can_witness(self, record: Record) -> bool:

@@ -1,4 +1,4 @@
-"""One application's Kafka cursor. At most ``pack`` records are read but uncommitted."""
+"""The Kafka read cursor of one APPLICATION-type client. At most ``pack`` records are read but uncommitted."""
 
 import asyncio
 import contextlib
@@ -77,8 +77,8 @@ class ApplicationState:
         self.retry_s = 0.0  # loop time of the next attempt to write
 
     def start(self, saved: int | None, first: int, end: int) -> int:
-        """Return the offset to read from, given the group's and the topic's offsets. Count the records that were
-        deleted unread.
+        """Return the offset to read from, given the group's and the topic's offsets. Count records deleted before they
+        were read.
         """
         if self.unsaved or saved is None:  # Kafka expires the offsets of a group after an idle week
             saved = self.committed
@@ -94,7 +94,7 @@ class ApplicationState:
         return max(saved, first)
 
     def lose(self, start: int, stop: int) -> None:
-        """Count the records between two offsets as deleted unread, once."""
+        """Count the records between two offsets as deleted before they were read. Each record is counted only once."""
         count = stop - max(start, self._counted)
         if count > 0:
             self.lost += count
@@ -117,7 +117,7 @@ class KafkaCursor:
     def __init__(
         self, place: ApplicationState, options: KafkaOptions, narrowed: Callable[[Sequence[str]], None]
     ) -> None:
-        """``narrowed`` is called when the filters change."""
+        """Create the cursor. ``narrowed`` is called when the filters change."""
         self._place = place
         self._options = options
         self._narrowed = narrowed
@@ -195,7 +195,7 @@ class KafkaCursor:
         return entries
 
     async def _skip_deleted(self, consumer: AIOKafkaConsumer, wait_s: float) -> None:
-        """Count deleted records that no later record reveals."""
+        """Skip and count deleted records at the end of the topic, where no later record would reveal the gap."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(wait_s):
                 at = await consumer.position(self._partition)
@@ -207,7 +207,9 @@ class KafkaCursor:
                 self._given.settle(position)
 
     def _room(self) -> int:
-        """Return how many more records may be read. An acknowledged one counts until it is committed."""
+        """Return how many more records may be read. An acknowledged record counts towards the limit until it is
+        committed.
+        """
         uncommitted = len(self._given)
         if self._given.end >= 0:
             uncommitted += max(self._given.end - self._committed, 0)
@@ -246,7 +248,9 @@ class KafkaCursor:
                 self._given.end = -1
 
     async def save(self, interval_s: float) -> None:
-        """Commit what is pending, or the same offset again after the interval, so that Kafka does not expire it."""
+        """Commit the pending offset. After the interval, commit an unchanged offset again so that Kafka does not expire
+        it.
+        """
         if (
             self._given.end < 0 <= self._next
             and asyncio.get_running_loop().time() - self._place.committed_s > interval_s

@@ -1,4 +1,4 @@
-"""The Kafka engine: one topic and one consumer group per APPLICATION, as in TBMQ.
+"""The Kafka engine: one topic and one consumer group per APPLICATION-type client, as in TBMQ.
 
 Each topic has one partition, with the messages that matched the application's subscriptions when they were appended.
 """
@@ -69,8 +69,8 @@ class KafkaEngine:
         await self._append(number, [record], kept, True)
 
     def can_witness(self, record: Record) -> bool:
-        """Return whether this record can test the engine. After a timeout it must go to the same topics, with healthy
-        replicas.
+        """Return whether this record can test that the engine works. After a timeout it must go to the same topics as
+        the failed record, and their replicas must be healthy.
         """
         readers = self._readers(record.topic)
         if self._silent:
@@ -144,7 +144,9 @@ class KafkaEngine:
         return found
 
     async def _prepare(self, places: Sequence[ApplicationState]) -> None:
-        """Create missing topics and check the others. One that is refused stays not ready. Raises EngineDown."""
+        """Create missing topics and check the existing ones. A topic that Kafka refuses stays marked as not ready.
+        Raises EngineDown.
+        """
         if all(place.ready for place in places):
             return
         async with self._making:
@@ -169,7 +171,9 @@ class KafkaEngine:
                     _admit(place)
 
     async def _locate(self, place: ApplicationState) -> None:
-        """Save the application's initial offset. Only a clean start must know it before the next write."""
+        """Save the application's initial offset. Only after a clean start is that offset required before the next
+        write.
+        """
         if place.fresh or (place.unsaved and place.cursor is None):
             try:
                 await topics.synchronize(self._options, place)
@@ -319,7 +323,7 @@ def _admit(place: ApplicationState) -> None:
 
 
 def _bypassed(place: ApplicationState) -> bool:
-    """Return whether the application's messages are dead-lettered, so that the others get theirs."""
+    """Return whether the application's messages are dead-lettered, so that they do not block other applications."""
     return place.singled_out and place.refusals >= REFUSALS
 
 

@@ -17,7 +17,10 @@ _LEAST_BYTES: Final = 1_048_588  # Kafka's default maximum record size
 @final
 @dataclasses.dataclass(frozen=True, kw_only=True, slots=True)
 class KafkaOptions:
-    """Retention is per topic, -1 = unlimited. ``replication`` 0 uses the cluster's default."""
+    """The Kafka engine's options.
+
+    Retention is per topic, -1 = unlimited. ``replication`` 0 uses the cluster's default.
+    """
 
     servers: list[str]
     prefix: str = ""

@@ -55,7 +55,7 @@ class Lane:
         self.pending: Pending | None = None
 
     def awaits_only(self, number: int) -> bool:
-        """Return whether no other record than this one is inflight."""
+        """Return whether this record is the only one inflight, or nothing is inflight."""
         return self.pending is None or (self.pending.last, self.pending.records) == (number, 1)
 
 
@@ -134,7 +134,9 @@ class Writer:
             await stop(producer)
 
     async def put(self, lane: Lane, records: Sequence[Numbered], ahead: bool = False) -> bool:
-        """Store all records; return whether any was new. Raises EngineDown or EngineRefused, possibly after some."""
+        """Store all records, and return whether any was new. Raises EngineDown or EngineRefused, possibly after storing
+        some.
+        """
         before = lane.last, len(lane.ahead)
         try:
             async with asyncio.timeout(self._options.timeout_s):
@@ -207,7 +209,7 @@ async def stop(producer: AIOKafkaProducer) -> None:
 
 
 def fault(error: Exception, what: str) -> EngineDown | EngineRefused:
-    """Classify a Kafka error: the fault of a record (Rejected), permanent or temporary."""
+    """Classify a Kafka error as caused by a record (Rejected), permanent or temporary."""
     text = f"{what}: {str(error) or type(error).__name__}"
     if isinstance(error, MessageSizeTooLargeError | RecordListTooLargeError):
         return Rejected(f"{text}; it exceeds max.message.bytes or segment.bytes", too_large=True)

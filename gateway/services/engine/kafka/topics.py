@@ -42,7 +42,10 @@ async def asking(options: KafkaOptions) -> AsyncIterator[AIOKafkaAdminClient]:
 
 
 async def make(options: KafkaOptions, topics: Sequence[str]) -> tuple[set[str], dict[str, str]]:
-    """Create missing topics, with one partition each to preserve order. Return the new ones, and the refusals."""
+    """Create missing topics, with one partition each to preserve order.
+
+    Return the created topics and the refused ones.
+    """
     settings = options.topic_settings()
     wanted = [
         NewTopic(topic, 1, options.replication or -1, {} if not options.replication else None, settings)
@@ -129,7 +132,9 @@ def risks(options: KafkaOptions, settings: Mapping[str, str]) -> list[str]:
 
 
 async def synchronize(options: KafkaOptions, place: ApplicationState) -> None:
-    """Load the offsets of an application that is not reading, count what retention deleted, and save its position."""
+    """Load the offsets of an application that is not reading, count the records that retention deleted, and save its
+    position.
+    """
     partition = TopicPartition(place.lane.topic, 0)
     opened = place.opened
     consumer = await consumer_of(place.application, options)

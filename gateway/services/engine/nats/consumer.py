@@ -62,7 +62,7 @@ class Consumers:
             cursor.wake()
 
     async def enter(self, cursor: "NatsCursor") -> str:
-        """Create a new inbox subject, so that deliveries to earlier ones are ignored."""
+        """Create a new inbox subject, so that deliveries to earlier inboxes are ignored."""
         await self.leave(cursor)
         connection = self.connection
         if connection is None:
@@ -115,7 +115,9 @@ class Consumers:
         raise _fault(name, error)
 
     def _count_losses(self, name: str, info: dict[str, Any]) -> None:
-        """Count a backlog that shrank without deliveries. New arrivals can mask losses, so this is a lower bound."""
+        """Count messages that left the backlog without being delivered. New arrivals can mask losses, so this is a
+        lower bound.
+        """
         before = self._idle.pop(name, None)
         if info["num_waiting"] or any(cursor.name == name for cursor in self._cursors):
             return
@@ -141,7 +143,7 @@ class Consumers:
         return infos
 
     async def make(self, name: str, application: str, filters: Sequence[str], begin: int, earliest: bool) -> None:
-        """Create a consumer at position ``begin``; 0 = the default for a new one."""
+        """Create a consumer at position ``begin``; 0 = the default position for a new consumer."""
         config: dict[str, Any] = {
             "durable_name": name,
             "name": name,
@@ -201,7 +203,7 @@ _SAFE: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
 
 
 def _fault(name: str, error: dict[str, Any]) -> EngineError:
-    """Classify an API error: only status 503 concerns more than this consumer."""
+    """Classify a JetStream API error. Only status 503 indicates a problem beyond this consumer."""
     kind = EngineDown if error.get("code") == 503 else EngineRefused
     return kind(f"consumer {name}: {error.get('description')}")
 
@@ -214,7 +216,7 @@ def base(application: str) -> str:
 
 
 def floor(info: dict[str, Any]) -> int:
-    """Return the position up to which all messages were acknowledged or precede the consumer."""
+    """Return the position up to which all messages are acknowledged or are older than the consumer's start."""
     acked: int = info["ack_floor"]["stream_seq"]
     begun: int = info["config"].get("opt_start_seq", 0)
     return max(acked, begun - 1)
@@ -275,7 +277,7 @@ class NatsCursor:
     # opening
 
     async def resume(self) -> None:
-        """Create this gateway's consumer after the acknowledged messages."""
+        """Create this gateway's consumer, starting after the acknowledged messages."""
         consumers = self._consumers
         await self._drop()
         self._recall()
@@ -322,7 +324,9 @@ class NatsCursor:
         self._epoch = consumers.epoch
 
     async def _drop(self) -> None:
-        """Forget inflight messages. Those already acknowledged here are acknowledged again on redelivery."""
+        """Forget inflight messages. Messages that this gateway already acknowledged are acknowledged again on
+        redelivery.
+        """
         await self._consumers.leave(self)
         self._came.clear()
         self._acks.clear()

@@ -54,7 +54,9 @@ CONFLICTS: Final = (WRONG_LAST_ID, IN_PROCESS)
 
 
 class NatsOptions(NamedTuple):
-    """``identity`` is this gateway's unique, persistent ID of eight hex digits. ``timeout_s`` is per request."""
+    """The NATS engine's options. ``identity`` is this gateway's unique, persistent ID of eight hex digits.
+    ``timeout_s`` is per request.
+    """
 
     servers: Sequence[str]
     identity: str
@@ -239,7 +241,8 @@ class NatsEngine:
         await self.append(number, [record], kept)
 
     async def _send(self, number: int, records: Sequence[Record]) -> tuple[int, bool]:
-        """Send a burst. Return how many leading records were stored, and whether another gateway interleaved.
+        """Send a burst of records. Return how many leading records were stored, and whether another gateway wrote in
+        between.
 
         Each record after the first must directly follow its predecessor, so nothing is stored after a gap.
         """
@@ -269,7 +272,7 @@ class NatsEngine:
         return self._judge()
 
     async def _publish(self, connection: Connection, number: int, at: int, record: Record) -> bool:
-        """Send a record. An oversized one raises Rejected if it is the first of the burst, else returns False."""
+        """Send a record. If it is oversized, raise Rejected if it is the first of the burst, otherwise return False."""
         stream = self._options.stream
         to = subject(stream, record.topic)
         headers = {ID: f"{self._run}-{number}"}

@@ -71,7 +71,10 @@ class Stream:
         await self._adopt(there, self._sizes)
 
     async def _adopt(self, config: dict[str, Any], wanted: dict[str, Any]) -> None:
-        """Note the stream's settings. Apply ``wanted``, and remove limits that delete unread messages or consumers."""
+        """Record the stream's settings.
+
+        Apply ``wanted``, and remove limits that delete unread messages or consumers.
+        """
         self._consumers.reserved = {
             key.removeprefix(RESERVED): int(value)
             for key, value in (config.get("metadata") or {}).items()
@@ -121,7 +124,9 @@ class Stream:
 
     @contextlib.asynccontextmanager
     async def reserving(self, application: str) -> AsyncIterator[None]:
-        """Wrap the creation of a consumer. If it is refused, keep all later messages until it succeeds."""
+        """Wrap the creation of a consumer. If creation is refused, keep all later messages in the stream until it
+        succeeds.
+        """
         try:
             yield
         except EngineRefused:

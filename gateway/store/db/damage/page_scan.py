@@ -1,8 +1,8 @@
 """Finds the leaf pages of a table whose inner pages are damaged, and lets SQLite read them one at a time.
 
-The file's pointer map (it is there because of auto_vacuum) names the parent of every page, free pages excepted, so a
-leaf can be told to belong to a table even when no path from the root leads to it. Each leaf in
-turn is put in the root's place, which makes it the whole table: no record has to be decoded here.
+The file's pointer map (present because of auto_vacuum) names the parent of every page except free pages, so a leaf's
+table is known even when no path from the root leads to it. Each leaf in turn replaces the root page and so becomes the
+whole table: no record has to be decoded here.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Tells a failed disk read from corrupt data.
+"""Distinguishes a failed disk read from corrupt data.
 
 SQLite reports EIO as SQLITE_CORRUPT, and Python does not expose the system error behind it. The thread's C ``errno``
 still holds it when the call returns. Reading the file a second way is no alternative while it is in use: the error may

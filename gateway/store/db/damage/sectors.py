@@ -14,7 +14,7 @@ BadSectors = dict[Path, set[int]]  # offsets of the unreadable pages of each fil
 
 
 def find_bad(*paths: Path) -> BadSectors:
-    """Read the files to find their bad sectors. Raises ReadError if most of one is unreadable, which indicates a
+    """Read the files to find their bad sectors. Raises ReadError if most of a file is unreadable, which indicates a
     failing disk.
     """
     bad: BadSectors = {}

@@ -37,7 +37,7 @@ def test_foreign_signature_is_refused(keys: Path, tmp_path: Path) -> None:
 
 @needs_rauc
 def test_any_changed_payload_byte_is_detected(keys: Path, tmp_path: Path) -> None:
-    """``rauc info`` alone would not detect this."""
+    """``rauc info`` alone would not detect a changed payload byte."""
     path = bundle(tmp_path / "a.raucb", keys, NEW, root=os.urandom(700_000))
     data = bytearray(path.read_bytes())
     for at in (200, 350_000, 650_000):

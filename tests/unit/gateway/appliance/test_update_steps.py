@@ -158,7 +158,7 @@ def test_interrupted_installation_is_recorded_as_failed(root: Path) -> None:
 
 
 def test_overwritten_slot_is_not_bootable(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise a boot after a power cut could mistake the slot for the new version."""
+    """If the slot stayed bootable, a boot after a power cut could mistake it for the new version."""
     installed(root)
     boot_next(root, "second")
     updates(root).confirm(healthy)

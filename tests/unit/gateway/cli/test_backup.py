@@ -40,7 +40,7 @@ def answered(wire: Wire) -> bytes | None:
 
 
 def waiting(port: int, client_id: str) -> list[int]:
-    """Return the numbers queued for a persistent session."""
+    """Return the message numbers that are queued for a persistent session."""
     with Wire.connect(port, client_id, clean=False, present=1) as wire:
         with Wire.connect(port, "last") as last:
             last.publish_done("t/end", b"end", qos=2)
@@ -157,7 +157,7 @@ def test_a_backup_of_a_newer_version_is_refused_and_changes_nothing(
 
 
 def test_backup_includes_every_file_that_the_settings_refer_to(forebay: Forebay, tmp_path: Path) -> None:
-    """This covers future settings too, since they are found in the table by their type."""
+    """Future file settings are covered too, since the test finds them in the settings table by their type."""
     keys = [name for name, entry in TABLE.items() if isinstance(entry.kind, FilePath)]
     keys = [name for name in keys if name not in ("data_dir", "listeners.unix", "import.mosquitto_db")]
     of_uplink = [name for name, field in FIELDS.items() if isinstance(field.kind, FilePath)]

@@ -1,4 +1,4 @@
-"""``forebay web``."""
+"""Tests of the ``forebay web`` command."""
 
 import os
 import signal

@@ -100,8 +100,8 @@ async def test_nothing_is_lost_over_a_restart_of_the_broker(server: Server, qos:
 
 
 async def test_clients_reconnect_after_broker_kills_and_lose_no_message(server: Server) -> None:
-    """A publisher, a consumer and a broker. The consumer acknowledges from separate tasks and delays the first of each
-    dozen.
+    """A publisher and a consumer use a broker that is killed repeatedly. The consumer acknowledges from separate tasks,
+    and delays the first of every 12 acknowledgements.
     """
     got: set[bytes] = set()
     tasks: set[asyncio.Task[None]] = set()

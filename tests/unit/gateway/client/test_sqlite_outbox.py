@@ -1,4 +1,4 @@
-"""The outgoing store on disk."""
+"""The SQLite outbox, which stores outgoing messages on disk."""
 
 from pathlib import Path
 

@@ -202,7 +202,7 @@ class Lab:
         limit_s: int = 600,
         lag_ms: int = 0,
     ) -> None:  # fmt: skip
-        """``lag_ms`` passes before each action takes effect."""
+        """Set up the device and its probe. ``lag_ms`` is the delay before each action takes effect."""
         self.device = Device(policy)
         self.probe = Probe("plant/press", plan, 0)
         self.told: list[str] = []

@@ -72,7 +72,7 @@ def test_qos_1_without_an_observed_retransmission_does_not_raise_the_level() -> 
 
 
 def test_qos_0_data_lowers_the_level_of_a_probed_node() -> None:
-    """The observed QoS counts, even if the device's setting says otherwise."""
+    """The QoS seen in the traffic decides the level, even if the device is configured for another QoS."""
     upgradable = profile(upgrade={"possible": True, "text": "Set QoS to 1.", "ncmd": NCMD})
     standing = stand(upgradable, facts(0), Probed("qos1_ram", "2026-11-30"))
     assert standing.step is Step.INGEST

@@ -1,4 +1,4 @@
-"""The probe's steps against devices of every verdict, in virtual time."""
+"""The probe's steps, run in virtual time against a simulated device for each possible verdict."""
 
 import dataclasses
 

@@ -18,7 +18,9 @@ def session(name: str, filter: str, matched: int, queued: int = 0, persistent: b
 
 
 def measure(*sessions: dict[str, Any], decoded: int = 0, lasts_s: int | None = None) -> Measured:
-    """Clients publish 20 messages/s of 400 bytes; they are Sparkplug if any are ``decoded``."""
+    """Measure the load of clients that publish 20 messages/s of 400 bytes. The messages are Sparkplug if ``decoded`` is
+    not 0.
+    """
     status = {
         "counters": {"received_qos0" if decoded else "received_qos1": 200},
         "decoded": {"session": DECODER, "decoded": 200, "published": decoded} if decoded else None,

@@ -63,5 +63,5 @@ class Peer:
 
 
 def said(caplog_records: list[logging.LogRecord]) -> list[str]:
-    """The lines of the log."""
+    """Return the logged lines."""
     return [record.getMessage() for record in caplog_records]

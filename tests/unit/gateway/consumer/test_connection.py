@@ -1,4 +1,4 @@
-"""The connection to a broker, with a scripted one at the other end."""
+"""The consumer's connection, tested against a scripted broker."""
 
 import asyncio
 import logging

@@ -375,7 +375,7 @@ class Unshown:
 
 @pytest.mark.parametrize("batch", [None, 1])
 async def test_a_worker_that_dies_ends_the_consumer(tmp_path: Path, batch: int | None) -> None:
-    """Otherwise deliveries would silently stop."""
+    """If the consumer kept running after a worker died, deliveries would silently stop."""
 
     async def handler(message: Any) -> object:
         return Unshown()

@@ -1,4 +1,4 @@
-"""Which actions follow an outcome, in which order."""
+"""Which actions follow a handler's outcome, and in which order."""
 
 import pytest
 from hypothesis import given
@@ -27,7 +27,7 @@ FILTER = Declared(None, None, None)
 
 
 def said(qos: int, count: int, outcome: Outcome, declared: Declared) -> list[str]:
-    """Short names of the actions."""
+    """Return the short names of the actions that follow an outcome."""
     names = []
     for action in settle(qos, count, outcome, declared):
         if isinstance(action, Copy):

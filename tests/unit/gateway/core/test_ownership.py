@@ -1,4 +1,4 @@
-"""Only the owner of a piece of state changes its fields; other modules read them and call its methods."""
+"""Only the module that owns a piece of state changes its fields; other modules read the fields and call its methods."""
 
 import ast
 import re

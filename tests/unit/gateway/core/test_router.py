@@ -1,4 +1,4 @@
-"""The router ignores untimely input, and returns each output only once."""
+"""The router ignores input that arrives too early or too late, and returns each output only once."""
 
 import pytest
 

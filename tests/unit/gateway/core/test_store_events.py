@@ -1,4 +1,4 @@
-"""Actions that wait for a commit continue once it is on disk, and not before."""
+"""Actions that wait for a commit continue only once the commit is on disk."""
 
 from tests.support.core.core_rig import broker, connect, core_of, session_of
 from tests.support.core.timed_client import TimedClient

@@ -1,4 +1,4 @@
-"""Segments that were read go once to the queue that requested them."""
+"""Segments that were read from the store are delivered once to the queue that requested them."""
 
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
 from tests.support.core.memory import MemoryBroker

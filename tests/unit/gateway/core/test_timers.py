@@ -94,7 +94,7 @@ def test_long_store_failure_refuses_publishes(version: int) -> None:
 
 
 def test_refused_packet_id_is_freed_even_after_a_crash_or_disconnect() -> None:
-    """Otherwise the next message with that packet id is treated as a duplicate and lost."""
+    """If the packet id stayed in use, the next message with that id would be treated as a duplicate and lost."""
     b, _, publisher = trouble(5)
     publisher.publish("t", b"1", 2, pid=7)
     publisher.drop()

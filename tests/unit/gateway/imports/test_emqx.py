@@ -1,4 +1,4 @@
-"""EMQX's documented settings: each is known, and its default carries over."""
+"""Every documented EMQX setting is recognized by the importer, and its default value is converted."""
 
 import re
 from pathlib import Path

@@ -28,7 +28,7 @@ def imported(folder: Path, text: str, **files: str) -> tuple[Settings, list[str]
 
 
 class Case(NamedTuple):
-    """A file, the expected settings, and the words that the remarks must contain."""
+    """A test case: a mosquitto.conf, the expected settings, and the words that the remarks must contain."""
 
     text: str
     expected: dict[str, object]

@@ -1,4 +1,4 @@
-"""Lines of mosquitto.conf, of an acl_file and of a password_file."""
+"""Parsing of mosquitto.conf, acl_file and password_file lines."""
 
 from pathlib import Path
 

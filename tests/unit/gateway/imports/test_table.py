@@ -1,4 +1,4 @@
-"""Finding a setting by key, by variable and by group."""
+"""Looking up a source broker's setting by key, by environment variable and by key group."""
 
 from gateway.imports.readings import Flag
 from gateway.imports.table import Mapped, SourceBroker, Unmapped

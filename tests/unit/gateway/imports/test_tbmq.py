@@ -1,4 +1,6 @@
-"""TBMQ's documented settings: each is known, by key and by variable, and its default carries over."""
+"""Every documented TBMQ setting is recognized by key and by environment variable, and its default value
+is converted.
+"""
 
 import pytest
 

@@ -128,7 +128,7 @@ def test_protocol_version_is_known_after_an_invalid_connect() -> None:
 
 @pytest.mark.parametrize("first", [0x00, 0x20, 0x30, 0x40, 0x82, 0xC0, 0xE0, 0xF0, 0x47])
 def test_first_packet_must_be_connect(first: int) -> None:
-    """Detected in the first byte, without waiting for the rest of the packet [MQTT-3.1.0-1]."""
+    """Any other first packet is rejected at its first byte, without waiting for the rest [MQTT-3.1.0-1]."""
     assert reason_of(fed(bytes([first]))) == 0x82
     assert reason_of(fed(b"\x16")) == 0x81  # a TLS handshake
 

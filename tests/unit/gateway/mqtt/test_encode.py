@@ -136,7 +136,9 @@ def test_long_user_properties_are_dropped_to_fit_the_size_limit() -> None:
     ],
 )
 def test_problem_information_is_omitted_unless_requested(packet: Packet, told: bool) -> None:
-    """[MQTT-3.1.2-29]: only CONNACK, DISCONNECT and PUBLISH may still carry a reason string or user properties."""
+    """Without Request Problem Information, only CONNACK, DISCONNECT and PUBLISH may carry a reason string or user
+    properties [MQTT-3.1.2-29].
+    """
     raw = fit(packet, 5, 0, False)
     assert raw is not None
     assert (b"why" in raw) is told

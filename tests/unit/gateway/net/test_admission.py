@@ -164,7 +164,9 @@ async def test_a_flood_of_wrong_passwords_costs_few_hashes(rig: Rig) -> None:
 
 
 async def test_waiting_logins_are_refused_one_per_event_loop_iteration(rig: Rig) -> None:
-    """Live messages are handled in between, and repeated calls must not multiply the logins per iteration."""
+    """Live messages are handled between two refusals, and repeated calls must not increase the logins handled per
+    iteration.
+    """
     go = threading.Event()
     rig.admission.verify = lambda _username, _password: not go.wait(60)
     rig.admission.failures = Failures(1)
@@ -213,7 +215,7 @@ async def test_flapping_client_is_banned_and_reported(rig: Rig) -> None:
 
 
 async def test_only_authenticated_connections_count_as_flapping(rig: Rig) -> None:
-    """Otherwise anyone could get a client banned by using its name."""
+    """If unauthenticated connections counted, anyone could get a client banned by using its name."""
     rig.admission.verify = rig.verify
     rig.admission.flapping = Flapping(3, 1000, 5000)
     for _ in range(10):

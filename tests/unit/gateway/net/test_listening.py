@@ -51,7 +51,9 @@ class Rig:
         return settings
 
     def look(self) -> None:
-        """Poll twice, since a file that changes between two polls is still being written."""
+        """Poll the certificate files twice, since a file that changes between two polls counts as still
+        being written.
+        """
         for _ in range(2):
             self.now += POLL_MS
             self.listeners.look(self.now)

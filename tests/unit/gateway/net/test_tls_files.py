@@ -1,4 +1,6 @@
-"""Certificate file formats found in plants: each is served with an ordered chain, or its error names the fix."""
+"""Certificate file formats found in practice: each is either served with an ordered chain, or rejected with an error
+that says how to fix it.
+"""
 
 import ssl
 import subprocess

@@ -1,4 +1,4 @@
-"""Editing the card changes only what was edited, and never loses or leaks a secret."""
+"""Editing the SD card's provisioning file changes only the edited settings, and never loses or leaks a secret."""
 
 import base64
 import os

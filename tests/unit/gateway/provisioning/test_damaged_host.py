@@ -1,4 +1,6 @@
-"""Damaged host files neither keep the firewall from loading nor open it, and the card repairs them."""
+"""Damaged network configuration files neither stop the firewall from loading nor open it, and provisioning repairs
+them.
+"""
 
 import errno
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The ruleset in real nftables, in network namespaces, and how it follows the settings."""
+"""The firewall ruleset, tested with real nftables in network namespaces, and its updates when the settings change."""
 
 import json
 import shutil

@@ -1,4 +1,6 @@
-"""Cards, first admins and listeners can neither lock the admin out of management nor open it to others."""
+"""Provisioning files, first admins and listener settings can neither lock the admin out of management nor open it to
+others.
+"""
 
 import contextlib
 import tomllib

@@ -1,4 +1,4 @@
-"""Several ports and VLANs, on the card and in the files of systemd-networkd."""
+"""Several Ethernet ports and VLANs, in the SD card's provisioning file and in the files of systemd-networkd."""
 
 import contextlib
 import json

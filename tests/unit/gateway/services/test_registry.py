@@ -1,4 +1,4 @@
-"""The service loader, the table of services, and a service that is built on the stream port alone."""
+"""The service loader, the table of services, and a test service that uses only the core's stream interface."""
 
 import asyncio
 import io
@@ -26,7 +26,7 @@ def services_of(broker, table=WITHOUT_ALARMS, **options):
 
 
 class Copier(Service):
-    """Copies in/# to out."""
+    """A test service that copies messages from ``in/#`` to the topic ``out``."""
 
     def __init__(self, context, settings):
         super().__init__(context, settings)

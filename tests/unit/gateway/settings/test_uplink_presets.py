@@ -1,4 +1,4 @@
-"""Presets supply defaults, and every fact has a source."""
+"""Uplink presets supply defaults, and every fact in a preset cites a source."""
 
 import tomllib
 

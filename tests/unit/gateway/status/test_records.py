@@ -1,4 +1,6 @@
-"""Check the status records where mypy cannot: the broker's real JSON, and keys that are given as data."""
+"""Check the status record types where mypy cannot: against the broker's real JSON, and against keys that are given as
+strings.
+"""
 
 import dataclasses
 import json

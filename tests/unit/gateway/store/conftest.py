@@ -1,4 +1,4 @@
-"""Opens stores and closes whatever a test leaves open."""
+"""Fixtures that open stores, and close any that a test leaves open."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path

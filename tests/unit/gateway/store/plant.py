@@ -1,4 +1,4 @@
-"""Compressible traffic for a store in the compressed format."""
+"""Helpers that generate compressible traffic for a store in the compressed format."""
 
 import json
 import random
@@ -34,14 +34,14 @@ def journaled(store: Opened) -> Opened:
 
 
 def settle(store: Opened) -> None:
-    """Wait for the work that follows a commit."""
+    """Wait for the maintenance that follows a commit."""
     done = threading.Event()
     store.store.call(done.set)
     assert done.wait(WAIT_S)
 
 
 def crashed(path: Path, name: str = "crashed") -> Path:
-    """Copy the files of a running store."""
+    """Simulate a crash by copying the files of a running store."""
     return shutil.copytree(path.parent, path.parent.with_name(name)) / path.name
 
 

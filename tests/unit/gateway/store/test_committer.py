@@ -1,4 +1,6 @@
-"""The compressed format on a real file: segments, dictionaries, spans and the retained log."""
+"""The compressed format on a real file: segments, compression dictionaries, spans (summaries of log rows) and the
+retained-message log.
+"""
 
 from collections.abc import Callable
 from contextlib import closing

@@ -1,4 +1,4 @@
-"""The driver between a real core and a real store."""
+"""Test the store driver, which connects a real core to a real store."""
 
 import asyncio
 import io
@@ -19,7 +19,7 @@ from tests.support.mqtt import wire_format as mqtt
 
 
 class Rig:
-    """A core on a store; ``later_ms`` moves the clock."""
+    """A test rig with a core and a store; ``later_ms`` advances the clock."""
 
     def __init__(self, folder: Path, limits: Limits | None = None, min_free_bytes: int = 0) -> None:
         self.later_ms = 0

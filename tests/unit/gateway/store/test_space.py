@@ -1,4 +1,4 @@
-"""The rule for disk space, and the files that operations leave behind."""
+"""The free-space requirement of operations, and the cleanup of their leftover files."""
 
 import os
 from collections.abc import Callable

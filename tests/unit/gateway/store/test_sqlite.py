@@ -1,4 +1,4 @@
-"""A commit survives a restart, whole or not at all."""
+"""Commits are durable and atomic across a restart."""
 
 import os
 import signal

@@ -13,7 +13,7 @@ PI = board("pi-4")
 
 
 class Gateway:
-    """One run of a broker on an SD card; ``meta`` holds the persisted metadata."""
+    """One simulated run of a broker on an SD card; ``meta`` holds the persisted metadata."""
 
     def __init__(self, card: Card, meta: dict[str, int | str], boot: str = "boot", now: int = 1000) -> None:
         self.card, self.meta, self.now = card, meta, now
@@ -28,7 +28,7 @@ class Gateway:
         self.meta.update({**self.wear.rows(self.now), **self.pacer.rows(self.now)})
 
     def commit(self, size: int, after_ms: int = 1000, outage: bool = False) -> int:
-        """Return the time until the next commit may start."""
+        """Simulate a commit, and return the time until the next commit is allowed."""
         self.card.write(size)
         self.now += after_ms
         wait_ms = self.pacer.started(self.now, outage) - self.now

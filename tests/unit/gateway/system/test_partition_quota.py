@@ -1,4 +1,4 @@
-"""The default quota of an appliance."""
+"""The default disk quota of an appliance."""
 
 import os
 from pathlib import Path

@@ -19,7 +19,7 @@ def test_descriptor_limit_is_raised_to_the_hard_limit() -> None:
 
 
 def printed(code: str) -> str:
-    """Return what a fresh process prints."""
+    """Run code in a fresh process and return its output."""
     return subprocess.check_output([sys.executable, "-c", "from gateway.system import process\n" + code], text=True)
 
 

@@ -45,7 +45,7 @@ def engine(**more: Any) -> dict[str, Any]:
 
 
 def report(**more: Any) -> dict[str, Any]:
-    """Each counter's start value is its index in the list, and its current value is 100 more."""
+    """Build a sample report. Each counter's start value is its index in the list, and its current value is 100 more."""
     before = {name: number for number, name in enumerate(Ledger().snapshot())}
     status = {
         "connections": 3, "sessions": {"total": 5, "connected": 3, "persistent": 2},
@@ -88,7 +88,7 @@ def report(**more: Any) -> dict[str, Any]:
 
 
 async def part(control: Control, server: ControlServer | None = None) -> None:
-    """Close the client and the server, and let each see the other close."""
+    """Close the client and the server, and wait until each has seen the other's close."""
     control.close()
     if server is not None:
         server.close()

@@ -1,4 +1,4 @@
-"""The HTTP server: sockets, certificates, connections that bring no request."""
+"""The HTTP server: sockets, certificates, and connections that send no request."""
 
 import asyncio
 import io

@@ -1,4 +1,4 @@
-"""Every page stays small for a very large plant, and says what it omits."""
+"""Every page stays small for a very large plant, and reports how many items it omits."""
 
 import asyncio
 import base64
@@ -25,7 +25,7 @@ MANY: Final = 1200
 
 
 def name(number: int) -> str:
-    """Return a name of 60 characters, some of which take more bytes on a page."""
+    """Return a name of 60 characters, some of which take several bytes in HTML."""
     return f"Presse {number:04} & Söhne <Halle 3>".ljust(60, "x")
 
 

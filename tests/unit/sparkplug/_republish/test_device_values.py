@@ -1,4 +1,4 @@
-"""The republisher on the last-value cache, and the cache's limit across sources."""
+"""The republisher's use of the last-value cache, and the cache's size limit across sources."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Our own edge node, host and aware server, watched by the checker, in memory."""
+"""The checker observes this library's edge node, host and Sparkplug Aware server, all running in memory."""
 
 from dataclasses import replace
 
@@ -23,7 +23,9 @@ N1, N2 = NodeId("g", "n1"), NodeId("g", "n2")
 
 
 class Plant:
-    """Two aware servers, one host on both, a node with a primary host and one without."""
+    """A test setup: two Sparkplug Aware servers, one host connected to both, one node with a primary host and one
+    without.
+    """
 
     def __init__(self) -> None:
         self.checker = Checker(servers=2)
@@ -136,7 +138,7 @@ def test_built_in_edge_node_host_and_aware_server_pass_the_checker() -> None:
 
 
 def births() -> list[Published]:
-    """Return the births of a node with every kind of structure."""
+    """Return the births of a node that uses every kind of structured datatype."""
     seen: list[Published] = []
     net = Net(0, lambda one: seen.append(one) if isinstance(one, Published) else None)
     node = EdgeNode(N1, rich_metrics())

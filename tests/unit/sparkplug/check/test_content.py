@@ -14,7 +14,7 @@ def after_births(*messages: Message) -> set[str]:
 
 
 def with_birth(text: str) -> set[str]:
-    """An NBIRTH with one more metric, written in protobuf's text format."""
+    """Check an NBIRTH with one extra metric, given in protobuf's text format, and return the failed requirements."""
     seen = session()
     seen[2] = published(changed(nbirth(), f"metrics {{ {text} }}"))
     return failed(seen)

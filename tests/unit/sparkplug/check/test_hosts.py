@@ -47,7 +47,7 @@ LEFT = Disconnected("h", T0, 0)
 
 
 def online(*more: Observation) -> list[Observation]:
-    """Return the events of a conforming host, followed by more."""
+    """Return the events of a conforming host that comes online, followed by the given events."""
     return [connect(), SUBSCRIBED, says(said(True)), *more]
 
 

@@ -1,4 +1,4 @@
-"""The effect of the shared options on the settings."""
+"""The effect of the shared command-line options on the settings."""
 
 from pathlib import Path
 

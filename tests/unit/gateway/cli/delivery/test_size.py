@@ -1,4 +1,4 @@
-"""``forebay size``: given and measured rates, and settings written."""
+"""``forebay size``: estimates from given and measured rates, and writing the resulting settings."""
 
 import json
 import tomllib

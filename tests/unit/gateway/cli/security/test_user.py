@@ -1,4 +1,4 @@
-"""``forebay user``, and where passwords come from."""
+"""Tests of ``forebay user`` and of the ways to supply a password."""
 
 import json
 import socket

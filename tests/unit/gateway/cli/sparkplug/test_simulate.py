@@ -1,4 +1,4 @@
-"""``forebay sparkplug simulate`` against a running broker: what a conforming host sees of it."""
+"""``forebay sparkplug simulate`` against a running broker, as seen by a conforming Sparkplug host."""
 
 import asyncio
 import json

@@ -8,7 +8,7 @@ from tests.support.process.harness import Broker, free_port
 
 
 def settings(tmp_path: Path, *addresses: str, **keys: object) -> tuple[str, str]:
-    """Options with an uplink "far" to these addresses."""
+    """Return command options that configure an uplink named "far" with these addresses."""
     rules = [{"direction": "out", "filter": "#"}]
     row = {"name": "far", "addresses": list(addresses), "rules": rules, **keys}
     return "--set", f"uplink={json.dumps([row])}"

@@ -89,7 +89,9 @@ def test_draining_a_qos_0_queue_resumes_publishers() -> None:
 
 
 def test_pubcomp_waits_for_the_packet_id_removal_even_after_a_reconnect() -> None:
-    """Otherwise the packet id is mistaken for a duplicate after a crash, and the next message is lost."""
+    """If PUBCOMP came first, a reused packet id would be mistaken for a duplicate after a crash, and the next message
+    lost.
+    """
     b = broker()
     connect(b, "s").subscribe("t", qos=2)
     publisher = connect(b, "p")

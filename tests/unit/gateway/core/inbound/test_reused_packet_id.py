@@ -36,7 +36,7 @@ def test_unreleased_packet_id_reused_without_dup_delivers_only_new_content(crash
 
 @pytest.mark.parametrize("dup", [False, True])
 def test_discarded_qos_2_duplicate_that_might_be_new_is_counted_as_doubtful(dup: bool) -> None:
-    """With DUP, the checksum differs. Without DUP, the packet id is beyond those whose checksums are stored."""
+    """With DUP set, the checksum differs. Without DUP, no checksum is stored for this packet id."""
     b = gateway(UP)
     device = None
     for packet_id in range(1, len(awaiting_content.NAMES) + 2):

@@ -1,4 +1,4 @@
-"""Deferred writes: which messages are deferred, for how long, and what ends the deferral."""
+"""Deferred writes: which messages are deferred, for how long, and which events end the deferral."""
 
 from collections.abc import Callable
 
@@ -159,7 +159,7 @@ def test_dropping_an_oversized_deferred_message_acknowledges_the_publisher(broke
 
 
 def test_one_missed_deferral_window_marks_a_session_as_slow(broker: MemoryBroker) -> None:
-    """A slow subscriber's messages are committed at once, until it has been prompt often enough in a row."""
+    """A slow subscriber's messages are committed at once, until it has acknowledged promptly enough times in a row."""
     station, sender = receiver(broker), publisher(broker)
     make_slow(broker, sender, station)
     for turn in range(2 * PROMPT - 1):

@@ -1,4 +1,4 @@
-"""Group commit: shared target sets, waiting messages, and skipping of acknowledged ones."""
+"""Group commit: shared sets of target sessions, waiting messages, and skipping of acknowledged messages."""
 
 import random
 
@@ -117,7 +117,7 @@ def test_many_consecutive_subscribers_encode_almost_as_compactly_as_one() -> Non
 
 
 def test_drops_of_non_persistent_sessions_are_not_stored_per_session() -> None:
-    """Their internal session ids (sids) are reused after a crash."""
+    """The internal ids (sids) of non-persistent sessions are reused after a crash."""
     b = broker(max_mqueue_len=1, counter_commit_ms=0)
     client = connect(b, "m", clean=True, expiry=0, receive_maximum=1)
     client.subscribe("t", qos=1)

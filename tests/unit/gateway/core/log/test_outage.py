@@ -1,4 +1,4 @@
-"""Which commits count as outage writes and may use the flash wear reserve."""
+"""Which commits count as writes during a collector outage, and so are allowed to use the flash wear reserve."""
 
 import pytest
 

@@ -52,7 +52,9 @@ def test_ended_session_leaves_no_priority_queue() -> None:
 
 
 def test_slow_low_priority_queue_does_not_block_the_high_priority_cursor() -> None:
-    """With one cursor for both priorities, every acknowledgement past the low one would have to be stored."""
+    """With one cursor for both priorities, every acknowledgement after the pending low-priority message would have to
+    be stored.
+    """
     b = broker(mqueue_priorities=TABLE, max_inflight=2)
     b.crash()
     away(b, ("low", 200), ("high", 200))
@@ -164,7 +166,9 @@ def test_priority_queue_of_a_missing_session_is_ignored() -> None:
 
 
 def test_replayed_messages_keep_their_order_across_priority_queues() -> None:
-    """A message from before the table stays in the first queue; later ones go to their priority's queue."""
+    """A message from before the priority table was set stays in the first queue; later messages go to their priority's
+    queue.
+    """
     b = broker(client_types=[ClientRule("app*", "", True, 1)], mqueue_priorities=[("t", 9)], sys_interval_ms=0)
     b.crash()
     away(b, ("t", 50))

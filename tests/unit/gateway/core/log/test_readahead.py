@@ -58,7 +58,7 @@ def test_uncommitted_end_of_the_log_is_read_from_ram() -> None:
 
 
 def test_delivery_resumes_from_a_cursor_inside_a_segment_after_a_crash() -> None:
-    """Partly acknowledged segments are counted last, but must be read first."""
+    """Partly acknowledged segments are counted last at start-up, but must be read first."""
     b = broker(window_messages=2)
     client = connect(b, "s", receive_maximum=1)
     client.subscribe("t", qos=1)
@@ -174,7 +174,7 @@ def test_read_ahead_slice_is_also_limited_in_bytes() -> None:
 
 @pytest.mark.parametrize("seq", [2, 3, 4])
 def test_read_ahead_skips_inflight_messages_and_they_can_be_requeued(seq: int) -> None:
-    """A shared delivery that is requeued after its batch was read keeps its position."""
+    """A shared subscription's delivery that is requeued after its batch was read keeps its position."""
     core = Core(Limits(), 0, 1)
     b = Backlog(1, 0)
     segment = Segment(1)

@@ -1,4 +1,4 @@
-"""A new APPLICATION session that starts at the earliest matching message still in the log."""
+"""A new session of an APPLICATION-type client starts at the earliest matching message still in the log."""
 
 import pytest
 

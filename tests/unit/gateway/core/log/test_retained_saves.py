@@ -1,4 +1,4 @@
-"""Retained values with ``store.retained_interval``."""
+"""Saving retained values at the interval that ``store.retained_interval`` sets."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""An APPLICATION's unread messages expire by size and age, and are counted."""
+"""The unread messages of an APPLICATION-type client expire by size and age, and are counted."""
 
 from gateway.core.base.limits import ClientRule
 from tests.property.audit import audit

@@ -1,4 +1,4 @@
-"""Timers, and what makes a commit due."""
+"""Timers, and the conditions under which a commit is due."""
 
 from gateway.core.base.limits import Limits
 from gateway.core.model.broker_state import SESSION_END, Core
@@ -80,7 +80,9 @@ def test_will_row_is_deleted_only_if_a_will_was_stored() -> None:
 
 
 def test_reading_pauses_with_too_many_pending_acknowledgements() -> None:
-    """A client floods PUBRELs with unknown ids during a commit. Reading resumes afterwards, and all are answered."""
+    """A client floods PUBRELs with unknown ids during a commit. Reading resumes afterwards, and every PUBREL is
+    answered.
+    """
     b = broker()
     client = connect(b, "s")
     publisher = connect(b, "p", clean=True, expiry=0)

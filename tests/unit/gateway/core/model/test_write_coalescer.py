@@ -158,7 +158,9 @@ STEPS = st.lists(
 def test_flush_cache_matches_the_reference_model(
     steps: list[tuple[str, int]], count: int, size: int, expiration: int
 ) -> None:
-    """No write waits longer than the idle time plus interval or beyond the count, and every flush has a cause."""
+    """No write stays buffered beyond the idle time plus the check interval, or beyond the message count. Every flush
+    has a cause.
+    """
     f, model = FlushCache(size, expiration, INTERVAL, IDLE), Model()
     clients = [client(count) for _ in range(4)]
     touched: set[int] = set()

@@ -1,4 +1,4 @@
-"""The choice of a client's rule, and how long its session keeps it."""
+"""Which client type rule applies to a client, and how long it stays applied to the session."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The three outbound paths through the router, with a simulated clock."""
+"""Flushing on the three outbound paths (direct, DEVICE and APPLICATION), through the router with a simulated clock."""
 
 from typing import Any
 
@@ -110,7 +110,7 @@ def test_retained_messages_after_a_subscribe_are_sent_immediately(path: Path) ->
 
 
 def test_retained_message_is_sent_immediately_after_its_commit() -> None:
-    """At QoS 2 it follows the SUBACK, once the message and packet id are stored."""
+    """At QoS 2 the retained message follows the SUBACK, once the message and packet id are stored."""
     b = broker(DEVICE)
     c, giver = taker(b, "c", 2), TimedClient(b, "p", persistent=False)
     giver.publish("kept", b"7", 2, retain=True)
@@ -275,7 +275,7 @@ def test_reload_flushes_buffers_and_applies_to_connected_clients(path: Path) -> 
 
 
 def application(b: MemoryBroker, queued: int, qos: int = 1, **options: Any) -> TimedClient:
-    """Return an APPLICATION client that resumes a session with a backlog."""
+    """Return an APPLICATION-type client that resumes a session with a backlog."""
     taker(b, "app", qos).disconnect()
     publish(TimedClient(b, "p", persistent=False), queued, qos)
     return TimedClient(b, "app", **options)

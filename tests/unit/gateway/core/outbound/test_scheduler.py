@@ -73,7 +73,9 @@ def test_inflight_order_is_kept_after_a_crash() -> None:
 @pytest.mark.parametrize("ranked", [False, True])
 @pytest.mark.parametrize("qos", [0, 1])
 def test_between_the_watermarks_delivery_is_limited_to_freed_inflight_slots(ranked: bool, qos: int) -> None:
-    """Nothing is sent above the high watermark. Below half of it everything is; between, only for freed slots."""
+    """Nothing is sent while unsent output exceeds the high watermark, and everything is sent below half of it. In
+    between, messages are sent only for freed inflight slots.
+    """
     b = broker(out_high_bytes=1000, max_inflight=4, mqueue_priorities=[("t", 3)] if ranked else [])
     b.crash()
     client = connect(b, "s", clean=True, expiry=0)

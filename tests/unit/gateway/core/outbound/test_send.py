@@ -1,4 +1,4 @@
-"""The window, packet ids, topic aliases, and packets that are too large."""
+"""The inflight window, packet ids, topic aliases, and packets that are too large."""
 
 from gateway.core.model.packet_ids import ID_BLOCK, ID_BLOCK_MAX
 from tests.conformance.client import Client
@@ -30,7 +30,7 @@ def aliased(client: Client, count: int) -> list[str]:
 
 
 def test_topic_alias_is_defined_before_use() -> None:
-    """This also holds if the packet size was computed first."""
+    """The alias is defined first even if the packet size was computed beforehand."""
     b = broker()
     client = connect(b, "s", topic_alias_maximum=2, maximum_packet_size=100)
     client.subscribe("#", qos=1)

@@ -127,7 +127,7 @@ def test_group_ends_with_its_last_member() -> None:
 
 
 def test_qos_2_message_with_a_pubrec_is_not_redelivered_after_a_crash() -> None:
-    """The group's cursor is written with the PUBREC."""
+    """The group's cursor is stored in the same commit as the PUBREC."""
     b = broker()
     one = connect(b, "one")
     one.subscribe(SHARE, qos=2)

@@ -25,7 +25,7 @@ def test_pubrel_is_sent_after_the_pubrec_is_committed() -> None:
 
 
 def test_pubrel_to_a_non_persistent_member_of_a_durable_group_awaits_the_commit() -> None:
-    """Otherwise its message would go to another member after a crash."""
+    """Otherwise the member's message would be redelivered to another member after a crash."""
     b = broker()
     connect(b, "durable").subscribe("$share/g/t", qos=2)
     connect(b, "durable").drop()

@@ -1,4 +1,4 @@
-"""Poison messages are found whatever form the rejection takes, and good messages are never blamed."""
+"""Poison messages are found however the remote broker rejects them, and valid messages are never dead-lettered."""
 
 import random
 from collections.abc import Collection
@@ -75,7 +75,7 @@ def test_last_queued_message_is_dead_lettered_based_on_the_refusal_reason_code(h
 
 
 def with_tail(tail: list[tuple[str, int]], how: Verdict, beat_topic: str = "beat") -> ScriptedRemote:
-    """Queue 60 messages that the remote accepts, then the rejected ``tail`` of topics and payload sizes."""
+    """Queue 60 messages that the remote broker accepts, then the rejected ``tail`` of topics and payload sizes."""
     b = backlog(60)
     publisher = connect(b, "tail")
     for topic, size in tail:
@@ -248,8 +248,8 @@ def test_disconnect_after_a_refusal_does_not_block_the_last_message() -> None:
 @pytest.mark.parametrize("closes_late", [False, True])
 @pytest.mark.parametrize("qos", [1, 2])
 def test_link_cut_during_poison_message_isolation_keeps_the_order(how: Verdict, closes_late: bool, qos: int) -> None:
-    """With ``closes_late``, the remote closes after a refusal as mosquitto does, and the first two are lost with the
-    link.
+    """With ``closes_late``, the remote broker closes the connection after a refusal, as mosquitto does. The first two
+    refusals are lost with the link.
     """
 
     def run(cut_at: int) -> list[int]:
@@ -284,7 +284,9 @@ def test_poison_is_confirmed_by_later_accepted_messages_but_not_by_heartbeats(ho
 
 
 def test_unacknowledged_message_that_blocks_all_others_is_not_dead_lettered() -> None:
-    """Under backpressure, a broker may still take a message that it need not store, if that one comes first."""
+    """Under backpressure, a broker may still accept a message that it need not store, provided that this message is
+    sent first.
+    """
     blocked_on = set()
 
     def judge(p: Publish) -> Verdict:

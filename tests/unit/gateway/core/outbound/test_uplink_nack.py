@@ -15,7 +15,7 @@ SESSION = "$uplink/up"
 
 
 def pause(b, peer: Peer, ms: int) -> list[Publish]:  # type: ignore[no-untyped-def]
-    """Return the messages sent after this delay and in the following second."""
+    """Check that nothing is sent during the delay, and return the messages sent in the following second."""
     b.advance(ms - 1)
     peer.nothing()
     b.advance(1001)
@@ -85,7 +85,7 @@ def test_remote_disconnect_for_an_unrelated_reason_drops_no_message() -> None:
 
 
 def test_refused_message_with_a_deferred_write_is_stored_and_retried() -> None:
-    """Its publisher is acknowledged after the commit, and the message is retransmitted."""
+    """The message's publisher is acknowledged after the commit, and the message is retransmitted."""
     b = gateway(uplink(Rule(OUT, "t")), commit_window_ms=20)
     peer = dial(b)
     peer.accept()

@@ -1,4 +1,4 @@
-"""Eviction when there are more queues than its sample size."""
+"""Eviction when there are more queues than the eviction samples."""
 
 from gateway.core.pressure.eviction import SAMPLED_MAX, victims
 from tests.support.core.core_rig import broker, core_of

@@ -1,4 +1,4 @@
-"""Slow clients together stay within mqtt.max_waiting_bytes, and persistent ones lose nothing by it."""
+"""Slow clients together stay within mqtt.max_waiting_bytes, and this limit loses no message of a persistent session."""
 
 import pytest
 

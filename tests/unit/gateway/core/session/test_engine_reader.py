@@ -1,4 +1,4 @@
-"""An APPLICATION client that reads from an external log engine: deliveries, acknowledgements and disconnects."""
+"""An APPLICATION-type client that reads from an external log engine: deliveries, acknowledgements and disconnects."""
 
 from gateway.core.model.engine_state import ENDED, Arrived
 from tests.support.core.core_rig import backlog_of, connect, session_of

@@ -73,7 +73,7 @@ def test_session_expires_at_its_deadline_even_across_a_crash() -> None:
 
 
 def test_ending_a_non_persistent_session_counts_each_dropped_message_once() -> None:
-    """This excludes messages that already have a PUBREC, and those that go to another group member."""
+    """Messages that already have a PUBREC, or that go to another group member, are not counted."""
     b = broker()
     client = connect(b, "s", clean=True, expiry=0, receive_maximum=2)
     client.subscribe("t", qos=2)
@@ -119,7 +119,7 @@ def test_duplicate_client_id_alarm_names_both_addresses() -> None:
 
 
 def test_earlier_connect_does_not_take_over_a_later_one() -> None:
-    """Passwords are checked concurrently, and a cached one is answered sooner."""
+    """Passwords are checked concurrently, and the check of a cached password finishes sooner."""
     b = broker()
     b.doubting = True
     links = [Client(b.open(), 5) for _ in range(3)]

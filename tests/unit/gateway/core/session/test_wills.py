@@ -34,7 +34,7 @@ def test_will_is_published_once_after_a_broker_crash(delay: int) -> None:
 
 
 def test_will_after_a_crash_is_queued_behind_the_stored_messages() -> None:
-    """A will that is published during start-up must not hide the stored messages."""
+    """A will that is published during start-up must not prevent the delivery of the stored messages."""
     b = watcher()
     connect(b, "s", will=("will", b"gone", 1, False))
     fill(b, "will", 3)

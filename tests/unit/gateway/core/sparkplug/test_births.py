@@ -27,7 +27,7 @@ def stored(b: MemoryBroker) -> list[str]:
 
 
 def test_birth_is_published_as_a_retained_certificate_but_is_not_retained() -> None:
-    """[tck-id-conformance-mqtt-aware-nbirth-mqtt-topic, -retain, dbirth-mqtt-topic, -retain]"""
+    """Covers [tck-id-conformance-mqtt-aware-nbirth-mqtt-topic, -retain, dbirth-mqtt-topic, -retain]."""
     b = broker()
     client = edge(b)
     device = payload(metric("x", 1, 7), time=T + 1, seq=1)
@@ -128,7 +128,7 @@ def test_only_the_last_birth_is_kept_if_no_message_is_queued() -> None:
 
 
 def test_ingest_ids_after_a_restart_are_above_those_of_stored_births() -> None:
-    """Otherwise a birth from before the start would precede unrelated messages."""
+    """With reused ingest ids, a birth from before the restart would precede unrelated messages."""
     b = broker()
     connect(b, "c").subscribe("spBv1.0/#", qos=1)
     edge(b).publish(NBIRTH, nbirth(3))

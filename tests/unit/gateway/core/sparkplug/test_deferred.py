@@ -1,4 +1,4 @@
-"""When Sparkplug messages of QoS 0 reach collectors and the disk."""
+"""The timing of delivery and of disk writes for Sparkplug messages of QoS 0."""
 
 from typing import Any
 

@@ -194,7 +194,7 @@ def test_duplicate_is_acknowledged_but_not_delivered(qos: int) -> None:
 
 
 def test_same_seq_with_a_different_payload_is_not_a_duplicate() -> None:
-    """It may be a wrapped counter or a fault, so it is never dropped."""
+    """The repeated seq could be a wrapped counter or a fault, so the message is never dropped."""
     plant = Plant()
     plant.born()
     plant.say("NDATA", data(1, 5, T + 1), 1)

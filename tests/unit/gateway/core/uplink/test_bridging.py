@@ -1,4 +1,6 @@
-"""Bridge conventions: retained state for a remote that lost it, the bridge bit, and the state topic."""
+"""Bridge conventions: resending retained messages to a remote broker that lost them, the bridge bit, and the state
+topic.
+"""
 
 import pytest
 

@@ -112,7 +112,7 @@ def test_drop_is_counted_once_if_the_session_ends_while_dead_lettering() -> None
 
 
 def test_waiting_publisher_is_acknowledged_once_the_dead_letter_is_stored() -> None:
-    """The message's write was deferred, so it is not on disk when the remote refuses it."""
+    """The message's write was deferred, so the message is not on disk when the remote broker refuses it."""
     b = gateway(with_dead_letter(), commit_window_ms=20)
     peer = dial(b)
     peer.accept(maximum_packet_size=100)
@@ -158,7 +158,9 @@ def test_key_value_pairs_are_encoded_as_user_properties() -> None:
 
 @pytest.mark.parametrize("others", [False, True])
 def test_refused_dead_letter_is_counted_and_not_dead_lettered_again(others: bool) -> None:
-    """The rules also forward dead letters to the remote; with two uplinks, each forwards the other's."""
+    """The rules also forward dead letters to the remote broker; with two uplinks, each forwards the other's dead
+    letters.
+    """
     ups = [uplink(Rule(OUT, "#"), name=name) for name in (("up", "second") if others else ("up",))]
     for up in ups:
         up.dead_topic = f"dead/{up.name}"

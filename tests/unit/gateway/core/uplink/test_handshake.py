@@ -324,7 +324,7 @@ def test_inbound_message_without_subscribers_is_acknowledged_with_success() -> N
 
 @pytest.mark.parametrize("version", [5, 4])
 def test_topic_with_too_many_levels_does_not_end_the_connection(version: int) -> None:
-    """The remote would resend it on every connection."""
+    """If the connection were closed, the remote broker would resend the message on every connection."""
     b = gateway(uplink(Rule(IN, "r/#")), max_topic_levels=4)
     peer = dial(b, version=version)
     peer.accept()

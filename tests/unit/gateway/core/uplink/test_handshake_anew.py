@@ -15,7 +15,7 @@ SESSION = "$uplink/up"
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("elsewhere", [False, True])
 def test_inflight_messages_are_resent_as_new(qos: int, elsewhere: bool, crash: bool) -> None:
-    """This also holds after a failover to a broker with an older session of that client id."""
+    """Inflight messages are also resent as new after a failover to a broker with an older session of that client id."""
     up = uplink(Rule(OUT, "t", qos=2))
     b = gateway(up)
     peer = dial(b)

@@ -1,4 +1,4 @@
-"""Uplink configuration: their sessions and subscriptions, and two gateways joined by them."""
+"""Uplink configuration: the uplinks' sessions and subscriptions, and two gateways joined by uplinks."""
 
 import pytest
 
@@ -58,7 +58,7 @@ def test_uplink_limits_are_applied_to_its_session() -> None:
 
 
 def test_crash_resends_only_inflight_and_recently_acknowledged_messages() -> None:
-    """A reconfiguration must not refill the rate limit."""
+    """A reconfiguration must not refill the rate limiter's token bucket."""
     up = uplink(Rule(OUT, "t"))
     b = gateway(up)
     fill(b, "t", 100)
@@ -367,7 +367,7 @@ def test_uplink_session_id_is_derived_from_the_uplink_name() -> None:
 
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_oversized_message_from_an_mqtt_311_broker_is_skipped_and_reported(qos: int) -> None:
-    """The remote cannot learn the limit, so closing the connection would cause endless retransmission."""
+    """The remote broker cannot learn the size limit, so closing the connection would cause endless retransmission."""
     b = gateway(uplink(Rule(IN, "c/#", "l/")), max_packet_bytes=1000)
     reader = connect(b, "r")
     reader.subscribe("#", qos=2)

@@ -1,4 +1,4 @@
-"""A QoS 2 message is kept until its PUBCOMP, and repeated exactly when the remote session is in doubt."""
+"""A QoS 2 message is kept until its PUBCOMP, and is resent only if the remote session might be a different one."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""An application's cursor: deliveries, acknowledgements, and moving to another gateway."""
+"""The log cursor of an APPLICATION-type client: deliveries, acknowledgements, and moving to another gateway."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -25,7 +25,7 @@ def test_gateway_identity_is_persisted_and_replaced_if_corrupt(tmp_path: Path) -
 
 @pytest.mark.parametrize("engine", ["nats", "kafka"])
 def test_engine_is_created_despite_unreadable_credential_files(tmp_path: Path, engine: str) -> None:
-    """The files are read at each connection attempt, not when the engine is created."""
+    """The credential files are read at each connection attempt, not when the engine is created."""
     pytest.importorskip({"nats": "nats", "kafka": "aiokafka"}[engine])
     given = settings(tmp_path, "engine_user=u", f"engine_password_file={tmp_path}/there-is-none", engine=engine)
     assert make(given, lambda: None).name == engine

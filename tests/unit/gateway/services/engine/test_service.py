@@ -66,7 +66,9 @@ async def test_failed_engine_creation_is_reported_and_messages_queue(
 
 
 async def test_state_message_published_at_startup_is_queued_only_for_the_engine() -> None:
-    """The replay is configured before the engine. An APPLICATION with a local copy would get the STATE twice."""
+    """The replay is configured before the engine. An APPLICATION-type client that also had a locally queued copy would
+    get the STATE twice.
+    """
     broker = MemoryBroker({"client_type": "app-*=application"})
     TimedClient(broker, "app-1").subscribe("spBv1.0/STATE/#")
     broker.advance(2000)

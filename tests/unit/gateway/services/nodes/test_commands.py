@@ -1,4 +1,7 @@
-"""A node command uses the alias from the birth or else the name, and only existing metrics."""
+"""A node command addresses a metric by its alias from the birth, or else by name.
+
+It can write only existing metrics.
+"""
 
 import pytest
 

@@ -1,4 +1,6 @@
-"""Sparkplug node statistics derived from traffic, across disconnects and gateway restarts."""
+"""Sparkplug node statistics and loss windows (periods of possible data loss), across disconnects and
+gateway restarts.
+"""
 
 import json
 from typing import Any
@@ -315,7 +317,7 @@ def test_node_row_is_stored_as_json() -> None:
 
 
 def test_data_qos_is_determined_again_for_a_new_connection() -> None:
-    """Otherwise a device that was switched to QoS 1 would count as lossy for ever."""
+    """If the earlier QoS were kept, a device that was switched to QoS 1 would be reported as lossy for ever."""
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDATA", data(1), 0)

@@ -107,7 +107,7 @@ def test_rest_of_a_partly_filled_gap_is_recorded() -> None:
 
 
 def test_loss_window_of_a_sequence_gap_includes_its_duration() -> None:
-    """seq cannot show multiples of 256, so the window gives the period and the count is a minimum."""
+    """seq wraps at 256, so the loss window reports the time span, and its message count is only a minimum."""
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     plant.broker.advance(60_000)
@@ -138,7 +138,7 @@ def test_no_rebirth_is_requested_if_the_birth_follows_the_data_shortly() -> None
 
 
 def test_data_without_a_birth_triggers_rebirth_requests_with_backoff() -> None:
-    """The same happens to a gateway that starts in mid-stream."""
+    """A gateway that starts while a node is already publishing also sees data without a birth."""
     plant = Asked()
     plant.say("NDATA", data(1))
     for number in range(2, 50):

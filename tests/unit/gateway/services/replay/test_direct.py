@@ -1,4 +1,6 @@
-"""The STATE of a primary host that is connected to the gateway, and what a replay stores."""
+"""The STATE of a primary host that is connected directly to the gateway, and the data that the Sparkplug
+replay stores.
+"""
 
 from types import SimpleNamespace
 from unittest.mock import Mock

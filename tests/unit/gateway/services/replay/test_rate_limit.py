@@ -37,7 +37,7 @@ def test_configured_rate_is_enforced() -> None:
 
 
 def drained(pace: Pace, size: int, arriving: int = 0) -> int:
-    """Return how many messages are sent in 10 s, while the given number join the backlog every 10 ms."""
+    """Return how many messages are sent in 10 s, while the given number of messages join the backlog every 10 ms."""
     count = 0
     for now in range(1000, 11_000, 10):
         pace.earn(arriving)

@@ -23,7 +23,9 @@ def ca(tmp_path: Path) -> trustme.CA:
 
 @pytest.fixture
 async def start() -> AsyncIterator[Start]:
-    """``await start(serve, tls=None)`` gives the port of a server that runs to the end of the test."""
+    """Provide ``await start(serve, tls=None)``, which starts a server until the end of the test and
+    returns its port.
+    """
     async with AsyncExitStack() as stack:
 
         async def begin(serve: Serve, tls: ssl.SSLContext | None = None) -> int:

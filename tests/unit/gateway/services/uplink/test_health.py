@@ -1,4 +1,4 @@
-"""When an uplink's stall timer runs, pauses and resets."""
+"""The conditions under which an uplink's stall timer runs, pauses and resets."""
 
 import pytest
 

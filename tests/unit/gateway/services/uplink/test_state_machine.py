@@ -40,7 +40,9 @@ def down(made: UplinkStateMachine, now: int, refused: bool = False) -> int:
 
 
 def attempts(made: UplinkStateMachine, seconds: int, **state: int) -> list[tuple[int, int]]:
-    """Return the time in seconds and the address of each failed connection attempt of a connected uplink."""
+    """Return the time in seconds and the address of each failed attempt that an uplink makes while it is already
+    connected.
+    """
     found = [(second, made.tick(1000 * second, **state)) for second in range(seconds)]
     return [(second, address) for second, address in found if address is not None]
 

@@ -1,4 +1,4 @@
-"""The settings of the application log, for all clients and by rule."""
+"""The settings of the log for APPLICATION-type clients, as defaults and per client rule."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The settings of the bridge reach the core."""
+"""The settings of the Sparkplug bridge reach the core."""
 
 from gateway.settings.table import Sources, load
 

@@ -1,4 +1,4 @@
-"""The rows that declare collectors."""
+"""The ``collector`` rows in the settings, which declare collectors."""
 
 import pytest
 

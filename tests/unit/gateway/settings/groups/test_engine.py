@@ -1,4 +1,4 @@
-"""The engine settings: valid values and error messages."""
+"""The settings of the external log engine: valid values and error messages."""
 
 import pytest
 

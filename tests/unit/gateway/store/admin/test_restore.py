@@ -1,4 +1,4 @@
-"""A restore is all or nothing, whatever fails and whenever it is killed."""
+"""A restore is atomic, whichever step fails and whenever the process is killed."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""Compressed blobs and their parity."""
+"""Compressed blobs, and the parity data that repairs them."""
 
 import random
 from zlib import crc32

@@ -1,4 +1,4 @@
-"""The gateway starts from whatever a power cut left, with every row that can still be read."""
+"""The gateway starts from any database files that a power cut leaves, with every row that can still be read."""
 
 import os
 import random
@@ -91,7 +91,9 @@ def overwrite(path: Path, page: int, content: bytes) -> None:
 
 
 def pages_of(path: Path, table: str, pagetype: str) -> list[int]:
-    """Page numbers, found through SQLite's own statistics where they are built in, else by their first byte."""
+    """Return a table's page numbers, from SQLite's own statistics if they are built in, otherwise from each page's
+    first byte.
+    """
     connection = sqlite3.connect(path)
     root = connection.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", (table,)).fetchone()[0]
     connection.close()

@@ -1,4 +1,4 @@
-"""Scanning around unreadable pages: the size of its skips, and which rows it accepts."""
+"""Scanning around unreadable pages: how far the scan skips, and which rows it accepts."""
 
 import sqlite3
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""A damaged write-ahead log is detected, kept and recovered; a torn one is not mistaken for it."""
+"""A damaged write-ahead log is detected, kept and recovered. A torn write is not mistaken for damage."""
 
 import shutil
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""What the pages show of Sparkplug nodes."""
+"""The display of Sparkplug nodes on the web pages."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Leaf pages are found through the pointer map, and read in place of their root."""
+"""Leaf pages are found through SQLite's pointer map, and each is read by substituting it for its table's root page."""
 
 import os
 import sqlite3
