@@ -35,7 +35,10 @@ class HolderError(TokenError):
 
 
 class Holder(NamedTuple):
-    """A token's name and role: one of ROLES, or LOGIN with the user and the fingerprint of its password."""
+    """The owner of a token. ``role`` is one of ROLES, or LOGIN for a token that ``forebay login`` created.
+
+    A LOGIN token also records the user's name and a fingerprint of that user's password.
+    """
 
     name: str
     role: str

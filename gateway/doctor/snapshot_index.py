@@ -111,9 +111,7 @@ class Case:
         return client_id in self.sparkplug_hosts and self.sparkplug_hosts[client_id] in self.direct_hosts
 
     def _rule_of_host(self, client_id: str) -> CollectorRule | None:
-        """Find the primary host's settings row by user name, since the replay does not depend on the
-        host's client id.
-        """
+        """Find the primary host's collector entry by user name, since the host may connect with any client id."""
         client = self.clients.get(client_id)
         if client is None or not self.is_direct_host(client_id):
             return None

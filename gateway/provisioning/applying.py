@@ -48,8 +48,10 @@ Writable = Callable[[], AbstractContextManager[None]]
 @final
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The result of provisioning. ``applied`` is whether the card had changed. ``code`` is the setup code, if there is
-    no admin.
+    """The result of provisioning.
+
+    ``applied`` tells whether the card file had changed since the last run, and so was applied. ``code`` is the setup
+    code, if there is no admin.
     """
 
     errors: list[str]

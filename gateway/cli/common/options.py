@@ -74,7 +74,7 @@ def sources_from(
     sets: Sequence[str] | None = None,
     running: bool = True,
 ) -> Sources:
-    """Apply the options to the settings file, which is looked for if none is given."""
+    """Return the settings file and the overrides from the options. Without ``config``, search for the file."""
     folders = [
         value.strip() for key, _, value in (one.partition("=") for one in sets or ()) if key.strip() == "data_dir"
     ]
