@@ -58,7 +58,7 @@ class History:
         self.accounts: dict[str, Account] = {}
         self.members: set[str] = set()  # persistent sessions with a confirmed shared subscription
         self.crashed = False
-        self.uplink_unanswered = False  # one of its connections ended before the CONNACK
+        self.uplink_unanswered = False  # a connection ended before its CONNACK, or a crash before that was stored
         self.time = itertools.count(1).__next__
 
     def account(self, name: str) -> Account:

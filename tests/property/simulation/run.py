@@ -1,8 +1,10 @@
 """Run one seed: random actions and faults, then recovery with the liveness checks."""
 
+import json
 import random
 from collections.abc import Callable
 
+from gateway.core.uplink.remote_session import META_KEY
 from tests.property.simulation.broker import Broker
 from tests.property.simulation.clients import INFLIGHT_MAX, Client, RemoteBroker
 from tests.property.simulation.disk import Disk
@@ -227,6 +229,8 @@ class Simulation:
     def _start(self, crashed: bool) -> None:
         if crashed:
             self.history.crashed = True
+            stored = json.loads(self.disk.store.meta.get(META_KEY, "[]"))
+            self.history.uplink_unanswered |= any(unanswered for *_, unanswered, _unseen in stored)
             if self.oracle.status()["store"]["error"]:
                 self._excuse_replaced_wills()
             for client in self.clients:

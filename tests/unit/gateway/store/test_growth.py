@@ -67,7 +67,7 @@ def test_external_database_reader_causes_backpressure_until_it_finishes(one: Ope
 def test_database_file_shrinks_even_if_the_store_is_never_idle(
     one: Opened, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(writer, "_IDLE_S", 3600)
+    monkeypatch.setattr(writer, "IDLE_S", 3600)
     batch = Batch(1)
     batch.dead_segments = list(range(1, 101))
     until(lambda: one.commit(batch) is None and path.stat().st_size < 5 * MIB, "it stays large")
