@@ -266,7 +266,9 @@ async def test_host_gets_all_values_after_a_central_broker_restart(tmp_path: Pat
 async def test_host_gets_all_values_if_the_gateway_is_killed_during_the_replay(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history, max_rate=150) as plant:
         plant.wan.fail()
-        await plant.count_unseen()
+        await plant.count_unseen(300)
+        # values that the replay reads only after a brief outage are still live
+        await until(lambda: plant.replay()["backlog"] >= 300 * len(NODES))
         before = len(plant.received())
         plant.wan.mend()
         await until(lambda: len(plant.received()) > before + 50)
