@@ -100,6 +100,7 @@ class Pump:
         self._current = False  # the live cursor is at the end of the stream
         self._read_commit = 0  # it has read all commits up to this one
         self._suspects: dict[NodeReplay, int] = {}  # disconnected nodes, and the commit with their last messages
+        self._stored_before = self._port.end()  # the last offset from before this replay began
         self._tick_at = 0
         self._lost = self._port.lost(name)
         self._dead_lettered = 0
@@ -212,11 +213,13 @@ class Pump:
         if batch is None:
             return
         now, utc = self.context.turn.now(), self.context.utc()
-        replay.expecting = self.destination is not None and self.destination.available
+        available = self.destination is not None and self.destination.available
         if self._checked_lost != (lost := self._port.lost(self.stream.name)):
             self._checked_lost = lost
             self._missed.expect(self._selected())
         for record in batch.records:
+            # after a quick restart, a birth can still be recent, but the host may have newer values already
+            replay.expecting = available and record.offset > self._stored_before
             try:
                 self._missed.before(record, utc)
                 node = replay.take(record, utc)

@@ -15,7 +15,7 @@ from sparkplug._cache.last_values import NodeCache
 from sparkplug.topic import NodeId
 from tests.support.core.core_rig import broker, connect
 from tests.support.sparkplug.messages import T0
-from tests.support.sparkplug.replay_rig import Source
+from tests.support.sparkplug.replay_rig import Source, StrictHost
 
 
 class Rig:
@@ -122,3 +122,22 @@ async def test_birth_that_was_dropped_unread_still_resolves_aliases_in_data(rig:
     await rig.until(lambda: rig.cache.sources["plc"].values.updated)
     metrics = rig.cache.sources["plc"].values.message().metrics
     assert {one.name: one.long_value for one in metrics}["b"] == rig.source.made[-1].value
+
+
+async def test_values_from_before_a_quick_restart_are_history(rig: Rig) -> None:
+    rig.source.data(times=3)
+    await rig.until(lambda: rig.cache.sources["plc"].values.updated)
+    rig.pump.stop()
+    rig.pump = Pump(rig.pump.context, "host", Options(True, 0), {})  # it had saved no state yet
+    host = StrictHost()
+
+    def serve(node, ready):
+        if ready and not node.connected:
+            node.start(0, rig.pump.context.utc())
+        for topic, payload in node.drain():
+            host.take(topic, payload)
+
+    rig.pump.destination = Mock(available=True, serve=serve, room=lambda: 100_000)
+    rig.pump.start()
+    await rig.until(lambda: set(rig.source.made) <= host.got)
+    assert host.live_data == []
