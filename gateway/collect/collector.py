@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway.client import Client, Delivery
-from gateway.collect.files import File, FileError, Row
+from gateway.collect.files import File
+from gateway.collect.output import FileError, Row
 from gateway.util.files import BINARY, lock_now, sync_folder
 
 _BATCH_S: Final = 0.02  # a batch waits so long for more
@@ -19,6 +20,9 @@ _HELD: Final = 10  # pending batches before reading pauses
 _ID: Final = "forebay-id"
 _DIGITS: Final = 20  # limit for an ingest id; longer text is not parsed
 _RECEIVED: Final = "forebay-received"
+_CLOCK: Final = "forebay-clock"
+_TIME_DIGITS: Final = 18  # the most that SQLite stores as an integer
+WANTS_ARRIVAL_TIME: Final = ("forebay-timestamp", "property")  # a user property of the CONNECT
 
 
 @final
@@ -174,23 +178,30 @@ class Collector:
         self.totals.stored += fresh
         self.totals.repeated += len(rows) - fresh
         for row in reversed(rows):
-            if row.ingest:
-                self.totals.lag_ms = max(0, row.received - int(row.ingest.partition("/")[2]))
+            if row.arrived is not None:
+                self.totals.lag_ms = max(0, row.received - row.arrived)
                 break
 
 
 def _row(one: Delivery) -> Row:
     """Convert a delivery to the row that is stored."""
     properties, ingest = _properties(one)
-    return Row(one.topic, one.payload, one.qos, one.retain, time.time_ns() // 1_000_000, properties, ingest)
+    row = Row(one.topic, one.payload, one.qos, one.retain, time.time_ns() // 1_000_000, properties, ingest)
+    user = dict(one.properties.user_properties)
+    arrived = user.get(_RECEIVED, "")
+    if not (ingest or _CLOCK in user) or not arrived.isdecimal() or len(arrived) > _TIME_DIGITS:
+        return row
+    return row._replace(arrived=int(arrived), clock=user.get(_CLOCK))
 
 
 def _properties(one: Delivery) -> tuple[dict[str, Any], str]:
     """Return the MQTT 5.0 properties, and the gateway's ingest id and arrival time."""
     found = one.properties
     said: dict[str, Any] = {}
-    if found.user_properties:
-        said["user"] = [list(pair) for pair in found.user_properties]
+    user = dict(found.user_properties)
+    # The arrival time has its own fields. It stays here only as part of a Sparkplug message's ingest properties.
+    if pairs := [list(pair) for pair in found.user_properties if _ID in user or pair[0] not in (_RECEIVED, _CLOCK)]:
+        said["user"] = pairs
     if found.content_type is not None:
         said["content_type"] = found.content_type
     if found.response_topic is not None:
@@ -201,9 +212,6 @@ def _properties(one: Delivery) -> tuple[dict[str, Any], str]:
         said["payload_format"] = found.payload_format_indicator
     if found.message_expiry_interval >= 0:
         said["expiry_s"] = found.message_expiry_interval
-    if not found.user_properties:
-        return said, ""
-    user = dict(found.user_properties)
     id, received = user.get(_ID, ""), user.get(_RECEIVED, "")
     is_ours = all(one.isdecimal() and len(one) <= _DIGITS for one in (id, received))
     return said, f"{id}/{received}" if is_ours else ""

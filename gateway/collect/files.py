@@ -1,34 +1,16 @@
-"""The output formats of a collector: SQLite and JSON Lines. Data is on disk when ``write`` returns."""
+"""The output formats of a collector: SQLite, JSON Lines and CSV. Data is on disk when ``write`` returns."""
 
 import base64
 import json
-import os
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Protocol, final
+from typing import Any, Final, Protocol, final
 
-from gateway.util.files import BINARY, synced
+from gateway.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
+from gateway.util.files import synced
 
-_TAIL_BYTES: Final = 8 * 1024 * 1024  # the end of a JSON Lines file that is searched for duplicates
-_REMEMBERED: Final = 100_000  # ingest ids
 _HEAD: Final = b'{"topic": "'  # of a line
 _ROWS: Final = 200  # of one SQL statement
-
-
-class FileError(Exception):
-    """The file cannot be read or written; the text names it."""
-
-
-class Row(NamedTuple):
-    """One message. ``received`` is in UTC ms; ``ingest`` is the gateway's ingest id, or ""."""
-
-    topic: str
-    payload: bytes
-    qos: int
-    retain: bool
-    received: int
-    properties: dict[str, Any]
-    ingest: str = ""
 
 
 class File(Protocol):
@@ -38,7 +20,7 @@ class File(Protocol):
         """Open the file. Raises FileError."""
 
     def write(self, rows: Sequence[Row]) -> int:
-        """Store the rows, skipping duplicates, and return the number of duplicates. Raises FileError."""
+        """Store the rows, skipping duplicates, and return the number stored. Raises FileError."""
 
     def close(self) -> None: ...
 
@@ -70,6 +52,9 @@ class Database:
             missing = columns.keys() - messages.columns_dict.keys()
             if missing:
                 raise FileError(f"{self._path}: its table messages has no column {', '.join(sorted(missing))}")
+            for name, kind in {"arrived": int, "clock": str}.items():  # also to the output of an earlier release
+                if name not in messages.columns_dict:
+                    messages.add_column(name, kind)
             messages.create_index(["ingest"], unique=True, if_not_exists=True)
             messages.create_index(["topic", "received"], if_not_exists=True)
         except FileError:
@@ -104,32 +89,24 @@ class Lines:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._file: int | None = None
-        self._size = 0
+        self._file = AppendFile(path)
         self._ingested: dict[str, None] = {}
 
     def open(self) -> None:
         """Open the file and remove an incomplete last line. That message was never acknowledged, so the broker
         redelivers it.
         """
-        try:
-            self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | BINARY, 0o666)
-            size = os.fstat(self._file).st_size
-            start = max(0, size - _TAIL_BYTES)
-            os.lseek(self._file, start, os.SEEK_SET)
-            tail = os.read(self._file, size - start)
-            end = tail.rfind(b"\n") + 1
-            if end == 0 and start:
-                raise FileError(f"{self._path}: expected lines, found no line break near the end")
-            if not _is_torn(tail[end:]):
-                raise FileError(
-                    f"{self._path}: expected lines written by a collector, but the file ends with {tail[end:][:40]!r}"
-                )
-            self._size = start + end
-            os.ftruncate(self._file, self._size)
-            os.fsync(self._file)
-        except OSError as error:
-            raise FileError(f"{self._path}: cannot be written: {error.strerror}") from None
+        size = self._file.open()
+        start = max(0, size - TAIL_BYTES)
+        tail = self._file.read(start, size - start)
+        end = tail.rfind(b"\n") + 1
+        if end == 0 and start:
+            raise FileError(f"{self._path}: expected lines, found no line break near the end")
+        if not _is_torn(tail[end:]):
+            raise FileError(
+                f"{self._path}: expected lines written by a collector, but the file ends with {tail[end:][:40]!r}"
+            )
+        self._file.truncate(start + end)
         for line in tail[:end].splitlines()[1 if start else 0 :]:
             try:
                 self._remember(json.loads(line).get("ingest", ""))
@@ -137,20 +114,9 @@ class Lines:
                 raise FileError(f"{self._path}: expected JSON objects, found {line[:40]!r}") from None
 
     def write(self, rows: Sequence[Row]) -> int:
-        assert self._file is not None
         seen: set[str] = set()
         fresh = [row for row in rows if not row.ingest or self._is_new(row.ingest, seen)]
-        data = b"".join([_line(row) for row in fresh])
-        try:
-            done = 0
-            os.lseek(self._file, self._size, os.SEEK_SET)
-            with synced(self._path.parent):
-                while done < len(data):
-                    done += os.write(self._file, data[done:])
-                os.fsync(self._file)
-        except OSError as error:
-            raise FileError(f"{self._path}: cannot be written: {error.strerror}") from None
-        self._size += len(data)
+        self._file.append(b"".join([_line(row) for row in fresh]))
         for row in fresh:
             self._remember(row.ingest)
         return len(fresh)
@@ -165,13 +131,11 @@ class Lines:
     def _remember(self, ingest: str) -> None:
         if ingest:
             self._ingested[ingest] = None
-            if len(self._ingested) > _REMEMBERED:
+            if len(self._ingested) > REMEMBERED:
                 del self._ingested[next(iter(self._ingested))]
 
     def close(self) -> None:
-        if self._file is not None:
-            os.close(self._file)
-            self._file = None
+        self._file.close()
 
 
 def _is_torn(rest: bytes) -> bool:
@@ -186,6 +150,8 @@ def _line(row: Row) -> bytes:
     except UnicodeDecodeError:
         said["payload_base64"] = base64.b64encode(row.payload).decode()
     said |= {"qos": row.qos, "retain": row.retain, "received": row.received, "properties": row.properties}
+    if row.arrived is not None:
+        said |= {"arrived": row.arrived, "clock": row.clock}
     if row.ingest:
         said["ingest"] = row.ingest
     return json.dumps(said, ensure_ascii=False).encode() + b"\n"
@@ -201,4 +167,8 @@ def file_at(path: Path) -> File:
         return Lines(path)
     if path.suffix in (".db", ".sqlite", ".sqlite3"):
         return Database(path)
-    raise FileError(f"{path}: expected a name that ends in .db, .sqlite, .sqlite3, .jsonl or .ndjson")
+    if path.suffix.lower() == ".csv":
+        from gateway.collect.csv_file import CsvFile  # imported late, since it loads the Sparkplug decoder
+
+        return CsvFile(path)
+    raise FileError(f"{path}: expected a name that ends in .db, .sqlite, .sqlite3, .jsonl, .ndjson or .csv")

@@ -23,8 +23,9 @@ from gateway.cli.common.mqtt_options import (
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import print_error
 from gateway.client import Client, Subscription
-from gateway.collect.collector import ClientIdFile, Collector
-from gateway.collect.files import FileError, file_at
+from gateway.collect.collector import WANTS_ARRIVAL_TIME, ClientIdFile, Collector
+from gateway.collect.files import file_at
+from gateway.collect.output import FileError
 from gateway.core.base.limits import NEVER
 from gateway.settings.kinds import Duration
 
@@ -36,7 +37,7 @@ def collect(
     filters: list[str],
     into: Annotated[
         Path,
-        typer.Option("--into", "-o", metavar="FILE", help="Output file: .db (SQLite) or .jsonl.", show_default=False),
+        typer.Option("--into", "-o", metavar="FILE", help="Output: .db (SQLite), .jsonl or .csv.", show_default=False),
     ],
     expiry: Annotated[str, typer.Option("--expiry", help="Session expiry interval: 2h, 7d, never.")] = "never",
     batch: Annotated[int, typer.Option("--batch", min=1, max=30_000, help="Maximum messages per commit.")] = 1000,
@@ -88,7 +89,7 @@ def collect(
         client = Client(
             host, port, client_id=client_id, clean=False, expiry_s=expiry_s, receive_maximum=2 * batch,
             keepalive_s=_KEEPALIVE_S, username=user, password=password, tls=tls, deliver=collector.deliver,
-            on_connected=session_check,
+            on_connected=session_check, user_properties=[WANTS_ARRIVAL_TIME],
             on_lost=lambda why: print_error(f"{why}; trying again"),
         )  # fmt: skip
         collector.attach(client)

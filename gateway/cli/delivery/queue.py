@@ -2,10 +2,13 @@
 
 import asyncio
 import base64
+import csv
+import enum
 import json
 import sys
 from collections import deque
 from collections.abc import Iterator
+from itertools import groupby
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple
 
@@ -28,18 +31,28 @@ from gateway.cli.common.mqtt_options import (
 )
 from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption
 from gateway.cli.common.target import gateway_at
-from gateway.cli.common.terminal import YesOption, confirm, json_text, shown, stdout
+from gateway.cli.common.terminal import YesOption, confirm, json_text, print_error, shown, stdout
 from gateway.cli.common.transfer import create, require_new, with_progress
 from gateway.cli.monitor.status import JsonOption, say, size
 from gateway.client import Client, RefusedError
 from gateway.core.base.commands import is_command
 from gateway.core.base.ingest_properties import PREFIX
+from gateway.manage.errors import UsageError
 from gateway.manage.operations import queues, sessions
 from gateway.mqtt.packets import Properties
 from gateway.store.admin.queue_reader import QueueError
+from gateway.util.safe_csv import utc_text
 
 _OURS: Final = PREFIX.decode()
 _REASON_KEYS: Final = ("dead-letter-reason", "uplink-refused")
+
+
+class Format(enum.StrEnum):
+    JSONL = "jsonl"
+    CSV = "csv"
+
+
+_FORMATS: Final = {".jsonl": Format.JSONL, ".ndjson": Format.JSONL, ".csv": Format.CSV}
 
 
 class Exported(NamedTuple):
@@ -86,6 +99,7 @@ def peek(
     table = Table(box=None, pad_edge=False)
     for heading, justify in (("position", "right"), ("topic", "left"), ("qos", "right"), ("bytes", "right")):
         table.add_column(heading, justify="right" if justify == "right" else "left", overflow="fold")
+    table.add_column("arrived", overflow="fold")
     reasons = any(map(reason_of, rows))
     for heading in ("reason", "payload") if reasons else ("payload",):
         table.add_column(heading, overflow="fold")
@@ -93,8 +107,15 @@ def peek(
         payload = row["payload"] if "payload" in row else f"base64 {row['payload_base64']}"
         short = payload if len(payload) <= 120 else payload[:117] + "..."
         last = [shown(reason_of(row)), shown(short)] if reasons else [shown(short)]
-        table.add_row(str(row["position"]), shown(row["topic"]), str(row["qos"]), size(row["bytes"]), *last)
+        cells = [str(row["position"]), shown(row["topic"]), str(row["qos"]), size(row["bytes"])]
+        table.add_row(*cells, _arrival(row), *last)
     stdout().print(table)
+
+
+def _arrival(row: dict[str, Any]) -> str:
+    """Format the arrival time, and mark it unless the clock was synchronised."""
+    clock = row.get("clock")
+    return utc_text(row.get("arrived")) + ("" if clock in (None, "synchronised") else f" ({clock})")
 
 
 def reason_of(row: dict[str, Any]) -> str:
@@ -107,14 +128,18 @@ def reason_of(row: dict[str, Any]) -> str:
 def export(
     client_id: ClientArgument,
     file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
+    format: Annotated[
+        Format | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
+    ] = None,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Export queued messages as JSON lines without removing them."""
+    """Export queued messages without removing them: as JSON lines, or as CSV with one row per Sparkplug value."""
+    chosen = _format_of(file, format)
     if file is not None:
         require_new(file)
-    download = gateway_at(config, data_dir).call(queues.export, client_id)
+    download = gateway_at(config, data_dir).call(queues.export, client_id, None, str(chosen))
     count = 0
 
     def counted() -> Iterator[bytes]:
@@ -125,6 +150,7 @@ def export(
 
     if file is not None:
         create(file, counted(), 0o666)
+        count = _messages_in_csv(file) if chosen is Format.CSV else count
         say(as_json, f"{file}: {count} messages", file=file, messages=count)
         return
     try:
@@ -132,6 +158,21 @@ def export(
             typer.echo(chunk, nl=False)
     except OSError as error:
         raise QueueError(f"the output: cannot be written: {error.strerror}") from None
+
+
+def _format_of(file: Path | None, wanted: Format | None) -> Format:
+    named = None if file is None else _FORMATS.get(file.suffix.lower())
+    if wanted and named and wanted is not named:
+        raise UsageError(f"{file}: its extension contradicts --format {wanted}")
+    if file is not None and not wanted and not named:
+        print_error(f"{file}: unknown extension, so the format is JSON lines; use .jsonl, .csv or --format")
+    return wanted or named or Format.JSONL
+
+
+def _messages_in_csv(file: Path) -> int:
+    csv.field_size_limit(2**31 - 1)
+    with file.open(encoding="utf-8", newline="") as text:
+        return sum(1 for _ in groupby(row["id"] for row in csv.DictReader(text)))
 
 
 @app.command()
@@ -175,7 +216,7 @@ def requeue(
 
 @app.command()
 def replay(
-    file: Annotated[Path, typer.Argument(help="File written by forebay queue export.", show_default=False)],
+    file: Annotated[Path, typer.Argument(help="JSON lines from forebay queue export.", show_default=False)],
     prefix: Annotated[str, typer.Option("--prefix", help="Topic prefix, such as replay/.")] = "",
     yes: YesOption = False,
     host: HostOption = "127.0.0.1",

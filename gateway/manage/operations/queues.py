@@ -7,7 +7,7 @@ from itertools import chain, islice
 from typing import Annotated, Any, Final
 
 from gateway.auth.tokens import ADMIN, OPERATOR
-from gateway.manage.errors import RefusedError
+from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.message_rows import row_of
 from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
@@ -20,10 +20,23 @@ _POLL_S: Final = 0.05
 
 
 @operation("GET", "/queue", ADMIN, audited=True, slow=True)
-def export(gateway: Gateway, client_id: str, count: Annotated[int, Range(1, 1 << 53)] | None = None) -> Download:
-    """Download the oldest queued messages, or all, as JSON lines. They stay in the queue."""
-    chunks = _chunks(islice(_rows(gateway, client_id), count))
-    return Download("queue.jsonl", chain([next(chunks)], chunks))  # an unknown session fails here, not mid-stream
+def export(
+    gateway: Gateway, client_id: str, count: Annotated[int, Range(1, 1 << 53)] | None = None, format: str = "jsonl"
+) -> Download:
+    """Download the oldest queued messages, or all. They stay in the queue.
+
+    `format` is `jsonl`, or `csv` with one row for each Sparkplug value.
+    """
+    rows = islice(_rows(gateway, client_id), count)
+    if format == "csv":
+        from gateway.manage.queue_csv import csv_lines  # imported late, since it loads the Sparkplug decoder
+
+        chunks = _chunks(csv_lines(rows, gateway.data_dir / "forebay.db"))
+    elif format == "jsonl":
+        chunks = _chunks(json.dumps(row, ensure_ascii=False).encode() + b"\n" for row in rows)
+    else:
+        raise UsageError(f"format {format}: expected jsonl or csv")
+    return Download(f"queue.{format}", chain([next(chunks)], chunks))  # an unknown session fails here, not mid-stream
 
 
 @operation("DELETE", "/queue", OPERATOR, control="discard")
@@ -73,11 +86,11 @@ def _rows(gateway: Gateway, client_id: str) -> Iterator[dict[str, Any]]:
         yield {"position": message.seq, **row_of(topic, found.qos, message.retain, message.payload, properties)}
 
 
-def _chunks(rows: Iterator[dict[str, Any]]) -> Iterator[bytes]:
+def _chunks(lines: Iterator[bytes]) -> Iterator[bytes]:
     """Yield whole lines in chunks; at least one chunk."""
     chunk = bytearray()
-    for row in rows:
-        chunk += json.dumps(row, ensure_ascii=False).encode() + b"\n"
+    for line in lines:
+        chunk += line
         if len(chunk) >= CHUNK_BYTES:
             yield bytes(chunk)
             chunk.clear()

@@ -1,0 +1,95 @@
+"""The CSV output of a collector."""
+
+import csv
+import re
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, final
+
+from gateway.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
+from gateway.collect.value_table import COLUMNS, HEADER, Entry, ValueTable
+
+_ID: Final = COLUMNS.index("id")
+_ROW_START: Final = re.compile(rb"\r\n\d{4}-\d\d-\d\dT[\d:.]{12}Z,")
+
+
+@final
+class CsvFile:
+    """CSV output. The rows of a redelivered Sparkplug message are skipped as far as the file has them."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._file = AppendFile(path)
+        self._table = ValueTable()
+        self._written: dict[str, int] = {}  # rows by ingest id
+        self._batch: Sequence[Row] = ()
+        self._lines: list[list[bytes]] = []  # of each message in the batch
+
+    def open(self) -> None:
+        """Open the file and remove an incomplete last row, whose message was never acknowledged."""
+        size = self._file.open()
+        head = self._file.read(0, len(HEADER))
+        if head != HEADER:
+            if size > len(HEADER) or not HEADER.startswith(head.rstrip(b"\0")):
+                raise FileError(f"{self._path}: expected a CSV file written by a collector, found {head[:40]!r}")
+            self._file.truncate(0)
+            self._file.append(HEADER)
+            return
+        start = max(0, size - TAIL_BYTES)
+        blocks = range(0, start, TAIL_BYTES)
+        quotes = sum(self._file.read(at, min(TAIL_BYTES, start - at)).count(b'"') for at in blocks)
+        rows, rest = _split(self._file.read(start, size - start), quotes)
+        if not rows or _ROW_START.search(rest):
+            raise FileError(f"{self._path}: expected whole rows, found an unclosed quote near the end")
+        self._file.truncate(size - len(rest))
+        csv.field_size_limit(max(csv.field_size_limit(), TAIL_BYTES))
+        try:  # the first row is the header, or is cut off
+            self._remember(Counter(row[_ID] for row in csv.reader(one.decode() for one in rows[1:])))
+        except (csv.Error, IndexError, UnicodeDecodeError):
+            raise FileError(f"{self._path}: expected UTF-8 rows with {len(COLUMNS)} columns") from None
+
+    def write(self, rows: Sequence[Row]) -> int:
+        if rows is not self._batch:  # a retry must not decode again, because a birth may have changed the aliases
+            self._batch, self._lines = rows, [self._lines_of(row) for row in rows]
+        fresh: list[bytes] = []
+        counts: dict[str, int] = {}
+        for row, lines in zip(rows, self._lines, strict=True):
+            known = counts.get(row.ingest, self._written.get(row.ingest, 0)) if row.ingest else 0
+            if len(lines) > known:
+                fresh.append(b"".join(lines[known:]))
+                counts[row.ingest] = len(lines)
+        self._file.append(b"".join(fresh))
+        self._remember(counts)
+        return len(fresh)
+
+    def _lines_of(self, row: Row) -> list[bytes]:
+        user = dict(row.properties.get("user", ()))
+        time = row.received if row.arrived is None else row.arrived
+        if user.get("forebay-repeated") == "1":  # an earlier birth, which the gateway sends on every connection
+            self._table.learn(row.topic, row.payload, time)
+            return []
+        late = user.get("forebay-late") == "1"
+        return self._table.lines(Entry(row.topic, row.payload, time, row.arrived, row.clock, row.ingest, late))
+
+    def _remember(self, counts: dict[str, int]) -> None:
+        self._written |= counts
+        while len(self._written) > REMEMBERED:
+            del self._written[next(iter(self._written))]
+
+    def close(self) -> None:
+        self._file.close()
+
+
+def _split(data: bytes, quotes: int) -> tuple[list[bytes], bytes]:
+    """Return the complete rows and the rest. A line break ends a row if an even number of quotes precedes it;
+    ``quotes`` counts those before ``data``.
+    """
+    rows, start, at = [], 0, 0
+    while end := data.find(b"\n", at) + 1:
+        quotes += data.count(b'"', at, end)
+        at = end
+        if quotes % 2 == 0:
+            rows.append(data[start:end])
+            start = end
+    return rows, data[start:]

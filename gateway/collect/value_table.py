@@ -1,0 +1,134 @@
+"""Turn messages into CSV rows: one for each Sparkplug value, and one for any other message."""
+
+import base64
+import json
+from typing import Any, Final, NamedTuple, final
+
+from gateway.services.decoded.decoder import Decoder, Shape
+from gateway.util.safe_csv import Cell, csv_line, utc_text
+from sparkplug._cache.interpreter import BIRTHS, DEATHS
+from sparkplug._cache.stored_message import Record
+from sparkplug._codec import compression
+from sparkplug._metrics.birth import Birth
+from sparkplug._metrics.named_values import Dictionary
+from sparkplug.model import PayloadError
+from sparkplug.topic import COMMANDS, NodeId, Topic, TopicError, parse
+
+COLUMNS: Final = (
+    "time", "topic", "metric", "value", "datatype", "unit", "quality", "historical", "arrived", "clock", "id", "note",
+)  # fmt: skip
+HEADER: Final = csv_line(COLUMNS)
+_BIRTH_BYTES_MAX: Final = 67_108_864  # beyond it, the oldest births are forgotten
+_BIRTH_OVERHEAD: Final = 300
+
+Values = dict[str, Any]
+
+
+class Entry(NamedTuple):
+    """A message. Times are UTC ms; ``time`` dates the values that have no timestamp of their own."""
+
+    topic: str
+    payload: bytes
+    time: int | None
+    arrived: int | None = None
+    clock: str | None = None
+    id: str = ""
+    late: bool = False
+
+
+@final
+class ValueTable:
+    """Converts messages in order of arrival. Sparkplug that cannot be decoded stays base64, with the reason."""
+
+    def __init__(self) -> None:
+        self._decoder = Decoder(Shape("", per_metric=False), self._births_of)
+        self._births: dict[tuple[NodeId, str | None], Record] = {}
+        self._birth_bytes = 0
+        self._offset = 0
+
+    def learn(self, topic: str, payload: bytes, time: int) -> None:
+        """Take the names and aliases from a birth that is not part of the output."""
+        if (parsed := _sparkplug(topic)) is not None and parsed.type in BIRTHS:
+            self._decode(parsed, Entry(topic, payload, time))
+
+    def lines(self, entry: Entry) -> list[bytes]:
+        """Return the encoded rows of the next message; at least one."""
+        topic = _sparkplug(entry.topic)
+        if topic is None:
+            return [_line(entry, _plain(entry.payload))]
+        values, fault = self._decode(topic, entry)
+        if fault and not values and (named := _self_described(entry)):
+            values, fault = named, ""
+        if fault:
+            values.append(_binary(entry.payload) | {"note": f"not decoded: {fault}"})
+        return [_line(entry, one) for one in values or [{"note": "death" if topic.type in DEATHS else "no values"}]]
+
+    def _decode(self, topic: Topic, entry: Entry) -> tuple[list[Values], str]:
+        if topic.type in COMMANDS:
+            return [], "a command without metric names and datatypes"
+        self._offset += 1
+        record = Record(self._offset, entry.topic, entry.payload, entry.time or 0, entry.late)
+        result = self._decoder.decode(record)
+        if topic.type in BIRTHS and not (entry.late and (topic.id, topic.device) in self._births):
+            self._remember(topic, record)
+        values = [one for output in result.outputs for one in json.loads(output.payload)["metrics"]]
+        return [one | {"note": result.doubt} for one in values], result.fault
+
+    def _remember(self, topic: Topic, record: Record) -> None:
+        key = (topic.id, topic.device)
+        if key in self._births:
+            self._birth_bytes -= _cost(self._births.pop(key))
+        self._births[key] = record
+        self._birth_bytes += _cost(record)
+        while self._birth_bytes > _BIRTH_BYTES_MAX:
+            self._birth_bytes -= _cost(self._births.pop(next(iter(self._births))))
+
+    def _births_of(self, topic: Topic, offset: int) -> list[Record]:
+        keys = {(topic.id, None), (topic.id, topic.device)}
+        return sorted(self._births[key] for key in keys if key in self._births)
+
+
+def _cost(birth: Record) -> int:
+    return len(birth.topic) + len(birth.payload) + _BIRTH_OVERHEAD
+
+
+def _sparkplug(name: str) -> Topic | None:
+    try:
+        topic = parse(name) if name.startswith("spBv1.0/") else None
+    except TopicError:
+        return None
+    return topic if isinstance(topic, Topic) else None
+
+
+def _self_described(entry: Entry) -> list[Values]:
+    """Decode a payload without a birth, if all its metrics have a name and a datatype."""
+    try:
+        message = compression.read(entry.payload)
+    except PayloadError:
+        return []
+    if not all(metric.name and metric.datatype for metric in message.metrics):
+        return []
+    values, fault = Dictionary(Birth(message, 0, False, entry.time or 0)).values(message, entry.late)
+    return [] if fault else values
+
+
+def _plain(payload: bytes) -> Values:
+    try:
+        return _binary(payload) if b"\0" in payload else {"value": payload.decode()}
+    except UnicodeDecodeError:
+        return _binary(payload)
+
+
+def _binary(payload: bytes) -> Values:
+    return {"value": base64.b64encode(payload).decode(), "datatype": "Bytes"}
+
+
+def _line(entry: Entry, found: Values) -> bytes:
+    value = found.get("value")
+    cells: list[Cell] = [
+        utc_text(found.get("timestamp") or entry.time), entry.topic, found.get("name"),
+        json.dumps(value, ensure_ascii=False) if isinstance(value, list | dict) else value,
+        *(found.get(key) for key in ("datatype", "unit", "quality", "historical")),
+        utc_text(entry.arrived), entry.clock, entry.id, found.get("note"),
+    ]  # fmt: skip
+    return csv_line(cells)

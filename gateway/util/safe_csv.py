@@ -1,0 +1,42 @@
+"""Write CSV (RFC 4180, UTF-8) in which a spreadsheet evaluates no cell as a formula, and numbers stay numbers."""
+
+import re
+from collections.abc import Iterable
+from datetime import datetime, timedelta
+from typing import Final
+
+Cell = str | int | float | bool | None
+
+_NUMBER: Final = re.compile(r"[+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?")
+# Spreadsheets skip leading blanks and control characters, and some accept the full-width signs.
+_FORMULA: Final = re.compile(r"[\t\r\n]|[\s\x00-\x1f\ufeff]*[=+\-@\uff1d\uff0b\uff0d\uff20]")
+_NEEDS_QUOTES: Final = re.compile(r'[",;\t\r\n]')  # some programs also split at semicolons and tabs
+_EPOCH: Final = datetime(1970, 1, 1)
+
+
+def csv_line(cells: Iterable[Cell]) -> bytes:
+    """Encode one row with its line ending. Text that could start a formula gets a leading apostrophe."""
+    return ",".join(map(_cell, cells)).encode(errors="backslashreplace") + b"\r\n"
+
+
+def _cell(value: Cell) -> str:
+    if value is None:
+        return ""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    text = str(value)
+    if _NUMBER.fullmatch(text.strip()):
+        return text.strip()
+    if _FORMULA.match(text):
+        text = f"'{text}"
+    return '"' + text.replace('"', '""') + '"' if _NEEDS_QUOTES.search(text) else text
+
+
+def utc_text(ms: int | None) -> str:
+    """Format UTC milliseconds as ISO 8601. None is empty, and a time beyond the year 9999 stays a number."""
+    if ms is None:
+        return ""
+    try:
+        return (_EPOCH + timedelta(milliseconds=ms)).isoformat(timespec="milliseconds") + "Z"
+    except OverflowError:
+        return str(ms)
