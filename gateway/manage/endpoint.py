@@ -18,7 +18,9 @@ class Endpoint(NamedTuple):
 
 
 def endpoint(gateway: Gateway, host: str, tls: bool | None) -> Endpoint:
-    """Pick a listener, with TLS if there is one. Without ``host``, guess a name that the certificate covers."""
+    """Pick a listener, with TLS if there is one. Without ``host``, use the address by which a remote caller came, if
+    the listener is there too, or else guess a name that the certificate covers.
+    """
     settings = gateway.settings
     tls = bool(settings.listeners_tls) if tls is None else tls
     listeners = settings.listeners_tls if tls else settings.listen
@@ -27,7 +29,9 @@ def endpoint(gateway: Gateway, host: str, tls: bool | None) -> Endpoint:
     if not listeners and settings.listeners_tls:
         raise UsageError("--no-tls: the gateway has only TLS listeners")
     bound, port = min(listeners or [("0.0.0.0", 1883)], key=lambda one: one[0] in ("127.0.0.1", "::1", "localhost"))
-    guess = socket.gethostname() if bound in ("0.0.0.0", "::") else bound
+    is_everywhere = bound in ("0.0.0.0", "::")
+    host = host or (gateway.caller.host if is_everywhere or bound == gateway.caller.interface else "")
+    guess = socket.gethostname() if is_everywhere else bound
     own = _own_certificate(gateway) if tls else None
     if own is None:
         return Endpoint(host or guess, port, tls)

@@ -21,6 +21,8 @@ class Caller(NamedTuple):
     user: str = ""
     address: str = ""
     token: str = ""  # the name of its token
+    host: str = ""  # the name or address by which it reached the gateway
+    interface: str = ""  # the gateway's own address on that connection
 
     def has(self, role: str) -> bool:
         return ROLES.index(self.role) >= ROLES.index(role)

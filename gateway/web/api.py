@@ -22,7 +22,7 @@ from gateway.store.space import NoRoomError, room_of
 from gateway.util.json_schema import check
 from gateway.util.units import size
 from gateway.web import openapi
-from gateway.web.callers import HttpError
+from gateway.web.callers import HttpError, with_host
 from gateway.web.connections import trust
 from gateway.web.runner import Outcome
 from gateway.web.site import Site
@@ -61,6 +61,7 @@ class Api:
             operation, callers = methods["GET" if request.method == "HEAD" else request.method], self._site.callers
             by_password = openapi.takes_password(operation)
             caller = await callers.by_password(request) if by_password else callers.by_token_or_session(request)
+            caller = with_host(caller, request)
             self._admit(request, operation, caller)
             arguments = await _json_body(request, "{}") if operation.has_json_body else _query(request, operation)
             if faults := check(arguments, operation.schema):

@@ -8,6 +8,7 @@ from starlette.requests import Request
 
 from gateway.auth.tokens import LOGIN, OPERATOR, Tokens
 from gateway.manage.gateway import Caller
+from gateway.util.hostname import is_host
 from gateway.util.log import Log
 from gateway.web.access import Access, Visitor, address_of, basic_credentials
 from gateway.web.login_lockout import BusyError, LoginLockout
@@ -88,6 +89,13 @@ class Callers:
 
     def _user(self, user: str, address: str) -> Caller:
         return Caller(f"the user {user}", self._access.role_of(user) or OPERATOR, user, address)
+
+
+def with_host(caller: Caller, request: Request) -> Caller:
+    """Record the address by which the caller reached the gateway."""
+    host = request.url.hostname or ""
+    server = request.scope.get("server") or ("", 0)
+    return caller._replace(host=host if is_host(host) else "", interface=str(server[0]))
 
 
 def _require_https(request: Request, secret: str) -> None:

@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import json
 import os
+import shlex
 import socket
 import ssl
 import time
@@ -13,6 +14,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final, ParamSpec, TypeVar, cast, final
 
+from gateway.cli.common.hints import with_options
 from gateway.cli.common.terminal import bar, print_error, shown
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.operation import CHUNK_BYTES, PREFIX, UPLOAD, Download, Operation
@@ -55,6 +57,12 @@ class Remote:
     server_name: str = ""
     name: str = ""  # of its saved login
     mqtt_port: int = 8883
+    url_options: str = ""  # without a saved login: the options that selected it
+
+    @property
+    def options(self) -> str:
+        """The command line options that select this gateway."""
+        return f"--gateway {self.name}" if self.name else self.url_options
 
     @property
     def url(self) -> str:
@@ -131,13 +139,13 @@ class Remote:
 
     def _result(self, status: int, body: dict[str, Any]) -> Any:
         for line in body.get("warnings", ()):
-            print_error(line)
+            print_error(with_options(line, self.options))
         if status == 200 and "result" in body:
             return body["result"]
         why = body.get("error") or f"not a Forebay gateway, or too old for this command: HTTP status {status}"
         if status == 401 and self.name:
             why += "; run forebay login again"
-        raise _ERRORS.get(status, RefusedError)(f"{self.name or self.url}: {why}")
+        raise _ERRORS.get(status, RefusedError)(f"{self.name or self.url}: {with_options(why, self.options)}")
 
     @contextlib.contextmanager
     def _network_errors(self, prefix: str = "") -> Iterator[None]:
@@ -159,7 +167,8 @@ def at_url(url: str, token_file: Path | None, ca: Path | None) -> Remote:
     host, port = address_of(url, 443, f"--url {url}: expected https://HOST:PORT")
     if token_file is None:
         raise UsageError("--url: expected --token-file FILE as well; or use forebay login and --gateway")
-    return Remote(host, port, bearer(_token(token_file)), ca)
+    options = ["--url", url, "--token-file", str(token_file), *(["--ca", str(ca)] if ca else [])]
+    return Remote(host, port, bearer(_token(token_file)), ca, url_options=shlex.join(options))
 
 
 def bearer(token: str) -> str:

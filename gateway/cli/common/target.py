@@ -9,6 +9,7 @@ from typing import ParamSpec, Protocol, TypeVar, final
 
 from gateway.auth.tokens import ADMIN
 from gateway.cli.common.account import as_broker
+from gateway.cli.common.hints import with_options
 from gateway.cli.common.options import sources_from
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.terminal import print_error
@@ -51,6 +52,12 @@ def chosen_remote() -> Remote | None:
 
 def is_remote() -> bool:
     return _chosen.get() is not None
+
+
+def for_target(text: str) -> str:
+    """Make the forebay commands in the text address the chosen remote gateway, if any."""
+    remote = _chosen.get()
+    return text if remote is None else with_options(text, remote.options)
 
 
 def gateway_at(

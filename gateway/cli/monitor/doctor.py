@@ -6,7 +6,7 @@ import typer
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.common.target import gateway_at
+from gateway.cli.common.target import for_target, gateway_at
 from gateway.cli.common.terminal import json_text, shown, stdout
 from gateway.cli.monitor.status import JsonOption, span
 from gateway.doctor.snapshot import Ask
@@ -83,7 +83,7 @@ def _print(report: dict[str, Any]) -> None:
         console.print()
         console.print(f"{finding['severity']}: {shown(finding['what'])} [{finding['code']}]")
         console.print(f"  why: {shown(finding['why'])}")
-        console.print(f"  fix: {shown(finding['setting'])}")
+        console.print(f"  fix: {shown(for_target(finding['setting']))}")
         console.print(f"  on:  {finding['where']}, {shown(finding['machine'])}")
     counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report["counts"].items())
     console.print()
