@@ -6,13 +6,15 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import zlib
 from typing import Final
 
 from tests.support.peers.engines import CACHE
 
 MODULE: Final = "github.com/influxdata/telegraf@v1.37.2"
 PLUGINS: Final = (
-    "inputs.mqtt_consumer,outputs.file,parsers.value,parsers.json,processors.parser,serializers.influx,serializers.json"
+    "inputs.mqtt_consumer,outputs.file,outputs.influxdb,parsers.value,parsers.json,processors.parser,"
+    "processors.starlark,serializers.influx,serializers.json"
 )
 BUILD_TIMEOUT_S: Final = 1200
 
@@ -20,7 +22,7 @@ BUILD_TIMEOUT_S: Final = 1200
 @functools.cache
 def binary() -> tuple[str, str]:
     """Return the program's path, or why there is none."""
-    there = CACHE / "telegraf" / MODULE.rpartition("@")[2] / "telegraf"
+    there = CACHE / "telegraf" / f"{MODULE.rpartition('@')[2]}-{zlib.crc32(PLUGINS.encode()):08x}" / "telegraf"
     if there.exists():
         return str(there), ""
     if shutil.which("go") is None:
