@@ -10,11 +10,25 @@ from gateway.settings.kinds import quoted
 
 PAYLOADS: Final = ("json", "number", "text")
 WITHOUT_SPARKPLUG: Final = ("telegraf", "node-red", "redpanda")  # they cannot decode it by themselves
+CA_COMMAND: Final = "forebay cert ca ca.crt"
+_FACTRY_GENERIC: Final = "generic collector (mqtt-generic)"
 
 
 def client_config(wanted: CollectorSpec, password: str) -> list[str]:
     """Return the lines to enter on the collector. For Telegraf and Redpanda Connect they are a valid file."""
-    return _LINES[wanted.product](wanted, password)
+    lines = _LINES[wanted.product](wanted, password)
+    at = 1 if wanted.product == "node-red" else len(lines)  # its last line is pasted into Import
+    notes = _failover(wanted)
+    return [*lines[:at], *(_comments(notes) if wanted.product in ("telegraf", "redpanda") else notes), *lines[at:]]
+
+
+def _failover(wanted: CollectorSpec) -> list[str]:
+    if not wanted.failover_client_id:
+        return []
+    return [
+        f"The failover collector takes the same settings, with the client id {wanted.failover_client_id}.",
+        "They share one queue: the one that connects disconnects the other, so run only one at a time.",
+    ]
 
 
 def _trust(wanted: CollectorSpec) -> list[str]:
@@ -22,7 +36,7 @@ def _trust(wanted: CollectorSpec) -> list[str]:
         return []
     if not wanted.ca_pem:
         return ["Connect with TLS, and trust the CA that issued the gateway's certificate."]
-    return ["Connect with TLS. To get the CA certificate for another machine: forebay cert ca ca.crt"]
+    return [f"Connect with TLS. To get the CA certificate for another machine: {CA_COMMAND}"]
 
 
 def _comments(lines: list[str]) -> list[str]:
@@ -30,14 +44,17 @@ def _comments(lines: list[str]) -> list[str]:
 
 
 def _factry(wanted: CollectorSpec, password: str) -> list[str]:
+    """Only three of Factry's setting names are in its public documentation; the others are marked."""
+    kind = "Sparkplug B collector (mqtt-sparkplugb)" if all(map(is_sparkplug, wanted.topics)) else _FACTRY_GENERIC
     return [
-        "Factry MQTT collector, settings of the collector:",
+        f"Factry MQTT {kind}, settings of the collector:",
+        "  QoS                1",
+        "  persistentSession  true",
+        "  keepAliveSecs      30",
+        "Unverified: Factry's names and formats for these settings may differ.",
         f"  broker             {wanted.url}",
         f"  user               {wanted.name}",
         f"  password           {password}",
-        "  qosCollector       1",
-        "  persistentSession  true",
-        "  keepAliveSecs      30",
         f"  topics             {', '.join(wanted.topics)}",
         f"Its client id is derived from its UUID and must match {wanted.client_id}.",
         *_trust(wanted),

@@ -28,6 +28,7 @@ class CollectorSpec:
     decoded_prefix: str = ""  # empty unless it reads decoded Sparkplug topics
     max_inflight: int | None = None  # None = the product's default
     drain_rate: int | None = None  # likewise; 0 = unlimited
+    failover_client_id: str = ""
 
     @property
     def drains_at(self) -> int:
@@ -54,6 +55,7 @@ def rows(wanted: CollectorSpec) -> dict[str, list[Mapping[str, Any]]]:
                 "product": wanted.product,
                 "topics": list(wanted.topics),
             }
+            | ({"failover_client_id": wanted.failover_client_id} if wanted.failover_client_id else {})
         ],
         "client_type": [{"username": wanted.name, "type": "application"} | {k: v for k, v in own.items() if v}],
         "min_session_expiry": [{"client_id": wanted.client_id, "seconds": wanted.kept_s}],

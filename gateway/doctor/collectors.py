@@ -315,11 +315,14 @@ def _group(case: Case, session: Session) -> Iterator[Finding]:
 
 def _duplicate_id(case: Case, client: Client) -> Iterator[Finding]:
     if client.quarrels >= TAKEOVERS:
+        rule = case.rule(client.client_id)
+        is_pair = rule is not None and bool(rule.failover_client_id)
+        fix = "run the main and the failover collector one at a time" if is_pair else "a unique client id for each"
         yield Finding(
             "duplicate_client_id", ERROR,
             f"two clients use the client id {client.client_id}, at {client.rival} and {client.peer}",
             f"they share one session and disconnect each other (session takeover, {client.quarrels} times so far)",
-            "a unique client id for each", _role(case, client), f"{client.rival} or {client.peer}",
+            fix, _role(case, client), f"{client.rival} or {client.peer}",
             loses=(ALWAYS,), **_side(case, client),
         )  # fmt: skip
 

@@ -26,7 +26,9 @@ def collect(
     """Build the response. Lists are iterators that can be consumed over many event-loop iterations."""
     gateway = gateway_of(settings, status, facts)
     return {
-        "gateway": {field.name: getattr(gateway, field.name) for field in fields(gateway)},
+        "gateway": {field.name: getattr(gateway, field.name) for field in fields(gateway)}
+        | {"collectors": [rule[:4] for rule in gateway.collectors]},  # earlier releases expect four items
+        "failovers": {rule.name: rule.failover_client_id for rule in gateway.collectors if rule.failover_client_id},
         "clients": facts["clients"],
         "keepers": facts["keepers"],
         "flows": facts["flows"],

@@ -56,7 +56,7 @@ PRODUCTS: Final = (
         "factry",
         "Factry collector",
         {
-            QOS: "qosCollector = 1",
+            QOS: "QoS = 1",
             CLEAN: "persistentSession = true",
             KEEP_ALIVE: "keepAliveSecs = 30",
         },

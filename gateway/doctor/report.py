@@ -17,7 +17,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
     """Analyse a decoded response to the ``doctor`` control command."""
     gateway = dict(told["gateway"])
     gateway["collectors"] = tuple(
-        CollectorRule(name, client_id, product, tuple(topics))
+        CollectorRule(name, client_id, product, tuple(topics), told.get("failovers", {}).get(name, ""))
         for name, client_id, product, topics in gateway["collectors"]
     )
     probes = _probes(told.get("profiles"))

@@ -14,7 +14,7 @@ from gateway.provisioning import setup_code
 from gateway.provisioning.network import CardError, Network, Wifi, parse_hostname, parse_wifi, table_of
 from gateway.provisioning.ssh import parse_keys
 from gateway.provisioning.topology import parse_networks
-from gateway.settings.groups.collector import PRODUCTS
+from gateway.settings.groups.collector import OPTIONAL_KEYS, PRODUCTS, Collectors
 from gateway.util import typed_toml
 from gateway.util.text import TextError
 
@@ -47,6 +47,7 @@ class Preset:
     password: str | None = field(repr=False)
     topics: tuple[str, ...]
     client_id: str
+    options: Mapping[str, Any] = field(default_factory=dict)  # the optional keys that the card sets
 
 
 @final
@@ -201,7 +202,7 @@ def _uplink(where: str, row: object) -> dict[str, Any]:
 
 def _collector(where: str, row: object) -> Preset:
     table = table_of(where, row)
-    _known(where, table, ("product", "name", SECRET, "topics", "client_id"))
+    _known(where, table, ("product", "name", SECRET, "topics", "client_id", *OPTIONAL_KEYS))
     product, name = table.get("product", "other"), table.get("name", "")
     if not isinstance(product, str) or product.lower() not in PRODUCTS:
         raise CardError(f"{where}.product = {product!r}: expected one of {', '.join(PRODUCTS)}")
@@ -215,7 +216,13 @@ def _collector(where: str, row: object) -> Preset:
         raise CardError(f"{where}.client_id = {client_id!r}: expected a client id in quotes")
     if product.lower() == "factry" and "client_id" not in table:
         raise CardError(f'{where}.client_id: a Factry collector derives it from its UUID: expected "*UUID*"')
-    return Preset(product.lower(), name, password, tuple(topics), client_id)
+    options = {key: table[key] for key in OPTIONAL_KEYS if key in table}
+    for key, value in options.items():
+        try:
+            Collectors().parse([{"name": name, key: value}])
+        except ValueError:
+            raise CardError(f"{where}.{key} = {value!r}: expected {OPTIONAL_KEYS[key]}") from None
+    return Preset(product.lower(), name, password, tuple(topics), client_id, options)
 
 
 def _known(where: str, table: Mapping[str, Any], keys: tuple[str, ...]) -> None:

@@ -193,7 +193,7 @@ def add_uplink(places: Places, row: Mapping[str, Any], stamp: str) -> None:
 def add_collector(places: Places, preset: Preset, stamp: str) -> None:
     path = places.settings
     wanted = CollectorSpec(
-        preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S
+        preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S, **preset.options
     )
     earlier = is_ours(preset.name, preset.client_id)
     _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), rows(wanted)), stamp)

@@ -7,6 +7,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 
 from gateway.auth.policy import ADMIN
+from gateway.commission.collector_config import CA_COMMAND
 from gateway.core.base.acl import ROLES
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Download, Operation
@@ -25,7 +26,7 @@ from gateway.provisioning import setup_code
 from gateway.settings.groups.collector import PRODUCTS
 from gateway.web.access import Visitor, address_of
 from gateway.web.api import respond
-from gateway.web.callers import HttpError
+from gateway.web.callers import HttpError, with_host
 from gateway.web.login_lockout import BusyError
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.runner import Outcome
@@ -34,6 +35,7 @@ from gateway.web.views.times import clock_of
 
 Values = dict[str, Any]
 ROWS_MAX: Final = 200  # of a list on a page
+_COLLECTOR_FIELDS: Final = ("client_id", "failover_client_id")
 
 
 class Action(NamedTuple):
@@ -53,8 +55,8 @@ def _user(form: Form) -> Values:
 
 
 def _collector(form: Form) -> Values:
-    given = {"product": form.get("product", ""), "client_id": form.get("client_id", "").strip()}
-    return _named(form) | given | {"topics": _lines(form.get("topics", "")), "host": form["host"]}
+    given = {"product": form.get("product", ""), **{key: form.get(key, "").strip() for key in _COLLECTOR_FIELDS}}
+    return _named(form) | given | {"topics": _lines(form.get("topics", ""))}
 
 
 def _uplink(form: Form) -> Values:
@@ -111,8 +113,8 @@ class ManagePages:
                 if action is None:
                     return PlainTextResponse("no such action\n", 400)
                 try:
-                    arguments = action.arguments(form | {"host": request.url.hostname or ""})
-                    outcome = await self._site.runner.run(action.operation, caller, arguments)
+                    arguments = action.arguments(form)
+                    outcome = await self._site.runner.run(action.operation, with_host(caller, request), arguments)
                 except HttpError as error:
                     values |= {"fault": str(error), "form": form}
                     status = error.status
@@ -183,7 +185,8 @@ class ManagePages:
         return {"rows": rows[:ROWS_MAX], "more": max(0, len(rows) - ROWS_MAX), "roles": [*ROLES, ADMIN]}
 
     async def _collectors(self, caller: Caller) -> Values:
-        return {"rows": (await self._read(collectors.list_, caller) or [])[:ROWS_MAX], "products": PRODUCTS}
+        rows = await self._read(collectors.list_, caller) or []
+        return {"rows": rows[:ROWS_MAX], "products": PRODUCTS, "ca_command": CA_COMMAND}
 
     async def _uplinks(self, caller: Caller) -> Values:
         return {

@@ -2,16 +2,19 @@
 
 import enum
 import json
+import shlex
+from pathlib import Path
 from typing import Annotated
 
 import typer
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import gateway_at
+from gateway.cli.common.target import for_target, gateway_at, is_remote
 from gateway.cli.common.terminal import stdout
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.cli.monitor.status import JsonOption, say
+from gateway.commission.collector_config import CA_COMMAND
 from gateway.manage.operations import collectors
 from gateway.settings.groups.collector import PRODUCTS
 
@@ -30,7 +33,12 @@ def add(
     client_id: Annotated[
         str, typer.Option("--client-id", help="Client id; use * and ? wildcards if the collector generates it.")
     ] = "",
-    host: Annotated[str, typer.Option("--host", help="Address at which the collector reaches this gateway.")] = "",
+    failover_client_id: Annotated[
+        str, typer.Option(metavar="PATTERN", help="Client id of a failover collector that shares the queue.")
+    ] = "",
+    host: Annotated[
+        str, typer.Option("--host", help="Address at which the collector reaches this gateway (default: the login's).")
+    ] = "",
     host_id: Annotated[
         str, typer.Option(metavar="ID", help="Sparkplug primary host id; for Ignition, NAME by default.")
     ] = "",
@@ -62,8 +70,9 @@ def add(
     outage_s = seconds_of("--outage", outage)
     added = gateway_at(config, data_dir).call(
         collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded, payload,
-        max_inflight, drain_rate,
+        max_inflight, drain_rate, failover_client_id,
     )  # fmt: skip
+    added["set"] = [line.replace(CA_COMMAND, _ca_command(config, data_dir)) for line in added["set"]]
     if as_json:
         typer.echo(json.dumps(added, indent=2, ensure_ascii=False))
         return
@@ -73,6 +82,14 @@ def add(
     typer.echo(f"# Its messages are queued from {since}. The password is shown only once.\n")
     for line in added["set"]:
         typer.echo(line)
+
+
+def _ca_command(config: Path | None, data_dir: str | None) -> str:
+    """Return the command that exports the CA, with the options that selected this gateway."""
+    if is_remote():
+        return for_target(CA_COMMAND)
+    options = [*(["--config", str(config)] if config else []), *(["--data-dir", data_dir] if data_dir else [])]
+    return f"{CA_COMMAND} {shlex.join(options)}".strip()
 
 
 @app.command()
@@ -93,5 +110,6 @@ def list_collectors(config: ConfigOption = None, data_dir: DataDirOption = None,
         table.add_column(heading, overflow="fold")
     for row in found:
         user = "yes" if row["user"] else "no"
-        table.add_row(row["name"], row["product"], row["client_id"], ", ".join(row["topics"]), user)
+        ids = " or ".join(filter(None, (row["client_id"], row.get("failover_client_id"))))
+        table.add_row(row["name"], row["product"], ids, ", ".join(row["topics"]), user)
     stdout().print(table)

@@ -41,6 +41,7 @@ class Collector(NamedTuple):
     client_id: str  # a pattern with * and ?
     user: str
     filters: tuple[str, ...]
+    failover: str = ""  # the client id pattern of a second client that takes turns on the session
 
 
 @final

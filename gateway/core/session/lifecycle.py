@@ -30,7 +30,7 @@ from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.shared_subscriptions import hand_over, pump_groups, regroup
 from gateway.core.routing.authorize import connect_refusal, may_change_realm
 from gateway.core.routing.route_cache import is_closed
-from gateway.core.session import engine_reader, probe, stored_state
+from gateway.core.session import engine_reader, failover, probe, stored_state
 from gateway.core.session.subscribe import hold_queue, leave, withdraw_from
 from gateway.core.session.wills import connection_ended, session_ended, store_will
 from gateway.core.sparkplug.ingest import connection_ended as nodes_left
@@ -155,6 +155,7 @@ def on_authenticated(core: Core, c: Channel, ok: bool, now: i64) -> None:
     if not p.username:
         c.proof = UNVERIFIED
     if ok:
+        failover.redirect(core, c, p)
         why = connect_refusal(core, p, c.proof, c.realm)
         if why:
             turn_away(core, c, NOT_AUTHORIZED, why)

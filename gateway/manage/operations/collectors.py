@@ -32,7 +32,7 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
         {
             "name": rule.name, "product": rule.product, "client_id": rule.client_id, "topics": list(rule.topics),
             "user": rule.name in users,
-        }
+        } | ({"failover_client_id": rule.failover_client_id} if rule.failover_client_id else {})
         for rule in gateway.settings.collector
     ]  # fmt: skip
 
@@ -43,12 +43,13 @@ def add(
     outage_s: Annotated[int, Range(1, 0xFFFF_FFFE)] = 28_800, host_id: str = "", stand_in: bool = False,
     tls: bool | None = None, decoded: bool = False, payload: str = "json",
     max_inflight: Annotated[int, Range(1, 65_535)] | None = None,
-    drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None,
+    drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None, failover_client_id: str = "",
 ) -> dict[str, Any]:  # fmt: skip
     """Create a collector's user, ACL rules, settings and session. Return its password, once, and its configuration.
 
     Ignition with a Sparkplug topic becomes the primary host, as does any collector with a `host_id`. With `decoded`,
     Sparkplug topics are collected as JSON. It uses TLS if the gateway has a TLS listener, unless `tls` is false.
+    A client whose id matches `failover_client_id` takes turns with the main one on the same queue.
     """
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
@@ -63,7 +64,7 @@ def add(
     wanted = CollectorSpec(
         product, name, client_id or name, filters, end.host, end.port, outage_s, host_id, end.tls, end.ca_file,
         end.ca_pem, payload, prefix if reads_decoded else "",
-        max_inflight, drain_rate,
+        max_inflight, drain_rate, failover_client_id,
     )  # fmt: skip
     changes = {**decoding, **_host_settings(gateway, wanted, stand_in)}
     text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))
@@ -90,6 +91,8 @@ def add(
         gateway.warn(f"an earlier [[client_type]] row sets the inflight window and drain rate of {name}: move it down")
     if product in WITHOUT_SPARKPLUG and any(map(is_sparkplug, filters)):
         gateway.warn(f"{product} gets Sparkplug as binary data without metric names; add it with --decoded for JSON")
+    if product == "factry" and len({is_sparkplug(one) for one in filters}) > 1:
+        gateway.warn("a Factry collector reads either Sparkplug or other topics: add one collector for each kind")
     return {
         "name": name, "client_id": wanted.client_id, "password": password, "set": client_config(wanted, password),
         "file": str(path), "raised": {}, "changed": changes, "running": saved["running"],

@@ -14,6 +14,7 @@ from gateway.settings.kinds import quoted
 PRODUCTS: Final = ("factry", "telegraf", "ignition", "node-red", "redpanda", "other")
 BATCHING: Final = ("telegraf", "redpanda")  # they acknowledge a batch at a time
 WINDOW: Final = 1000  # inflight messages for them
+OPTIONAL_KEYS: Final = {"failover_client_id": "a client id in quotes"}  # with the values that they take
 
 
 @final
@@ -22,6 +23,7 @@ class CollectorRule(NamedTuple):
     client_id: str  # a pattern with * and ?
     product: str
     topics: tuple[str, ...]  # filters that it is to hold
+    failover_client_id: str = ""  # the pattern of a second client that takes turns on the queue
 
     def queued_topics(self) -> tuple[str, ...]:
         """The topics to queue for this collector. Sparkplug is excluded for Ignition, which reads it with a clean
@@ -40,7 +42,7 @@ class Collectors:
 
     allowed = (
         f"tables with name, client_id (a pattern with * and ?), product (one of {', '.join(PRODUCTS)}) and topics "
-        "(a list of filters)"
+        "(a list of filters); optionally failover_client_id"
     )
 
     def parse(self, value: object) -> list[CollectorRule]:
@@ -52,15 +54,16 @@ class Collectors:
         return rules
 
     def _one(self, row: object) -> CollectorRule:
-        if not isinstance(row, dict) or not row.keys() <= {"name", "client_id", "product", "topics"}:
+        if not isinstance(row, dict) or not row.keys() <= set(CollectorRule._fields):
             raise ValueError
         name, product, topics = row.get("name"), row.get("product", "other"), row.get("topics", [])
         client_id = row.get("client_id", name)
         if not isinstance(name, str) or not name or not isinstance(client_id, str) or not client_id:
             raise ValueError
-        if product not in PRODUCTS or not isinstance(topics, list):
+        failover = row.get("failover_client_id", "")
+        if product not in PRODUCTS or not isinstance(topics, list) or not isinstance(failover, str):
             raise ValueError
-        return CollectorRule(name, client_id, product, tuple(self._filter(topic) for topic in topics))
+        return CollectorRule(name, client_id, product, tuple(self._filter(topic) for topic in topics), failover)
 
     def _filter(self, topic: object) -> str:
         if not isinstance(topic, str) or not check_filter(split_share(topic)[1], 0):
@@ -79,9 +82,10 @@ class Collectors:
         for rule in value:
             assert isinstance(rule, CollectorRule)
             topics = ", ".join(quoted(topic) for topic in rule.topics)
+            more = f", failover_client_id = {quoted(rule.failover_client_id)}" if rule.failover_client_id else ""
             rows.append(
                 f"{{ name = {quoted(rule.name)}, client_id = {quoted(rule.client_id)}, "
-                f"product = {quoted(rule.product)}, topics = [{topics}] }}"
+                f"product = {quoted(rule.product)}, topics = [{topics}]{more} }}"
             )
         return "[" + ", ".join(rows) + "]"
 
@@ -98,7 +102,10 @@ class CollectorSettings:
     def apply_collectors(self, limits: Limits) -> None:
         """Declare the collectors, and widen the inflight window of those that acknowledge in batches."""
         limits.collectors = [rule.client_id for rule in self.collector]
-        limits.declared = [Collector(rule.client_id, rule.name, rule.queued_topics()) for rule in self.collector]
+        limits.declared = [
+            Collector(rule.client_id, rule.name, rule.queued_topics(), rule.failover_client_id)
+            for rule in self.collector
+        ]
         batching = {rule.name for rule in self.collector if rule.product in BATCHING}
         window = max(WINDOW, limits.max_inflight)
         limits.client_types = [

@@ -79,3 +79,11 @@ def test_printed_collector_settings_avoid_or_warn_of_message_loss() -> None:
         "value",
     )
     assert all("acknowledges a message before" in printed(product) for product in ("node-red", "redpanda"))
+
+
+@pytest.mark.parametrize(("topic", "kind"), [("line/#", "mqtt-generic"), ("spBv1.0/#", "mqtt-sparkplugb")])
+def test_factry_output_names_the_collector_and_marks_unverified_settings(topic: str, kind: str) -> None:
+    text = "\n".join(client_config(dataclasses.replace(WANTED, product="factry", topics=(topic,)), "p"))
+    verified, unverified = text.split("Unverified")
+    assert kind in verified and "  QoS  " in verified and "qosCollector" not in text
+    assert "tcp://" in unverified and topic in unverified

@@ -105,7 +105,7 @@ def test_qos_0_subscription_is_reported_unless_the_gateway_compensates(gateway: 
 def test_advice_uses_the_setting_names_of_the_collector_product() -> None:
     declared = CollectorRule("h", HISTORIAN, "factry", ())
     found = only(scene(session={"subscriptions": {"line/#": 0}}, gateway={"collectors": (declared,)}))
-    assert found.setting == "qosCollector = 1"
+    assert found.setting == "QoS = 1"
 
 
 def test_shared_group_without_a_persistent_member_is_reported() -> None:

@@ -26,7 +26,7 @@ def test_product_is_identified_by_its_client_id(client_id: str, product: str, ma
 
 
 def test_declared_product_overrides_the_one_inferred_from_the_client_id() -> None:
-    assert product_of("nodered_x", "factry").word(QOS) == "qosCollector = 1"
+    assert product_of("nodered_x", "factry").word(QOS) == "QoS = 1"
     assert product_of("x", "other").word(QOS) == "QoS = 1"
     for name in PRODUCTS:
         assert product_of("x", name).name == name

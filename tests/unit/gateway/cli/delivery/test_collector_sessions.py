@@ -110,3 +110,38 @@ def test_clean_start_removes_the_precreated_session(forebay: Forebay, broker: Br
     Wire.connect(broker.port, "factry-1", 4, **login | {"clean": True}).close()
     assert [row for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == []
     assert run(forebay, broker, "status")["drops"] == {"session_end": 3}
+
+
+@pytest.mark.parametrize("turns", [("a-main", "b-spare", "a-main"), ("b-spare", "a-main", "b-spare")])
+def test_main_and_failover_collector_take_turns_on_one_queue(
+    forebay: Forebay, broker: Broker, turns: tuple[str, ...]
+) -> None:
+    login = add(forebay, broker, "factry", "hist", "--client-id", "*main*", "--failover-client-id", "*spare*")
+    other = add(forebay, broker, "other", "other")
+    for turn, client_id in enumerate(turns):
+        publish(broker, range(10 * turn, 10 * turn + 10))
+        if turn == 1:
+            broker.kill9()
+            broker.start()
+        Wire.connect(broker.port, "b-spare", 4, **login | {"clean": True}).close()  # must not delete the queue
+        with Wire.connect(broker.port, client_id, 4, **login) as wire:
+            if not wire.connack["present"]:
+                wire.subscribe("line/#", qos=1)
+            assert receive(wire, 10) == list(range(10 * turn, 10 * turn + 10))
+        if turn == 0:  # saves the cursor, so that the crash repeats nothing
+            broker.sigterm()
+            broker.start()
+    assert {row["client_id"] for row in run(forebay, broker, "sessions", "list")} == {"*main*", "other"}
+    with Wire.connect(broker.port, "b-spare", 4, **other) as stranger:
+        assert not stranger.connack["present"], "another user gets its own session"
+
+
+def test_failover_collector_takes_over_unacknowledged_messages(forebay: Forebay, broker: Broker) -> None:
+    login = add(forebay, broker, "other", "hist", "--failover-client-id", "spare")
+    with Wire.connect(broker.port, "hist", 5, **login) as hung:
+        hung.subscribe("line/#", qos=1)
+        publish(broker, range(3))
+        assert [int(hung.expect(mqtt.PUBLISH)["payload"]) for _ in range(3)] == [0, 1, 2]
+        with Wire.connect(broker.port, "spare", 5, **login) as spare:
+            assert receive(spare, 3) == [0, 1, 2]
+        hung.expect(mqtt.DISCONNECT)

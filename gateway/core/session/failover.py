@@ -1,0 +1,48 @@
+"""Let a main and a failover collector with different client ids take turns on one session.
+
+The client id in their CONNECT is replaced by that of the session, so the usual rules for resuming and taking over a
+session apply.
+"""
+
+from gateway.core.base.identity import UNVERIFIED, describe
+from gateway.core.base.limits import Collector
+from gateway.core.base.name_patterns import matches
+from gateway.core.model.broker_state import Core
+from gateway.core.model.session import Channel
+from gateway.core.outbound.client_policy import is_internal
+from gateway.mqtt.packets import Connect
+
+
+def redirect(core: Core, c: Channel, p: Connect) -> None:
+    """Give an authenticated collector the client id of its shared session.
+
+    A client with a clean start keeps its own id, because it would delete the other one's queue.
+    """
+    if c.proof == UNVERIFIED or p.clean_start or not p.client_id:
+        return
+    for collector in core.limits.declared:
+        if collector.user != p.username or not uses_shared_session(core, collector, p.client_id):
+            continue
+        shared = session_id(core, collector)
+        if shared != p.client_id and not is_internal(shared):
+            core.log_lines.append(f"{describe(c.peer, p.client_id, collector.user)} uses the session {shared}")
+            p.client_id = shared
+        return
+
+
+def uses_shared_session(core: Core, collector: Collector, client_id: str) -> bool:
+    if collector.failover and matches(client_id, collector.failover):
+        return True
+    if client_id in core.sessions or not matches(client_id, collector.client_id):
+        return False
+    s = core.sessions.get(collector.client_id)  # it keeps this id after the failover collector is removed
+    return collector.failover != "" or (s is not None and not s.incomplete and s.user == collector.user)
+
+
+def session_id(core: Core, collector: Collector) -> str:
+    """Return the id of the session that the main collector has claimed, or else its client id pattern."""
+    if collector.client_id not in core.sessions:
+        for s in core.sessions.values():
+            if s.durable and s.user == collector.user and matches(s.client_id, collector.client_id):
+                return s.client_id
+    return collector.client_id
