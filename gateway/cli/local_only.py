@@ -18,7 +18,6 @@ LOCAL: Final = {
     "update backend": "is run by RAUC",
     "image": "works on files and disks of this machine",
     "config init": "only writes a file on this machine",
-    "config import": "only converts a file on this machine",
     "profile check": "only reads files on this machine",
     "sparkplug decode": "only reads a file on this machine",
     "login": "manages the logins saved on this machine",

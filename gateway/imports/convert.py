@@ -1,8 +1,9 @@
 """Convert another broker's settings to Forebay's, with remarks on those that cannot be converted."""
 
 import dataclasses
+import tomllib
 from collections.abc import Iterator, Mapping, Sequence
-from typing import final
+from typing import Any, final
 
 from gateway.imports.table import FileSetting, ImportFileError, Mapped, SourceBroker, Text, Unmapped, plain
 from gateway.imports.unsafe_keys import restrictions
@@ -32,6 +33,12 @@ class Imported:
     taken: dict[str, ConvertedSetting] = dataclasses.field(default_factory=dict)
     remarks: list[str] = dataclasses.field(default_factory=list)
     stricter: list[str] = dataclasses.field(default_factory=list)  # defaults that have no line to remark on
+    missing_database: str = ""  # the path of a mosquitto.db that should exist
+
+    def values(self) -> dict[str, Any]:
+        """Return every imported setting as a TOML value, including passwords."""
+        texts = {name: one.secret or TABLE[name].kind.show(one.value) for name, one in self.taken.items()}
+        return {name: tomllib.loads(f"value = {text}")["value"] for name, text in texts.items()}
 
     def toml(self) -> Iterator[str]:
         """Yield the non-default settings as TOML, each under a comment that names its origin."""

@@ -18,12 +18,14 @@ from gateway.imports.mosquitto_access import OF_LISTENER, SECURITY, AccessConver
 from gateway.imports.mosquitto_bridge import Bridge
 from gateway.imports.mosquitto_defaults import stricter_defaults
 from gateway.imports.mosquitto_file import Line, flag, located, number, read
-from gateway.imports.mosquitto_users import UserConversion
+from gateway.imports.mosquitto_users import STAYS_IN_USE, UserConversion
 from gateway.imports.table import ImportFileError
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import EntryError, quoted
 from gateway.settings.table import TABLE
 
+_STOP_FIRST: Final = "stop mosquitto before the gateway's first start"
+LOCAL_REMARKS: Final = (STAYS_IN_USE, _STOP_FIRST)  # these do not apply when the files are uploaded
 _SPANS: Final = {"h": "h", "d": "d", "w": "w", "m": 30, "y": 365}  # a month of mosquitto's is 30 days
 
 
@@ -267,13 +269,14 @@ class Conversion:
             content = mosquitto_db.parse(path.read_bytes()).summary()
         except (FileNotFoundError, NotADirectoryError, ValueError):
             self.remark(line, f"there is no {path}: if mosquitto is running, stop it and import again")
+            self.result.missing_database = str(path)
             return
         except OSError as error:
             content = f"which cannot be read now: {error.strerror}"
         except ImportFileError as error:
             raise ImportFileError(f"{line.where}: {line.key}: {path}: {error}") from None
         self.require("import.mosquitto_db", str(path), line)
-        self.remark(line, f"stop mosquitto before the gateway's first start, which imports {path} ({content})")
+        self.remark(line, f"{_STOP_FIRST}, which imports {path} ({content})")
 
     def _uplinks(self) -> None:
         qos0 = self.result.taken.get("mqtt.mqueue_store_qos0_persistent")

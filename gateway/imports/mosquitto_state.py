@@ -24,6 +24,15 @@ COMMIT_BYTES: Final = 1 << 20
 _LOCAL: Final = "local."  # precedes a bridge's remote client id in the id of its own session
 
 
+def sessions_of(database: mosquitto_db.Database, settings: Settings) -> dict[str, mosquitto_db.Session]:
+    """Return the database's sessions by their client ids on this gateway. Raises ImportFileError."""
+    for name in database.sessions:
+        if is_internal(name) or name.startswith(DEAD_PREFIX):
+            raise ImportFileError(f"the client id {name!r} is reserved for the gateway")
+    bridges = {_LOCAL + row.client_id: SESSION_PREFIX + row.name for row in settings.uplink if row.client_id}
+    return {bridges.get(name, name): given for name, given in database.sessions.items()}
+
+
 @final
 class StateCopy:
     """Copies a mosquitto database into the core. ``now`` is monotonic time in ms, ``utc_s`` the same moment in UTC.
@@ -42,11 +51,7 @@ class StateCopy:
         self._limits = limits
         self._now, self._utc_s = now, utc_s
         self._commit = commit
-        bridges = {_LOCAL + row.client_id: SESSION_PREFIX + row.name for row in settings.uplink if row.client_id}
-        self._sources = {bridges.get(name, name): given for name, given in database.sessions.items()}
-        for name in database.sessions:
-            if is_internal(name) or name.startswith(DEAD_PREFIX):
-                raise ImportFileError(f"the client id {name!r} is reserved for the gateway")
+        self._sources = sessions_of(database, settings)
         self._created: list[tuple[Session, mosquitto_db.Session]] = []
 
     def check(self, first_sid: int) -> None:

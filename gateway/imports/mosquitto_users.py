@@ -13,6 +13,7 @@ from gateway.imports.mosquitto_access import Listener, Setter, refuse
 from gateway.imports.mosquitto_file import AclLine, Line, located, read_acl, text_of
 from gateway.imports.table import ImportFileError
 
+STAYS_IN_USE: Final = "stays in use: the gateway must be able to read it"
 _NO_RULES: Final = [{"deny": "readwrite", "topic": "#"}]
 _TRUSTED: Final = (
     "as in mosquitto, a client can state any user name and gets that user's rules, because there is no password file"
@@ -81,7 +82,7 @@ class UserConversion:
         if path not in self._passwords:
             self._passwords.append(path)
             _check_passwords(path, line)
-            self._remark(line, f"{path} stays in use: the gateway must be able to read it")
+            self._remark(line, f"{path} {STAYS_IN_USE}")
         return path
 
     def _rules(self, listener: Listener) -> Rules:

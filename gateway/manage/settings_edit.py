@@ -1,8 +1,9 @@
 """Save the settings file and apply it, for every operation that changes settings."""
 
+import contextlib
 import dataclasses
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -24,13 +25,18 @@ _DATA_PARTITION: Final = Path("/data")  # of a flashed gateway: /var and /etc/fo
 _USER_SETTINGS: Final = ("data_dir", "password_file", "realm")  # they decide who is a user or an admin
 
 
-def save(gateway: Gateway, text: str, dry_run: bool = False) -> dict[str, Any]:
+def save(
+    gateway: Gateway, text: str, dry_run: bool = False, also: Callable[[], None] = lambda: None, reload: bool = True
+) -> dict[str, Any]:
     """Validate, write and apply new content for the settings file. Raises SettingsError and RefusedError.
 
     The caller must hold ``settings_lock`` from before it reads the file, as every audited operation does. In the
     result, ``later`` names the settings that need a restart, and ``fault`` is an error that the broker also reported
     before this change. ``confirm_within_s`` is present if the change reverts unless someone reaches the management
     listener, and ``retrying`` if the broker could not start and now tries again.
+
+    ``also`` writes another file as the last step; if it fails, the settings change is undone. Without ``reload``, the
+    caller must restart the broker.
     """
     path = gateway.settings_file
     with settings_lock(path):
@@ -50,15 +56,26 @@ def save(gateway: Gateway, text: str, dry_run: bool = False) -> dict[str, Any]:
             return result
         on_trial = is_remote and old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
         write(path, text, stamp())
+
+        def undo() -> None:
+            write(path, before, "")
+            if on_trial:
+                listener_trial.end(gateway.data_dir)
+
         try:
-            result |= _reload(gateway)
+            result |= _reload(gateway) if reload else {}
         except RefusedError as error:
             if on_trial or not _refused_before(gateway, before, text):
-                write(path, before, "")
-                if on_trial:
-                    listener_trial.end(gateway.data_dir)
+                undo()
                 raise RefusedError(f"{error}, and so is {path}") from None
             result |= {"running": True, "fault": str(error)}
+        try:
+            also()
+        except Exception:
+            undo()
+            with contextlib.suppress(RefusedError):
+                _reload(gateway)
+            raise
         gateway.reread_settings()
     if on_trial:
         result["confirm_within_s"] = gateway.settings.http_confirm_within

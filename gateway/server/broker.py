@@ -56,6 +56,7 @@ from gateway.system.sd_daemon import EXIT_RESTART, Systemd, inherited_ports, is_
 from gateway.util.log import Log, LogHandler
 
 DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM
+RESTART_DELAY_S: Final = 2.0  # for the response to the request that asked for a restart
 STORE_CLOSE_S: Final = 1.0
 TICK_MS_MIN: Final = 10  # a timer that waits for the disk must not spin the loop
 CHORES_MS: Final = 250  # minimum interval of housekeeping
@@ -133,7 +134,7 @@ class Broker:
         self._systemd = systemd
         self._read_only = ""  # the reason, if the disk is not writable
         self._disk_check_at = 0  # gateway ms of the next check
-        self._writable_again = False
+        self._restarts = False
         self._access = AccessControl(log)
         self._stopping = asyncio.Event()
         disk = disk_of(settings.data_dir)
@@ -178,7 +179,7 @@ class Broker:
         control.close()
         if self._driver.fatal:
             self._log.error(f"{self._driver.fatal}: the next start will recover the readable data")
-        status = EXIT_RESTART if self._writable_again else 1 if self._driver.fatal else 0
+        status = EXIT_RESTART if self._restarts else 1 if self._driver.fatal else 0
         self._close_store(status)
         if not status:
             self._safe_mode.ended()
@@ -209,7 +210,7 @@ class Broker:
         self._services.context.broker_status = lambda: reporter.brief(self.now())
         self._commands = Commands(
             self._services, self._bridge, reporter, self._access, settings, self._reload, self._reload_users,
-            self._leave_safe_mode,
+            self._leave_safe_mode, self._restart_soon, self._has_import,
         )  # fmt: skip
         try:
             control = await ControlServer.start(settings.control_socket, self._commands.answer)
@@ -254,6 +255,7 @@ class Broker:
         path = settings.data_dir / DATABASE
         if settings.import_mosquitto_db is not None:
             snapshot = self._with_import(snapshot, settings.import_mosquitto_db)
+        self._meta_keys = set(snapshot.meta)
         self._driver.restore(snapshot.meta)
         self._clock.offset_ms = self._driver.offset_ms
         now, clocks = self.now(), read_clocks()
@@ -354,8 +356,19 @@ class Broker:
             with contextlib.suppress(OSError):
                 if not volatile_reason() and not read_only_reason(self._settings.data_dir):
                     self._log.info("the disk is writable again: restarting")
-                    self._writable_again = True
-                    self._stopping.set()
+                    self._restart()
+
+    def _restart(self) -> None:
+        self._restarts = True
+        self._stopping.set()
+
+    def _restart_soon(self) -> None:
+        self._loop.call_later(RESTART_DELAY_S, self._restart)
+
+    def _has_import(self) -> bool:
+        from gateway.server.state_import import DONE_KEY  # few gateways need it
+
+        return DONE_KEY in self._meta_keys
 
     def _leave_safe_mode(self) -> None:
         """Load the current settings and start the uplinks. Raises CommandError if the settings are invalid."""

@@ -31,6 +31,7 @@ class Commands:
     def __init__(
         self, services: Services, bridge: Bridge, reporter: Reporter, access: AccessControl, settings: Settings,
         reload: Callable[[], list[str]], reload_users: Callable[[], None], leave_safe_mode: Callable[[], None],
+        restart: Callable[[], None], has_import: Callable[[], bool],
     ) -> None:  # fmt: skip
         self.settings = settings
         self._services, self._bridge, self._reporter = services, bridge, reporter
@@ -47,6 +48,8 @@ class Commands:
             "reload": lambda _: reload(),
             "reload_users": functools.partial(_confirm, reload_users),
             "safe_mode_leave": functools.partial(_confirm, leave_safe_mode),
+            "restart": functools.partial(_confirm, restart),
+            "has_import": lambda _: has_import(),
             "bans": lambda _: access.bans(turn.now()),
             "unban": lambda request: access.lift(sessions.client_id_of(request), turn.now()),
             "sessions": lambda _: turn.router.sessions(turn.now()),

@@ -26,6 +26,11 @@ DONE_KEY: Final = "import.done"  # the size and time of the imported file
 QUOTA_SHARE: Final = 0.8  # of store.max_bytes that may be in use afterwards, so that nothing is evicted at once
 
 
+def room(settings: Settings) -> int:
+    """Return how many bytes of the store may be in use after an import."""
+    return int(QUOTA_SHARE * settings.store_max_bytes)
+
+
 def is_due(path: Path, meta: Mapping[str, int | str], log: Log) -> bool:
     """Tell whether this store still lacks an import. Warn if mosquitto has run again since."""
     if DONE_KEY not in meta:
@@ -66,8 +71,8 @@ class _Import:
 
     def run(self, limits: Limits, log: Log) -> None:
         snapshot = self._store.open()
-        room = int(QUOTA_SHARE * self._settings.store_max_bytes)
-        if self._path.stat().st_size > room - (0 if BEGUN_KEY in snapshot.meta else self._store.used_bytes()):
+        used = 0 if BEGUN_KEY in snapshot.meta else self._store.used_bytes()
+        if self._path.stat().st_size > room(self._settings) - used:
             raise ImportFileError("it does not fit into the store: raise store.max_bytes")
         version, database = _version(self._path), mosquitto_db.parse(self._path.read_bytes())
         clocks = read_clocks()

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.options import UsageError
+from gateway.cli.common.target import chosen_remote
 from gateway.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.imports.convert import Imported, convert
 from gateway.imports.table import ImportFileError
@@ -30,15 +31,41 @@ def import_settings(
     out: Annotated[
         Path | None, typer.Option("--out", "-o", help="Output file (default: stdout).", show_default=False)
     ] = None,
-    force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
+    force: Annotated[
+        bool,
+        typer.Option(
+            "--force", help="Overwrite an existing file. With --gateway: accept a missing or outdated mosquitto.db."
+        ),
+    ] = False,
+    keep_users: Annotated[
+        bool, typer.Option("--keep-users", help="With --gateway: skip users that the gateway already has.")
+    ] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="With --gateway: check and show the changes only.")
+    ] = False,
 ) -> None:
     """Convert another broker's configuration. Harmless differences are reported on stderr.
 
-    Exit code 2 if the result would grant access, drop encryption or lose a bridge that the original had.
+    Exit code 2 if the result would grant access, drop encryption or lose a bridge that the original had. With
+    --gateway, a mosquitto's settings, users, certificates and database are uploaded, and the gateway restarts.
     """
+    remote = chosen_remote()
+    if remote is not None and (broker is not Broker.MOSQUITTO or out is not None):
+        what = broker.value if out is None else "--out"
+        raise UsageError(
+            f"forebay config import {what} only works locally: use config apply for the file that it writes"
+        )
+    if remote is None and (keep_users or dry_run):
+        raise UsageError("--keep-users and --dry-run: expected --gateway as well")
     imported = _read(broker, file)
     for remark in [*imported.remarks, *(f"stricter: {text}" for text in imported.stricter)]:
-        typer.echo(f"forebay: {file}: {remark}", err=True)
+        if remote is None or not any(text in remark for text in mosquitto.LOCAL_REMARKS):
+            typer.echo(f"forebay: {file}: {remark}", err=True)
+    if remote is not None:
+        from gateway.cli.config.import_remote import upload
+
+        upload(remote, imported, force, keep_users, dry_run)
+        return
     lines = [
         f"# Imported from {broker.value}. Only settings that differ from the defaults are listed.",
         *imported.toml(),

@@ -51,13 +51,13 @@ def restart(
         return
     if not as_json:
         typer.echo("restarting")
-    faults = _restarted(gateway, began).get("settings_faults", [])
+    faults = restarted(gateway, began).get("settings_faults", [])
     if new := [row["text"] for row in faults if row not in known]:
         raise RefusedError(f"restarted, but {'; '.join(new)}")
     say(as_json, "restarted", **result, restarted=True)
 
 
-def _restarted(gateway: Target, began: float) -> Status:
+def restarted(gateway: Target, began: float) -> Status:
     """Return the status of the first broker that started after ``began``. Raises RefusedError and NoBrokerError."""
     was_down, why = False, "the old process still runs"
     while (waited := time.monotonic() - began) < RESTART_S:

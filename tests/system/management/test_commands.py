@@ -25,7 +25,7 @@ from tests.support.process.managed_gateway import PASSWORD, Managed
 
 LOCAL_BY_NATURE = {
     "init", "run", "web", "consume", "service", "appliance", "image", "update backend", "update confirm", "config init",
-    "config import", "profile check", "sparkplug decode", "login", "logout", "gateways",
+    "profile check", "sparkplug decode", "login", "logout", "gateways",
 }  # fmt: skip
 AS_ADMIN = "--user admin --password-file password"
 # In order: the arguments, the allowed exit codes, and a text that only the gateway can have supplied.
@@ -44,6 +44,7 @@ WALK = [
     ("config rollback", "0", "+max_inflight = 77"),
     ("config check", "0", "etc/forebay/forebay.toml"),
     ("config diff --json", "0", "{}"),
+    ("config import mosquitto mosquitto.conf --dry-run", "0", "would import 0 users"),
     ("user add plc --role device --password-file password", "0", "plc: added"),
     ("user role plc operator", "0", "plc: operator"),
     ("user list", "0", "admin (admin)"),
@@ -151,6 +152,7 @@ def test_each_command_is_tested_remotely_or_listed_as_local(forebay: Forebay) ->
 @pytest.mark.timeout(900)
 def test_all_commands_work_remotely(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
     (tmp_path / "password").write_text(PASSWORD)
+    (tmp_path / "mosquitto.conf").write_text("max_inflight_messages 5\n")
     (tmp_path / "cut.backup").write_bytes(b"x" * 1000)
     for folder in ("renewed", "again"):
         (tmp_path / folder).mkdir()

@@ -1,0 +1,196 @@
+"""Replace a mosquitto: take over its settings, users, certificates and database."""
+
+import contextlib
+import hashlib
+import tempfile
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+from gateway.appliance import privileged
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.auth.tokens import ADMIN
+from gateway.core.base.name_patterns import matches
+from gateway.imports import archive, mosquitto_db
+from gateway.imports.archive import DATABASE
+from gateway.imports.table import ImportFileError
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.manage.settings_edit import UPLOADS, save
+from gateway.settings import file
+from gateway.settings.kinds import Addresses
+from gateway.settings.lock import settings_lock
+from gateway.settings.ports import MQTT_KEYS, Port
+from gateway.settings.sources import parse
+from gateway.settings.table import TABLE, Settings
+from gateway.util.files import locked, replace
+
+_LISTENERS: Final = (*MQTT_KEYS, "listeners.unix", "listeners.anonymous", "allow_anonymous")
+_CLIENT_TLS: Final = ("tls.client_ca", "tls.crl", "tls.certificate_user", "tls.optional_client_certificate")
+_ANY_HOST: Final = ("0.0.0.0", "::")
+
+
+@operation("PUT", "/import/mosquitto", ADMIN, slow=True, upload_bytes_max=archive.BYTES_MAX)
+def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_run: bool = False) -> dict[str, Any]:
+    """Apply an archive from `forebay config import mosquitto`, all of it or nothing, and restart the gateway.
+
+    With `keep_users`, users that the gateway already knows are left out instead of refused.
+    """
+    try:
+        values, files = archive.read(upload)
+    except ImportFileError as error:
+        raise UsageError(str(error)) from None
+    path = gateway.settings_file
+    with settings_lock(path):
+        old, before = gateway.settings, file.read(path)
+        gateway.ask("status")  # a broker that cannot start must be repaired first
+        hashes = _new_users(gateway, files.get(values.pop("password_file", ""), b""), keep_users)
+        with _stored(gateway, values, files, keep=not dry_run) as stored:
+            text = file.planned(path, _changes(old, stored, parse(before.encode(), str(path))))
+            new = file.check(path, text, gateway.sources)
+            content = _check_database(gateway, new, files[values[DATABASE]]) if values.get(DATABASE) else None
+            _warn_of_lost_access(gateway, old, new, hashes)
+            # Settings first: without their ACL, the users would be unrestricted. No reload, because the old listeners
+            # would get the new rules, and an uplink would queue messages before its own are imported.
+            passwords = Passwords(old.passwords)
+            result = save(gateway, text, dry_run, also=lambda: passwords.put(hashes), reload=False)
+    if not dry_run:
+        _restart(gateway)
+    return result | {"users": sorted(hashes), "database": content}
+
+
+def _restart(gateway: Gateway) -> None:
+    try:
+        privileged.restart()  # it also moves systemd's sockets
+    except privileged.PrivilegedError:
+        gateway.ask("restart")
+
+
+def _new_users(gateway: Gateway, content: bytes, keep_users: bool) -> dict[str, str]:
+    """Return the hashes to add. An imported user must neither replace a local one nor inherit its permissions."""
+    with tempfile.TemporaryDirectory() as folder:
+        (Path(folder) / "passwd").write_bytes(content)
+        given, damage = Passwords(Path(folder) / "passwd").read()
+    if damage:
+        raise UsageError(f"password_file: {damage[0].partition(': ')[2]}; nothing was changed")
+    own, _ = Passwords(gateway.settings.passwords).read()
+    access = Access(gateway.settings.access_file)
+    granted = [rule.username or "*" for rule in access.rules if rule.allow and not rule.role]
+    known = [
+        name
+        for name, hashed in given.items()
+        if own.get(name) != hashed
+        and (name in own or name in access.roles or any(matches(name, pattern) for pattern in granted))
+    ]
+    names = ", ".join(known[:10]) + (f" and {len(known) - 10} more" if len(known) > 10 else "")
+    if known and not keep_users:
+        raise RefusedError(
+            f"the gateway already has a password, role or ACL rule for these users of mosquitto: {names}. Remove them "
+            "from the gateway, or use --keep-users to import only the others; nothing was changed"
+        )
+    if known:
+        gateway.warn(f"not imported, so mosquitto's password does not work for: {names}")
+    return {name: hashed for name, hashed in given.items() if name not in known}
+
+
+@contextlib.contextmanager
+def _stored(
+    gateway: Gateway, values: Mapping[str, Any], files: Mapping[str, bytes], keep: bool
+) -> Iterator[dict[str, Any]]:
+    """Store the files, and yield the settings with their paths. The names depend on the content, so that no file in use
+    is replaced. The new files are deleted if the block fails.
+    """
+    folder, created = gateway.data_dir.absolute() / UPLOADS, list[Path]()
+    had_folder = folder.exists()
+
+    def store(name: str) -> str:
+        path = folder / f"import-{hashlib.sha256(files[name]).hexdigest()[:12]}-{name.partition('-')[2] or name}"
+        if not path.exists():
+            created.extend((path, path.with_name(f"{path.name}.new")))
+            with locked(path):
+                replace(path, files[name])
+        return str(path)
+
+    try:
+        yield archive.with_files(values, store)
+    except BaseException:
+        keep = False
+        raise
+    finally:
+        for path in () if keep else created:
+            path.unlink(missing_ok=True)
+        if not keep and not had_folder:
+            with contextlib.suppress(OSError):
+                folder.rmdir()
+
+
+def _changes(old: Settings, values: dict[str, Any], present: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the changes to the settings file, whose tables are ``present``. The MQTT listeners become mosquitto's,
+    because any other would admit its users in a way that mosquitto did not.
+    """
+    for name in ("acl", "realm"):
+        if getattr(old, name) and getattr(old, name) != TABLE[name].kind.parse(values.get(name, [])):
+            raise RefusedError(
+                f"the gateway has its own {name} setting, which cannot be merged safely with mosquitto's rules: "
+                f"run forebay config unset {name} first; nothing was changed"
+            )
+    changes = dict.fromkeys((*_LISTENERS, *(_CLIENT_TLS if "tls.cert" in values else ()))) | values
+    if kept := _harmless_tls_listeners(old, values):
+        changes["listeners.tls"] = kept
+    if "uplink" in values:
+        own = [row for row in present.get("uplink", []) if row not in values["uplink"]]
+        for name in {row["name"] for row in own} & {row["name"] for row in values["uplink"]}:
+            raise RefusedError(f"the gateway already has an uplink named {name}: remove it first; nothing was changed")
+        changes["uplink"] = own + values["uplink"]
+    return changes
+
+
+def _harmless_tls_listeners(old: Settings, values: Mapping[str, Any]) -> list[str]:
+    """List the gateway's TLS listeners that only add encryption to a plain listener of mosquitto's. Remote commands
+    such as ``forebay sub`` need one.
+    """
+    if "tls.cert" in values or "realm" in values:
+        return []
+    theirs = [Port(key, *address) for key in MQTT_KEYS for address in Addresses().parse(values.get(key, []))]
+    own = [Port("listeners.tls", *address) for address in old.listeners_tls]
+    return [
+        str(port)
+        for port in own
+        if any(other.host in (port.host, *_ANY_HOST) for other in theirs) and not any(map(port.overlaps, theirs))
+    ]
+
+
+def _check_database(gateway: Gateway, new: Settings, data: bytes) -> str:
+    """Refuse a database that the next start would refuse or ignore, and otherwise describe its content."""
+    from gateway.imports.mosquitto_state import sessions_of  # these load the core
+    from gateway.server.state_import import room
+
+    try:
+        if gateway.ask("has_import"):
+            raise ImportFileError("this gateway has already imported a database, and can do so only once")
+        if len(data) > room(new) - gateway.ask("status")["store"]["used_bytes"]:
+            raise ImportFileError("it does not fit into the store: raise store.max_bytes")
+        database = mosquitto_db.parse(data)
+        names = sessions_of(database, new)
+        for row in gateway.ask("sessions"):
+            if row["client_id"] in names and (count := row["queue_messages"] + row["inflight"]):
+                raise ImportFileError(
+                    f"the session {row['client_id']!r} already exists here, with {count} queued messages; collect them"
+                )
+    except ImportFileError as error:
+        raise RefusedError(f"mosquitto.db: {error}; nothing was changed") from None
+    return database.summary()
+
+
+def _warn_of_lost_access(gateway: Gateway, old: Settings, new: Settings, imported: Mapping[str, str]) -> None:
+    acl = Access(old.access_file).acl(new.acl)
+    if acl is not None and new.acl and not old.acl:
+        users = [name for name in Passwords(old.passwords).names() if name not in imported and not acl.names(name)]
+        if users:
+            gateway.warn(f"mosquitto's ACL now also restricts these users, which have no role: {', '.join(users)}")
+    if old.listeners_tls and not new.listeners_tls:
+        gateway.warn("listeners.tls is now empty: forebay pub, sub and collect need it with --gateway")
+    if not imported and not new.realm and new.allow_anonymous == "true":
+        gateway.warn("a client that sends a user name needs a password here: add it with forebay user add")
