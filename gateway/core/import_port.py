@@ -10,7 +10,7 @@ from gateway.core.log.group_commit import assign_offset, commit, pack_targets
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
-from gateway.core.model.message import Message
+from gateway.core.model.message import UNDATED, Message
 from gateway.core.model.session import Session, Target
 from gateway.core.outbound.client_policy import rights_for, set_realm, set_user
 from gateway.core.routing.fanout import deliver_all, enqueue_durable, store_retained
@@ -94,6 +94,7 @@ class ImportPort:
             t = Target(one.session, None, one.qos, False, one.retain, one.identifiers)
             t.backlog = backlog_for(core, one.session, m.topic, False)
             targets.append(t)
+        m.clock = UNDATED
         assign_offset(core, m, targets, pack_targets(targets))
         commit(core, m)
         for one, t in zip(recipients, targets, strict=True):

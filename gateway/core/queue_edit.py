@@ -13,6 +13,7 @@ from gateway.core.base.commands import is_command
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import matches
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, source_of
+from gateway.core.log.arrival import inherit
 from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import drop_entry, forget_inflight, is_queued, settle, take, take_entry
 from gateway.core.log.priority_queues import backlog_for
@@ -185,7 +186,7 @@ def apply(core: Core, edit: Edit, b: Backlog, m: Message, now: i64) -> None:
             core.ledger.drop(b.sid, EXPIRED, 1)
             edit.expired += 1
     elif original is not None:
-        edit.moving.append((b, m, enqueue(core, source, original)))
+        edit.moving.append((b, m, enqueue(core, source, inherit(core, original, m))))
 
 
 def enqueue(core: Core, s: Session, m: Message) -> Message:

@@ -16,7 +16,7 @@ from gateway.core.host_port import HostPort
 from gateway.core.import_port import ImportPort
 from gateway.core.inbound import backpressure, publish, rate_limit
 from gateway.core.inbound.publisher_acks import pong, release_acks
-from gateway.core.log import priority_queues
+from gateway.core.log import arrival, priority_queues
 from gateway.core.log.write_stall import take_batch
 from gateway.core.model.broker_state import Core
 from gateway.core.model.probe_capture import Watch
@@ -90,9 +90,11 @@ class Router:
         version: str = "",
         utc_ms: int = 0,
         utc_exact: bool = False,
+        era: str = "",
     ) -> None:
         self.core = Core(limits, now, seed)
         self.bridge = BridgePort(self.core)
+        self.arrivals = arrival.ArrivalPort(self.core)
         self.uplinks = UplinkPort(self.core)
         self.engine = EnginePort(self.core)
         self.streams = StreamPort(self.core)
@@ -104,7 +106,7 @@ class Router:
         self.core.admission.meter = rate_limit.shared_meter(self.core, now)
         self.version = version
         if snapshot is not None:
-            startup.load(self.core, snapshot, now)
+            startup.load(self.core, snapshot, now, era)
 
     # start-up
 
@@ -360,6 +362,7 @@ class Router:
         for c in list(core.clients):
             lifecycle.disconnect(core, c, SERVER_SHUTTING_DOWN, now)
         stored_state.save_inflight(core)
+        arrival.save_revealed(core)
         core.commit.schedule(now)
 
     # out

@@ -8,7 +8,7 @@ from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import ReadRow, Snapshot
 from gateway.core.base.topics import Subscription, split_share
 from gateway.core.inbound.delayed import load_delayed
-from gateway.core.log import gaps, priority_queues, replay
+from gateway.core.log import arrival, gaps, priority_queues, replay
 from gateway.core.log.durable_queue import (
     add_pending,
     all_backlogs,
@@ -25,7 +25,7 @@ from gateway.core.log.segments import RECORD_BYTES, absorb, can_merge, part_of, 
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
 from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.log_row import Part
-from gateway.core.model.message import Segment
+from gateway.core.model.message import PROVISIONAL, UNSYNCHRONISED, Segment
 from gateway.core.model.record_format import (
     Corrupt,
     Reader,
@@ -50,7 +50,7 @@ from gateway.core.uplink import remote_session
 from gateway.status.drop_reasons import DAMAGED
 
 
-def load(core: Core, snapshot: Snapshot, now: int) -> None:
+def load(core: Core, snapshot: Snapshot, now: int, era: str = "") -> None:
     """Restore everything that needs no log records; finish() does the rest."""
     core.alarms.extend(snapshot.damage)
     core.ledger.load(snapshot.counters)
@@ -65,6 +65,7 @@ def load(core: Core, snapshot: Snapshot, now: int) -> None:
     load_subscriptions(core, snapshot)
     load_segments(core, snapshot)
     priority_queues.load(core, snapshot, now)
+    arrival.load(core, snapshot, era, now)
     load_retained(core, snapshot, now)
     for session in core.by_sid.values():
         load_deadline(core, session, now)
@@ -256,6 +257,8 @@ def load_retained(core: Core, snapshot: Snapshot, now: int) -> None:
         except Corrupt:
             core.alarms.append(f"retained message of {topic} is damaged: skipped")
             continue
+        if m.clock == PROVISIONAL:  # without a log offset, nothing tells which boot it is from
+            m.clock = UNSYNCHRONISED
         if m.deadline and m.deadline <= now:
             core.commit.put_retained(topic, None)
             core.commit_lazily(now)

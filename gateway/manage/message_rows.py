@@ -18,6 +18,11 @@ def row_of(topic: str, qos: int, retain: bool, payload: bytes, properties: Prope
     return row
 
 
+def time_fields(arrived: int, clock: str) -> dict[str, Any]:
+    """Return a row's fields for an arrival time in UTC ms. Both are null if ``clock`` is empty."""
+    return {"arrived": arrived if clock else None, "clock": clock or None}
+
+
 def _property_row(found: Properties) -> dict[str, Any]:
     row: dict[str, Any] = {}
     if found.content_type is not None:

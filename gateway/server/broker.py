@@ -59,6 +59,7 @@ DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM
 RESTART_DELAY_S: Final = 2.0  # for the response to the request that asked for a restart
 STORE_CLOSE_S: Final = 1.0
 TICK_MS_MIN: Final = 10  # a timer that waits for the disk must not spin the loop
+CLOCK_READING_MS: Final = 5  # longest time between the readings of two clocks
 CHORES_MS: Final = 250  # minimum interval of housekeeping
 WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest congestion threshold, so that the transport reports its end
 DISK_CHECK_MS: Final = 10_000  # interval of checks whether the disk is writable again
@@ -258,10 +259,12 @@ class Broker:
         self._meta_keys = set(snapshot.meta)
         self._driver.restore(snapshot.meta)
         self._clock.offset_ms = self._driver.offset_ms
-        now, clocks = self.now(), read_clocks()
+        clocks = read_clocks()
+        now = clocks.boottime_ms + self._clock.offset_ms
         self._wear.restore(snapshot.meta, clocks.boot_id, now)
         if self._board is not None:
             self._driver.pacer.allowance = Allowance(self._board, self._wear, snapshot.meta, now)
+        era = _era(clocks.boot_id, path)
         self._router = Router(
             self._access.limits(settings),
             snapshot,
@@ -270,10 +273,11 @@ class Broker:
             __version__,
             clocks.wall_ms,
             clocks.synced,
+            era,
         )
         self._format_gate = FormatGate(snapshot.meta, now)
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
-        self._router.bridge.begin_era(snapshot.meta, _era(clocks.boot_id, path), now)
+        self._router.bridge.begin_era(snapshot.meta, era, now)
         alive = snapshot.meta.get(ALIVE_KEY)
         self._bridge = Bridge(self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0)
         self._turn = Turn(self._router, self.now, self._loop.call_soon, self._after_turn, self._on_fault)
@@ -328,8 +332,7 @@ class Broker:
     def _tick(self) -> None:
         now = self.now()
         if now >= self._clock_at:
-            self._router.bridge.set_utc(time.time_ns() // 1_000_000, ntp_synchronised(), now)
-            self._clock_at = now + 1000
+            self._read_wall_clock(now)
         due = now + 1000
         try:
             due = self._router.on_tick(now)
@@ -345,6 +348,14 @@ class Broker:
             self._recover(now)
             self._after_turn(now)
         self._turn.touch()
+
+    def _read_wall_clock(self, now: int) -> None:
+        """Pass the wall clock to the core, unless a pause between the readings would look like a step."""
+        synchronised = ntp_synchronised()  # first: a clock is stepped before it is marked as synchronised
+        before, utc_ms = self.now(), time.time_ns() // 1_000_000
+        if self.now() - before <= CLOCK_READING_MS:
+            self._router.bridge.set_utc(utc_ms + now - before, synchronised, now)
+            self._clock_at = now + 1000
 
     def _recover(self, now: int) -> None:
         """Leave safe mode or read-only mode when its cause has passed."""

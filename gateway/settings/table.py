@@ -35,6 +35,7 @@ from gateway.settings.groups.outbound import OutboundSettings
 from gateway.settings.groups.replay import NODE_TOPICS, ReplaySettings
 from gateway.settings.groups.security import SecuritySettings
 from gateway.settings.groups.store import StoreSettings
+from gateway.settings.groups.timestamps import TimestampSettings
 from gateway.settings.groups.uplink import UplinkSettings, inbound_only
 from gateway.settings.kinds import (
     Addresses,
@@ -70,6 +71,7 @@ class Settings(
     OutboundSettings,
     ApplicationSettings,
     CollectorSettings,
+    TimestampSettings,
     BridgeSettings,
     ReplaySettings,
     DecodedSettings,

@@ -8,6 +8,7 @@ from typing import Final, final
 
 from gateway.core.base.store_batch import Batch, ReadRow
 from gateway.core.router import Router
+from gateway.store.db.migrations import JOURNALED
 from gateway.store.failure import Failure, Fatal
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
@@ -67,6 +68,7 @@ class StoreDriver:
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(self._wakeup, self._done)
         store.start()
+        router.arrivals.set_stored(store.format() >= JOURNALED)
 
     @property
     def idle(self) -> bool:
@@ -141,6 +143,7 @@ class StoreDriver:
         now = self._now()
         stored = 0 if self._flying is None else self._flying.stored
         self._flying = None
+        self._router.arrivals.set_stored(self._store.format() >= JOURNALED)
         if isinstance(error, Fatal):
             self.fatal = error
         if number == STAMP_ALONE:

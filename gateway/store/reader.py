@@ -22,11 +22,28 @@ from gateway.system.process import use_batch_scheduling
 
 _log: Final = logging.getLogger("forebay.store")
 
-_READ: Final = "SELECT id, records_crc, records FROM segment WHERE id IN (SELECT value FROM json_each(?))"
+_READ: Final = (
+    "SELECT id, records_crc, records, CAST(substr(targets, 9, 8) AS BLOB) FROM segment "
+    "WHERE id IN (SELECT value FROM json_each(?))"
+)
 _REPORTED_MAX: Final = 10_000
 _LOG_EVERY_S: Final = 60.0
 
 OnRead = Callable[[int, list[ReadRow]], None]
+
+
+class DatedRecords(bytes):
+    """The records of a row with the monotonic ``time`` of its commit, which dates the messages of earlier formats."""
+
+    time: int
+
+
+def _dated(records: bytes | None, time: bytes | None) -> bytes | None:
+    if records is None or not time:
+        return records
+    dated = DatedRecords(records)
+    dated.time = int.from_bytes(time, "big")
+    return dated
 
 
 class WriterLink(NamedTuple):
@@ -88,11 +105,14 @@ class SegmentReader:
         """Read the segments on the calling thread."""
         dictionaries = DictionaryReader(self._connection, self._live)
         newest = self._pending().rows  # first: the writer replaces them after SQLite has taken them
-        rows = [(id, row.records_crc, row.records) for id in ids if (row := newest.get(id)) is not None]
+        rows = [(id, row.records_crc, row.records, b"") for id in ids if (row := newest.get(id)) is not None]
         try:
             if len(rows) < len(ids):
                 rows[:0] = self._connection.execute(_READ, (json.dumps(ids),)).fetchall()
-            good = {id: dictionaries.decompress(id, data) if intact(crc, data) else None for id, crc, data in rows}
+            good = {
+                id: _dated(dictionaries.decompress(id, data), at) if intact(crc, data) else None
+                for id, crc, data, at in rows
+            }
         except sqlite3.Error:  # one bad page must not cost its neighbours
             return [(id, self._fetch_one(id)) for id in ids]
         found = {id: self._fetch_one(id) if records is None else records for id, records in good.items()}

@@ -32,6 +32,7 @@ COUNTERS: Final = (
     ("message_received_bytes", "Payload bytes received.", "qos", {q: f"received_bytes_qos{q}" for q in "012"}),
     ("message_sent_bytes", "Payload bytes delivered.", "qos", {q: f"sent_bytes_qos{q}" for q in "012"}),
     ("messages_unmatched", "Messages received that matched no subscription.", "", {"": "no_subscriber"}),
+    ("timestamps_omitted", "Messages sent without their configured arrival time.", "", {"": "timestamps_omitted"}),
     ("messages_doubtful", "QoS 2 messages discarded by packet id that may be new.", "", {"": "qos2_doubtful"}),
     ("acknowledgements_received", "Acknowledgements from clients.", "type", {t: f"{t}_received" for t in ACKS}),
     ("acknowledgements_sent", "Acknowledgements to clients.", "type", {t: f"{t}_sent" for t in ACKS}),

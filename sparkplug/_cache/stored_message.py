@@ -17,7 +17,7 @@ class Origin(Enum):
 
 class Record(NamedTuple):
     """A stored message. ``offset`` increases in order of arrival. ``received`` is UTC in ms, or 0. ``late`` means not
-    in the live stream.
+    in the live stream. ``arrived`` is the corrected arrival time of any message, if ``clock`` is not empty.
     """
 
     offset: int
@@ -27,3 +27,5 @@ class Record(NamedTuple):
     late: bool = False
     origin: Origin = Origin.UNKNOWN
     since: int = 0
+    arrived: int = 0
+    clock: str = ""

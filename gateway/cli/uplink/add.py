@@ -12,6 +12,13 @@ from gateway.cli.common.mqtt_options import password_of
 from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, UsageError
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import shown
+from gateway.cli.common.timestamp_options import (
+    Timestamp,
+    TimestampField,
+    TimestampFormat,
+    TimestampProperty,
+    timestamp_keys,
+)
 from gateway.cli.common.transfer import open_upload
 from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import NoBrokerError, RefusedError
@@ -67,9 +74,14 @@ def add(
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
+    timestamp: Timestamp = False,
+    timestamp_property: TimestampProperty = False,
+    timestamp_field: TimestampField = "",
+    timestamp_format: TimestampFormat = "",
 ) -> None:
     """Add an uplink to the settings file and apply it to the running broker."""
     flags = {"preset": preset, "client_id": client_id, "proxy": proxy}
+    flags |= timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format)
     others = {key: value for key, value in flags.items() if value} | _others(sets or [])
     device = str(others.get("client_id", ""))
     required = publish_prefix(str(others.get("preset", "")), device) if device else ""

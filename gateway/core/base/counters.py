@@ -50,6 +50,7 @@ class Ledger:
         self.takeovers: int = 0
         self.no_subscriber: int = 0  # published, matched nobody: not a drop
         self.qos2_doubtful: int = 0  # taken for retransmissions by their packet id, but perhaps new messages
+        self.timestamps_omitted: int = 0  # deliveries that had no room for their arrival time
         self._loaded: dict[str, int] = {}
         self._taken: dict[str, int] = {}
         self._drops: dict[str, int] = {}  # reason -> total
@@ -163,6 +164,7 @@ class Ledger:
             "takeovers": self.takeovers,
             "no_subscriber": self.no_subscriber,
             "qos2_doubtful": self.qos2_doubtful,
+            "timestamps_omitted": self.timestamps_omitted,
         }
         for name, value in self._loaded.items():
             out[name] = out.get(name, 0) + value

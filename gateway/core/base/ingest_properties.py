@@ -37,6 +37,10 @@ def tail_of(qos: i64, late: i64, exact: bool) -> i64:
     return qos * 4 + late * 2 + (1 if exact else 0)
 
 
+def with_clock(tail: i64, exact: bool) -> i64:
+    return tail | 1 if exact else tail & ~1
+
+
 def is_late(tail: i64) -> bool:
     return tail & 2 != 0
 

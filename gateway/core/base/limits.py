@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, final
 from gateway.core.base.acl import Acl
 from gateway.core.base.identity import Users
 from gateway.core.base.realm import Realm
+from gateway.core.base.stamp import NO_STAMP, Stamp
 
 GATEWAY_ID: Final = "\0"  # stands for the id of this gateway in ``uplink_status_topics``
 NEVER: Final = 0xFFFFFFFF  # a session expiry interval that never ends, seconds
@@ -42,6 +43,7 @@ class Collector(NamedTuple):
     user: str
     filters: tuple[str, ...]
     failover: str = ""  # the client id pattern of a second client that takes turns on the session
+    stamp: Stamp = NO_STAMP
 
 
 @final
@@ -109,6 +111,7 @@ class Limits:
         self.when_full: str = "drop_oldest"  # or "block"
         self.declared: list[Collector] = []
         self.collectors: list[str] = []  # client id patterns of the declared collectors
+        self.trusted_time_users: list[str] = []  # whose forebay-received property becomes the arrival time
         self.retained_bytes_max: int = 536_870_912  # of RAM
         self.push_back_ms: int = 30_000
         self.error_hold_ms: int = 30_000

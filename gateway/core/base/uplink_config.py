@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, final
 from gateway.core.base.acl import covers
 from gateway.core.base.commands import COMMANDS, STATES
 from gateway.core.base.limits import NEVER
+from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.topics import matches, overlap
 
 SESSION_PREFIX: Final = "$uplink/"  # client id prefix of uplink sessions; refused for clients
@@ -101,6 +102,8 @@ class Uplink:
         self.retain: bool = True  # forward the RETAIN flag
         self.dead_topic: str = ""  # topic prefix for dead letters, which subscribers can read; "" = none
         self.dead_queue: bool = True  # without that prefix: keep them in a private queue; False = drop them
+        self.stamp: Stamp = NO_STAMP  # how the remote gets arrival times
+        self.trusts_time: bool = False  # keep the arrival times that the remote sends
 
     @property
     def client_id(self) -> str:
@@ -108,7 +111,8 @@ class Uplink:
 
     def key(self) -> str:
         """Return the settings whose change requires a reconnect."""
-        return f"{self.rules} {self.window} {self.retain} {self.max_qos} {self.max_payload} {self.topic_limits}"
+        limits = f"{self.max_qos} {self.max_payload} {self.topic_limits}"
+        return f"{self.rules} {self.window} {self.retain} {limits} {self.trusts_time}"
 
     def out_rules(self) -> list[Rule]:
         return [rule for rule in self.rules if rule.direction != IN]

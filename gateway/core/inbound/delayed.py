@@ -11,11 +11,12 @@ from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
 from gateway.core.base.identity import Identity, quoted
+from gateway.core.log.arrival import adopt_time
 from gateway.core.log.quota_shares import admits_delayed
 from gateway.core.log.write_stall import RETRY_MS, disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import Commit
-from gateway.core.model.message import Message
+from gateway.core.model.message import PROVISIONAL, UNSYNCHRONISED, Message
 from gateway.core.model.record_format import Corrupt, delayed_publisher, pack_delayed, unpack_delayed
 from gateway.core.model.session import Route, Session
 from gateway.core.routing.authorize import is_uplink_status, may_publish_now
@@ -53,13 +54,18 @@ def schedule(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None
     """Add a delayed message to the open commit. Its expiry interval starts now [MQTT-3.3.2-5]."""
     deadline: i64 = now + p.expiry * 1000 if p.expiry >= 0 else 0
     m = Message(route.onward.encode(), p.payload, p.qos, p.retain, p.props, deadline)
+    core.arrivals.date(m, now)
+    if s.client is not None and s.client.trusts_time:
+        adopt_time(m)
     at: i64 = now + route.delay_s * 1000
-    packed = pack_delayed(at, s.client_id, m, Identity(s.user, s.proof, s.realm))
+    packed = pack_delayed(at, s.client_id, m, Identity(s.user, s.proof, s.realm), core.arrivals.stored)
     d = core.delayed
     id = d.next_id
     d.next_id += 1
     due: int = at
     d.rows[id] = packed
+    if m.clock == PROVISIONAL:
+        d.since[id] = now
     d.bytes += len(packed)
     heappush(d.order, (due, id))
     core.commit.put_delayed(id, packed, len(packed))
@@ -85,6 +91,7 @@ def run(core: Core, due: i64, now: i64) -> i64:
         d.bytes -= len(packed)
         at, client_id, m = unpack_delayed(packed)
         m.promised = True
+        restore_time(core, m, d.since.pop(id, 0))
         core.commit.put_delayed(id, None)
         core.commit.hurry()
         topic = m.topic.decode()
@@ -98,6 +105,14 @@ def run(core: Core, due: i64, now: i64) -> i64:
             )
             core.ledger.drop(0, ACL, 1)
     return min(due, d.order[0][0]) if d.order else due
+
+
+def restore_time(core: Core, m: Message, since: int) -> None:
+    """Bring a provisional arrival time up to date; ``since`` is its monotonic time, or 0 if that is unknown."""
+    if since:
+        core.arrivals.date(m, since)
+    elif m.clock == PROVISIONAL:
+        m.clock = UNSYNCHRONISED
 
 
 def is_uncommitted(core: Core, id: int) -> bool:
@@ -132,6 +147,7 @@ def abandon(core: Core, commit: Commit) -> None:
     for id, packed in list(commit.delayed.items()):
         if packed is not None and id in d.rows and unpack_delayed(packed)[2].qos:
             del d.rows[id]
+            d.since.pop(id, 0)
             d.bytes -= len(packed)
             commit.put_delayed(id, None)  # a failed sync may still have written it
             core.ledger.drop(0, DISK, 1)

@@ -8,6 +8,7 @@ from gateway.core.base.identity import quoted
 from gateway.core.base.limits import PUSH_BACK
 from gateway.core.inbound import delayed, uplink_filter
 from gateway.core.inbound.publisher_acks import acknowledge, release_acks, repeat_pubrec
+from gateway.core.log.arrival import adopt_time
 from gateway.core.log.deferred_write import commit_all, may_defer
 from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.write_stall import disk_behind, must_wait, no_room, overdrawn, waiting_bytes
@@ -96,7 +97,7 @@ def by_alias(core: Core, c: Channel, p: Publish) -> bytes:
     return topic
 
 
-def message_of(core: Core, route: Route, p: Publish, now: i64) -> Message:
+def message_of(core: Core, c: Channel, route: Route, p: Publish, now: i64) -> Message:
     deadline: i64 = 0
     if p.expiry >= 0:
         deadline = now + p.expiry * 1000
@@ -104,7 +105,11 @@ def message_of(core: Core, route: Route, p: Publish, now: i64) -> Message:
         deadline = now + core.limits.message_expiry_s * 1000
     if route.source is not None:
         deadline = command_deadline(core, route, deadline, now)
-    return Message(route.topic, p.payload, p.qos, p.retain, p.props, deadline)
+    m = Message(route.topic, p.payload, p.qos, p.retain, p.props, deadline)
+    core.arrivals.date(m, now)
+    if c.trusts_time:
+        adopt_time(m)
+    return m
 
 
 def forward_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, skip_durable: bool, now: i64) -> None:
@@ -135,7 +140,7 @@ def forward_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, s
             sent += 1
         elif o is not s or not t.no_local:
             if m is None:
-                m = message_of(core, route, p, now)
+                m = message_of(core, c, route, p, now)
             deliver_unlogged(core, o, t, m, now)
     if m is not None:
         c.qos0_commit = core.commit.number
@@ -158,7 +163,7 @@ def publish_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, n
     if route.closed:
         reserved_topic_qos0(core, s, route, p, now)
         return
-    m = message_of(core, route, p, now)
+    m = message_of(core, c, route, p, now)
     if s.is_host and source is not None and not admits_command(core, source, m.payload):
         return
     if p.retain:
@@ -445,7 +450,7 @@ def publish_acknowledged(core: Core, c: Channel, s: Session, route: Route, p: Pu
     if not admit(core, c, s, route, p, now):
         return
     count_received(core, p)
-    m = message_of(core, route, p, now)
+    m = message_of(core, c, route, p, now)
     source = route.source
     if source is not None and source.kind < COMMAND:
         ingest(core, c, s, route, source, p, m, now)

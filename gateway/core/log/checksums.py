@@ -12,6 +12,8 @@ from mypy_extensions import i64
 from gateway.core.model.record_format import (
     DEADLINE,
     INGESTED,
+    LONG_TIME,
+    TIMED,
     Corrupt,
     Reader,
     TargetSet,
@@ -57,7 +59,14 @@ def skip_message(r: Reader) -> None:
         r.at += 8
     if flags & INGESTED:
         r.at += 9
-    skip_fields(r, 3)
+    fields: i64 = 3
+    if flags & TIMED:
+        if r.u8() == LONG_TIME:
+            r.at += 9
+        else:
+            r.at += 3
+            fields = 2 + (r.u8() & 1)
+    skip_fields(r, fields)
 
 
 def record_checksums(records: bytes) -> bytes | None:

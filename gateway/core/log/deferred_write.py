@@ -8,6 +8,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.log.arrival import inherit
 from gateway.core.log.durable_queue import add
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets, pending_targets, sid_of, sort_by_offset
 from gateway.core.log.priority_queues import idle
@@ -164,7 +165,7 @@ def append_copy(core: Core, t: Target, m: Message, defer_from: i64 = 0, due: i64
     If ``defer_from`` is set, the write is deferred from that time. If ``due`` is set, the commit can wait until that
     time.
     """
-    copy = Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline)
+    copy = inherit(core, Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline), m)
     copy.single = True
     copy.received = m.received
     copy.tail = m.tail

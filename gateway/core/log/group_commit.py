@@ -268,11 +268,12 @@ def close(core: Core, open: Commit, now: i64) -> None:
     open.segment = segment
     last: i64 = segment.first
     expires: i64 = 0
+    timed = core.arrivals.stored
     narrowed: dict[tuple[bytes, tuple[int, ...]], Message] = {}
     for m in messages:
         if m.gone is not None or m.missing == 0:
             narrow(m, narrowed)
-        add_record(open.sets, open.records, m, last, pack_message(m))
+        add_record(open.sets, open.records, m, last, pack_message(m, timed))
         last = m.seq
         m.segment = segment
         if m.deadline == 0:

@@ -4,6 +4,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.log.arrival import inherit
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_message
@@ -16,7 +17,7 @@ def retain_unsaved(core: Core, topic: str, m: Message, now: i64) -> None:
     deferred.
     """
     retained = core.retained
-    retained.set(topic, Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline))
+    retained.set(topic, inherit(core, Message(m.topic, m.payload, m.qos, m.retain, m.props, m.deadline), m))
     if not retained.unsaved:
         retained.unsaved_since = now
     retained.unsaved[topic] = True
@@ -38,7 +39,7 @@ def save_due(core: Core, now: i64) -> None:
         topic = retained.saving.pop()
         m = retained.get(topic)
         if m is not None:
-            commit.retained[topic] = pack_message(m)
+            commit.retained[topic] = pack_message(m, core.arrivals.stored)
             size += m.size
     commit.bytes += size
     commit.lazy_at = now

@@ -11,6 +11,7 @@ from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.token_bucket import Meter
 from gateway.core.base.topic_priority import Priorities
 from gateway.core.base.topics import Trie
+from gateway.core.model.arrival_clock import ArrivalClock
 from gateway.core.model.client_history import ClientHistory
 from gateway.core.model.commit import (
     SEND,
@@ -155,6 +156,7 @@ class Delayed:
         self.order: list[tuple[int, int]] = []  # heap of (monotonic ms, id)
         self.bytes: i64 = 0  # serialized
         self.next_id: int = 1
+        self.since: dict[int, int] = {}  # by id: monotonic arrival times of those with a provisional time
 
 
 @final
@@ -196,6 +198,7 @@ class Core:
         self.log_lines: list[str] = []
         self.alarms: list[str] = []
         self.log = MessageLog()
+        self.arrivals = ArrivalClock()
         self.next_sid: int = 1
         self.next_token: int = 1
         self.commit = Commit(1)

@@ -5,7 +5,7 @@ from typing import final
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import PARTIAL
-from gateway.core.model.message import Segment
+from gateway.core.model.message import NO_TIME, ROW_TIME, Segment
 from gateway.core.model.record_format import Corrupt, Entry, Reader, StoredTarget, read_message, unpack_targets
 
 
@@ -19,6 +19,8 @@ class Part:
         self.segment = segment
         self.size: int = 0 if data is None else len(data)
         self.damaged: bool = False
+        # monotonic ms of its commit, which the store's reader attaches; a merged segment knows only a range
+        self.time: int = max(segment.since, min(getattr(data, "time", segment.time), segment.time))
         self._entries: list[Entry] = []
         self._sets: list[list[StoredTarget]] = []
         self._seq: i64 = 0
@@ -74,6 +76,9 @@ class Part:
             m = read_message(reader)
             m.seq = self._seq
             m.segment = self.segment
+            if m.clock == NO_TIME and self.time:
+                m.arrived = self.time
+                m.clock = ROW_TIME
             self._entries.append(Entry(m, self._sets[index]))
             return True
         except Corrupt:

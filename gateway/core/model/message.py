@@ -4,12 +4,21 @@ from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import i64, mypyc_attr
 
-from gateway.core.base.ingest_properties import envelope
+from gateway.core.base.ingest_properties import envelope, with_clock
 from gateway.mqtt.encode import publish_properties
 from gateway.mqtt.packets import PUBACK
 
 if TYPE_CHECKING:
     from gateway.core.model.session import Channel, Target
+
+# What ``Message.arrived`` holds. These numbers are stored.
+NO_TIME: Final = 0  # nothing yet
+SYNCHRONISED: Final = 1
+PROVISIONAL: Final = 2  # from this gateway's unsynchronised clock, so that a later step of it may apply
+UNSYNCHRONISED: Final = 3
+ESTIMATED: Final = 4
+UNDATED: Final = 5  # nothing, and no estimate is possible
+ROW_TIME: Final = 6  # the monotonic time of a stored row that has no arrival times
 
 
 @final
@@ -84,6 +93,9 @@ class Message(PendingAck):
         self.single: bool = False  # a copy in the log for one session alone
         self.seq: i64 = 0
         self.segment: Segment | None = None  # set when it goes to the store
+        self.arrived: i64 = 0  # UTC ms; read it with ArrivalClock.time_of()
+        self.clock: i64 = NO_TIME
+        self.since: i64 = 0  # the same in monotonic ms; 0 if it was read from disk
         # state until it is written
         self.targets = NOBODY  # the durable ones
         self.key: bytes = b""  # ``targets``, serialized
@@ -116,5 +128,6 @@ class Message(PendingAck):
     def forwarded(self) -> bytes:
         """Return the publisher's properties and the ingest properties."""
         if self.received:
-            return self.props + envelope(self.seq, self.received, self.tail)
+            tail = with_clock(self.tail, self.clock == SYNCHRONISED) if self.arrived else self.tail
+            return self.props + envelope(self.seq, self.arrived or self.received, tail)
         return self.props

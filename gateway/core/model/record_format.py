@@ -10,7 +10,7 @@ from mypy_extensions import i64, mypyc_attr
 
 from gateway.core.base.identity import CERTIFICATE, UNRECORDED, Identity
 from gateway.core.base.ingest_properties import TAILS
-from gateway.core.model.message import Message
+from gateway.core.model.message import NO_TIME, PROVISIONAL, SYNCHRONISED, UNDATED, Message
 from gateway.mqtt.encode import varint
 from gateway.mqtt.packets import Will
 
@@ -21,6 +21,14 @@ RETAIN: Final = 4
 DEADLINE: Final = 8
 INGESTED: Final = 16
 SINGLE: Final = 32
+TIMED: Final = 64  # an arrival time follows, which only store format 5 allows
+UNSURE: Final = 128  # with TIMED: the time is provisional; without: the message has none
+
+# The short form of a time is five bytes: twice the milliseconds since 2025, plus 1 if properties follow. A message
+# without properties omits their length, so the time costs four. The long form is LONG_TIME, the clock state and a u64.
+SHORT_EPOCH_MS: Final = 1_735_689_600_000
+SHORT_SPAN_MS: Final = 547_608_330_240  # the first byte stays below LONG_TIME
+LONG_TIME: Final = 255
 
 TARGET_RAP: Final = 4  # deliver with the retain flag of the message
 TARGET_IDS: Final = 8  # subscription identifiers follow
@@ -152,21 +160,44 @@ def unpack_targets(key: bytes) -> list[StoredTarget]:
     return out
 
 
-def pack_message(m: Message) -> bytes:
-    """Serialize a message as ``flags, [deadline], [received, tail], topic, props, payload``, for a log record, a
-    retained message or a will.
+def pack_message(m: Message, timed: bool = False) -> bytes:
+    """Serialize a message as ``flags, [deadline], [received, tail], [arrived], topic, props, payload``, for a log
+    record, a retained message or a will. ``timed`` permits the arrival time.
     """
     flags: i64 = m.qos | (RETAIN if m.retain else 0) | (DEADLINE if m.deadline else 0) | (SINGLE if m.single else 0)
     if m.received:
         flags |= INGESTED
+    clock = m.clock
+    time = b""
+    has_props = True
+    if clock == UNDATED:
+        flags |= UNSURE
+    elif timed and NO_TIME < clock < UNDATED and not (m.received == m.arrived and clock == _clock_of(m.tail)):
+        flags |= TIMED
+        age: i64 = m.arrived - SHORT_EPOCH_MS
+        if clock <= PROVISIONAL and 0 <= age < SHORT_SPAN_MS:
+            has_props = len(m.props) > 0
+            short: int = 2 * age + (1 if has_props else 0)
+            time = short.to_bytes(5, "big")
+            if clock == PROVISIONAL:
+                flags |= UNSURE
+        else:
+            time = bytes((LONG_TIME, clock)) + u64(max(m.arrived, 0))
     head = bytes((flags,))
     if m.deadline:
         head += u64(m.deadline)
     if m.received:
         head += u64(m.received) + bytes((m.tail,))
+    if not has_props:
+        return b"".join([head, time, varint(len(m.topic)), m.topic, varint(len(m.payload)), m.payload])
     return b"".join(
-        [head, varint(len(m.topic)), m.topic, varint(len(m.props)), m.props, varint(len(m.payload)), m.payload]
+        [head, time, varint(len(m.topic)), m.topic, varint(len(m.props)), m.props, varint(len(m.payload)), m.payload]
     )
+
+
+def _clock_of(tail: i64) -> i64:
+    """Return the clock state of an ingested message that has no arrival time of its own."""
+    return SYNCHRONISED if tail & 1 else PROVISIONAL
 
 
 def read_message(r: Reader) -> Message:
@@ -176,6 +207,7 @@ def read_message(r: Reader) -> Message:
         deadline = r.u64()
     received: i64 = 0
     tail: i64 = 0
+    clock: i64 = UNDATED if flags & UNSURE else NO_TIME
     if flags & INGESTED:
         received = r.u64()
         tail = r.u8()
@@ -183,12 +215,29 @@ def read_message(r: Reader) -> Message:
             raise Corrupt("unknown envelope")
         if tail >= TAILS:
             tail -= 4  # version 0.1.0 stored a repeated QoS 2 will with a late flag of 2
+        clock = _clock_of(tail)
+    arrived = received
+    has_props = True
+    if flags & TIMED:
+        first = r.u8()
+        if first == LONG_TIME:
+            clock = r.u8()
+            arrived = r.u64()
+            if not NO_TIME < clock < UNDATED:
+                raise Corrupt("unknown clock state")
+        else:
+            short: i64 = first << 32 | r.u16() << 16 | r.u16()
+            clock = PROVISIONAL if flags & UNSURE else SYNCHRONISED
+            arrived = SHORT_EPOCH_MS + (short >> 1)
+            has_props = short & 1 != 0
     topic = r.field()
-    props = r.field()
+    props = r.field() if has_props else b""
     payload = r.field()
     m = Message(topic, payload, flags & 3, flags & RETAIN != 0, props, deadline)
     m.received = received
     m.tail = tail
+    m.arrived = arrived
+    m.clock = clock
     m.single = flags & SINGLE != 0
     return m
 
@@ -242,9 +291,9 @@ def unpack_will(data: bytes) -> tuple[Will, int]:
     return Will(m.topic, m.payload, m.qos, m.retain, m.props, expiry, delay), at
 
 
-def pack_delayed(at: i64, client_id: str, m: Message, publisher: Identity | None = None) -> bytes:
+def pack_delayed(at: i64, client_id: str, m: Message, publisher: Identity | None = None, timed: bool = False) -> bytes:
     """Serialize a delayed message. ``at`` is when it is due, in monotonic ms; ``client_id`` is its publisher's."""
-    return u64(at) + field(client_id.encode()) + pack_message(m) + pack_publisher(publisher)
+    return u64(at) + field(client_id.encode()) + pack_message(m, timed) + pack_publisher(publisher)
 
 
 def unpack_delayed(data: bytes) -> tuple[int, str, Message]:

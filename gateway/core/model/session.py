@@ -10,6 +10,7 @@ from mypy_extensions import i64, mypyc_attr
 from gateway.core.base.acl import Rights
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.identity import PASSWORD, UNRECORDED
+from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.token_bucket import DrainLimit, Meter
 from gateway.core.base.topics import Subscription
 from gateway.core.base.uplink_config import Uplink
@@ -178,6 +179,7 @@ class Backlog:
         self.part: Part | None = None  # the one that is being taken in
         self.part_at: i64 = 0  # index of its next record
         self.history: History | None = None  # its unfinished replay
+        self.revealed: i64 = 0  # the last offset that it may have sent with a provisional time
         self.ended: bool = False
         self.count: i64 = 0
         self.bytes: i64 = 0
@@ -418,6 +420,10 @@ class Channel:
         self.subscribe_by: i64 = 0  # its queue is held back until its first SUBACK or this time, 0 = it is not
         self.max_packet: i64 = 0  # the client's Maximum Packet Size, 0 = none
         self.simple: bool = True  # PUBLISHes need no size check, alias or topic mapping
+        self.stamp: Stamp = NO_STAMP  # how the settings make it get arrival times
+        self.asks_time: bool = False  # the peer has asked for them as user properties
+        self.stamped: bool = False  # either applies
+        self.trusts_time: bool = False  # the arrival times in its PUBLISHes are kept
         self.mark: bytes = b""  # our origin properties, if the peer is another gateway's uplink
         self.remote: Remote | None = None  # set for an uplink's outbound connection
         self.aliases_in: dict[int, bytes] = {}
@@ -453,7 +459,7 @@ class Channel:
 
     def set_quick(self) -> None:
         held = self.congested or self.qos0_queued
-        if not self.connected or self.closing or held or not self.simple:
+        if not self.connected or self.closing or held or not self.simple or self.stamped:
             self.quick = 0
         else:
             self.quick = V5 if self.version == V5 else 4

@@ -1,17 +1,18 @@
 """Apply ACLs and client type rules to sessions."""
 
 from gateway.core.base.acl import Rights
-from gateway.core.base.identity import CERTIFICATE, UNVERIFIED
+from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.core.base.limits import UNSET, ClientRule, Limits, users_of
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.realm import DEFAULT_REALM, REALM_COUNTER
+from gateway.core.base.stamp import NO_STAMP, OFF, PROPERTY, Stamp
 from gateway.core.base.token_bucket import DrainLimit
 from gateway.core.base.topics import matches as filter_matches
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, STREAM_PREFIX
 from gateway.core.log import replay
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID
-from gateway.core.model.session import Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.sparkplug_nodes import COMMAND, parse
 
 
@@ -78,6 +79,8 @@ def apply(core: Core, s: Session) -> None:
     limits = core.limits
     uplink = s.uplink
     s.rights = rights_of(core, s)
+    if s.client is not None:
+        apply_timestamps(core, s, s.client)
     rule = of_session(core, s) if uplink is None else None
     drain_bytes = 0
     s.full_bytes = 0
@@ -105,6 +108,33 @@ def apply(core: Core, s: Session) -> None:
         core.apps.bounded[s] = True
     else:
         core.apps.bounded.pop(s, False)
+
+
+def apply_timestamps(core: Core, s: Session, c: Channel) -> None:
+    """Decide whether a connection gets arrival times, and whether those that it sends are trusted."""
+    limits = core.limits
+    uplink = s.uplink
+    if uplink is not None:
+        c.stamp = uplink.stamp
+        c.trusts_time = uplink.trusts_time
+    else:
+        realm = limits.realms.get(s.realm)
+        verified = s.proof == CERTIFICATE or (s.proof == PASSWORD and (realm is None or not realm.foreign_users))
+        c.stamp = collector_stamp(limits, s)
+        c.trusts_time = verified and s.user in limits.trusted_time_users
+    c.stamped = c.asks_time or c.stamp.place != OFF
+    c.set_quick()
+
+
+def collector_stamp(limits: Limits, s: Session) -> Stamp:
+    """Return how a session gets arrival times. An external log engine stores them for the collectors that read it."""
+    if s.client_id == ENGINE_ID:
+        return Stamp(PROPERTY) if any(one.stamp.place != OFF for one in limits.declared) else NO_STAMP
+    for one in limits.declared:
+        named = matches(s.client_id, one.client_id) or (one.failover != "" and matches(s.client_id, one.failover))
+        if named and (s.user == one.user or limits.users.proof_for(one.user) == UNVERIFIED):
+            return one.stamp
+    return NO_STAMP
 
 
 def identify_host(core: Core, s: Session) -> None:

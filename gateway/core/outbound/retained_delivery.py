@@ -12,6 +12,7 @@ from gateway.core.base.fifo import Fifo
 from gateway.core.base.store_batch import SubscriptionRow
 from gateway.core.base.topics import Subscription
 from gateway.core.base.uplink_config import SESSION_PREFIX
+from gateway.core.log.arrival import inherit
 from gateway.core.log.deferred_write import append_copy, may_defer
 from gateway.core.log.durable_queue import delivery
 from gateway.core.log.priority_queues import backlog_for
@@ -142,7 +143,7 @@ def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
 
 def into_queue(core: Core, s: Session, f: RetainedCursor, kept: Message, now: i64) -> None:
     sub = f.subscription
-    m = Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline)
+    m = inherit(core, Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline), kept)
     s.matched += 1
     t = Target(s, None, sub.qos, False, True, [sub.identifier] if sub.identifier else None)
     if s.ranks is not None:
@@ -180,7 +181,7 @@ def room(core: Core, s: Session, m: Message, sub: Subscription) -> bool:
 
 def deliver_one(core: Core, s: Session, sub: Subscription, kept: Message, now: i64) -> None:
     """Deliver with the RETAIN flag set [MQTT-3.3.1-8]."""
-    m = Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline)
+    m = inherit(core, Message(kept.topic, kept.payload, kept.qos, True, kept.props, kept.deadline), kept)
     ids = [sub.identifier] if sub.identifier else None
     s.matched += 1
     d = delivery(core, m, sub.qos, True, ids, None)

@@ -5,14 +5,15 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.loop_prevention import add_hop
+from gateway.core.log.arrival import reveal
 from gateway.core.log.durable_queue import add_direct, forget_inflight, push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import IDS, STAGED_SEND
 from gateway.core.model.inflight import SENT
-from gateway.core.model.message import Message
+from gateway.core.model.message import PROVISIONAL, Message
 from gateway.core.model.session import Backlog, Channel, Delivery, Session, Target
-from gateway.core.outbound import uplink_send
+from gateway.core.outbound import stamping, uplink_send
 from gateway.core.outbound.birth_repeats import missing_births
 from gateway.core.outbound.expiry import is_late_command
 from gateway.core.outbound.flush_policy import coalesce
@@ -33,19 +34,13 @@ def write(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
     out = c.out
     if m.received and core.limits.repeat_births:
         repeat_births(core, c, d, now)
-    if d.qos == 1 and not dup and not d.retain and m.deadline == 0 and d.identifiers is None and c.simple:
+    if c.stamped or (m.received and m.clock == PROVISIONAL and c.version == V5 and is_corrected(core, d)):
+        if not write_with_time(core, c, d, dup, now):
+            return False
+    elif d.qos == 1 and not dup and not d.retain and m.deadline == 0 and d.identifiers is None and c.simple:
         out.write_publish(m.topic, d.packet_id, m.middle() if c.version == V5 else b"", m.payload)
-    elif c.remote is not None:
-        if not uplink_send.write(c, c.remote, d, dup, now):
-            return False
-    else:
-        rest: int = len(m.payload) if len(m.payload) >= SHARED_MIN else 0
-        frame = encoded(c, d, dup, now, True, rest)
-        if c.max_packet and len(frame) + rest > c.max_packet:
-            return False
-        out.write(frame)
-        if rest:
-            out.write(m.payload)
+    elif not write_checked(c, d, dup, now):
+        return False
     core.memory.unflushed += m.size
     if out.size > core.limits.out_high_bytes:
         congest(c)
@@ -54,6 +49,49 @@ def write(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
     else:
         core.touch(c)
     count_sent(core, d)
+    return True
+
+
+def write_checked(c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
+    if c.remote is not None:
+        return uplink_send.write(c, c.remote, d, dup, now)
+    payload = d.message.payload
+    rest: int = len(payload) if len(payload) >= SHARED_MIN else 0
+    frame = encoded(c, d, dup, now, True, rest)
+    if c.max_packet and len(frame) + rest > c.max_packet:
+        return False
+    c.out.write(frame)
+    if rest:
+        c.out.write(payload)
+    return True
+
+
+def is_corrected(core: Core, d: Delivery) -> bool:
+    """Tell whether a Sparkplug message is sent with another time or clock state than it has arrived with."""
+    utc_ms, clock = reveal(core, d.backlog, d.message)
+    return utc_ms != d.message.arrived or clock != PROVISIONAL
+
+
+def write_with_time(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
+    """Write the PUBLISH with its arrival time, or without if the time would make it too large.
+
+    A receiver that announces no limit is assumed to have this gateway's.
+    """
+    m = d.message
+    assumed: i64 = 0 if c.max_packet else core.limits.max_packet_bytes
+    preferred = True
+    for version in stamping.versions(core, c, d, now):
+        if version is not None:
+            size = version.message.size
+            outgrows = assumed != 0 and size > m.size and size + ROOM > assumed
+            if not outgrows and fits(c, version, now) and write_checked(c, version, dup, now):
+                if not preferred:
+                    stamping.note_omission(core, c, m)
+                return True
+        preferred = False
+    if not fits(c, d, now) or not write_checked(c, d, dup, now):
+        return False
+    stamping.note_omission(core, c, m)
     return True
 
 

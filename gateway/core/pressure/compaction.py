@@ -79,7 +79,7 @@ def compact(core: Core, found: list[tuple[Segment, dict[int, Part]]]) -> None:
             if entries is None or any(id in b.gaps for b in core.read_errors.gapped):
                 whole = False
             elif entries:
-                left += _compact_row(core, segment, id, entries, _needed(entries, readers))
+                left += _compact_row(core, segment, id, entries, _needed(entries, readers), part.time)
         if whole and segment.messages < messages and left < segment.bytes:
             _free(core, segment, segment.bytes - left)  # the removed records were larger than estimated
         if segment.messages < messages:
@@ -123,7 +123,7 @@ def _size(entries: list[Entry]) -> i64:
     return sum([e.message.size + RECORD_BYTES for e in entries])
 
 
-def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], needed: list[Entry]) -> i64:
+def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], needed: list[Entry], time: int) -> i64:
     """Compact one row and return the estimated size of its remaining messages."""
     before = _size(entries)
     freed = before - _size(needed)
@@ -133,9 +133,8 @@ def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], ne
     core.unpacked.forget(id)
     if needed:
         size: int = min(freed, segment.bytes)
-        core.commit.rewrite_row(
-            _pack(segment, id, needed), (segment, len(entries) - len(needed), size, _on_disk(segment, size))
-        )
+        row = _pack(segment, id, needed, time, core.arrivals.stored)
+        core.commit.rewrite_row(row, (segment, len(entries) - len(needed), size, _on_disk(segment, size)))
     else:
         core.commit.delete_row(id)
         segment.holes |= 1 << (id - segment.id)
@@ -157,7 +156,7 @@ def _free(core: Core, segment: Segment, freed: i64) -> None:
     core.commit.count_freed(stored)
 
 
-def _pack(segment: Segment, id: int, entries: list[Entry]) -> tuple[int, int, bytes, bytes]:
+def _pack(segment: Segment, id: int, entries: list[Entry], time: int, timed: bool) -> tuple[int, int, bytes, bytes]:
     by_key: dict[bytes, TargetSet] = {}
     records: list[bytes] = []
     first = entries[0].message.seq
@@ -168,8 +167,8 @@ def _pack(segment: Segment, id: int, entries: list[Entry]) -> tuple[int, int, by
         packed = by_key.setdefault(key, TargetSet(len(by_key), key, []))
         packed.messages += 1
         packed.bytes += m.size
-        records.extend([number(m.seq - last), packed.index, pack_message(m)])
+        records.extend([number(m.seq - last), packed.index, pack_message(m, timed)])
         last = m.seq
     sets = list(by_key.values())
-    targets = pack_segment_targets(sets, first, segment.time, segment.expires)
+    targets = pack_segment_targets(sets, first, time, segment.expires)
     return id, int(last), targets, pack_segment_records(sets, first, records)

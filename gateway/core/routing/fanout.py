@@ -10,7 +10,7 @@ from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.retained_saves import retain_unsaved
 from gateway.core.log.write_stall import must_wait, overdrawn
 from gateway.core.model.broker_state import Core
-from gateway.core.model.message import Message
+from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.record_format import pack_message
 from gateway.core.model.session import Backlog, Route, Session, Target
 from gateway.core.outbound.memory_queue import deliver0, offer
@@ -48,6 +48,8 @@ def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: boo
     """Append the message to the log. This precedes delivery, because a queue that refills from the log must find the
     message.
     """
+    if m.clock == NO_TIME:  # a will, or a message of the gateway itself
+        core.arrivals.date(m, now)
     if route.no_local and s is not None:
         own = [t for t in route.durable if not (t.no_local and t.owner is s)]
         if not own:
@@ -135,6 +137,7 @@ def publish_retained(core: Core, route: Route, payload: bytes, now: i64) -> None
     limits them.
     """
     m = Message(route.topic, payload, 1, True)
+    core.arrivals.date(m, now)
     keep_retained(core, route, m)
     deliver_own(core, route, m, None, now)
     core.commit_lazily(now)
@@ -222,7 +225,7 @@ def store_retained(core: Core, route: Route, m: Message) -> None:
 
 def keep_retained(core: Core, route: Route, m: Message) -> None:
     core.retained.set(route.name, m)
-    core.commit.put_retained(route.name, pack_message(m), m.size)
+    core.commit.put_retained(route.name, pack_message(m, core.arrivals.stored), m.size)
 
 
 def forget_retained(core: Core, route: Route) -> None:

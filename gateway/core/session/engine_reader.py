@@ -10,6 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.limits import UNSET
 from gateway.core.base.topics import Subscription, matches
+from gateway.core.log.arrival import adopt_time
 from gateway.core.log.durable_queue import delivery, placeholder
 from gateway.core.log.priority_queues import in_memory, put
 from gateway.core.model.broker_state import Core
@@ -134,6 +135,7 @@ def deliver(core: Core, s: Session, arrived: list[Arrived], now: i64) -> None:
         s.matched += 1
         m = Message(topic, payload, qos, retain, props, deadline)
         m.seq = position
+        adopt_time(m)
         d = delivery(core, m, t.qos, t.retain_as_published, t.identifiers, None)
         if d.qos == 0:
             deliver0(core, s, d, now)

@@ -6,6 +6,7 @@ from gateway.core.base.identity import UNVERIFIED, describe, quoted
 from gateway.core.base.limits import NEVER, UNSET
 from gateway.core.base.loop_prevention import ORIGIN, first_mark
 from gateway.core.base.name_patterns import matches
+from gateway.core.base.stamp import REQUEST
 from gateway.core.base.topics import check_name_levels
 from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.inbound import backpressure, rate_limit
@@ -320,6 +321,7 @@ def apply_properties(core: Core, c: Channel, p: Connect) -> None:
     c.alias_out_max = max(properties.topic_alias_maximum, 0)
     if core.uplinks.mark and ORIGIN in dict(properties.user_properties):
         c.mark = first_mark(core.uplinks.origin)
+    c.asks_time = REQUEST in properties.user_properties
     c.simple = c.max_packet == 0 and c.alias_out_max == 0 and not c.mark
     keep_alive = server_keep_alive(core, p) or p.keep_alive
     c.keep_alive_ms = keep_alive * 10 * limits.keepalive_percent  # s * 1000 / 100
@@ -347,7 +349,7 @@ def connack(core: Core, c: Channel, p: Connect, present: bool, assigned: str, ex
     keep_alive = server_keep_alive(core, p)
     if keep_alive:
         out.server_keep_alive = keep_alive
-    out.user_properties = [OFFERS_DELAYED]
+    out.user_properties = [OFFERS_DELAYED, REQUEST] if c.trusts_time else [OFFERS_DELAYED]
     return Connack(present, 0, out)
 
 

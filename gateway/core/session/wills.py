@@ -75,6 +75,7 @@ def publish_will(
         deadline = now + core.limits.message_expiry_s * 1000
     m = Message(w.topic, w.payload, w.qos, w.retain, w.props, command_deadline(core, route, deadline, now))
     m.promised = True
+    core.arrivals.date(m, now)
     if w.retain:
         retain(core, route, m)
     source = route.source

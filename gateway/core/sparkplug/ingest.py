@@ -9,7 +9,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, tail_of
 from gateway.core.model.broker_state import Core
-from gateway.core.model.message import Message
+from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.session import Channel, Route
 from gateway.core.model.sparkplug_nodes import (
     COMMAND,
@@ -51,7 +51,12 @@ def for_collectors(core: Core, m: Message, late: i64, now: i64) -> Message:
     qos: int = m.qos
     props = without_prefix(m.props, PREFIX)
     made = Message(m.topic, m.payload, qos if qos else 1, m.retain, props, m.deadline)
-    made.received = now + core.nodes.utc_offset_ms
+    made.received = now + core.arrivals.offset_ms
+    made.arrived = m.arrived
+    made.clock = m.clock
+    made.since = m.since
+    if m.clock == NO_TIME:
+        core.arrivals.date(made, now)
     made.tail = tail_of(m.qos, late, core.nodes.utc_exact)
     made.waits = True
     return made

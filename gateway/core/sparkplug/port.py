@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import final
 
+from gateway.core.log import arrival
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.sparkplug_nodes import Event, Node
@@ -80,6 +81,7 @@ class BridgePort:
         nodes = self._core.nodes
         nodes.utc_offset_ms = utc_ms - now
         nodes.utc_exact = exact
+        arrival.observe(self._core, utc_ms, exact, now)
 
     def utc_ms(self, now: int) -> int:
         return now + self._core.nodes.utc_offset_ms

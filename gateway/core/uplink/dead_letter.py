@@ -10,12 +10,13 @@ from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
 from gateway.core.base.uplink_config import Uplink, dead_queue_of
+from gateway.core.log.arrival import inherit
 from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import settle
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
-from gateway.core.model.message import Message
+from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.session import Session, Target
 from gateway.core.model.uplink.state import DeadLetter
 from gateway.core.outbound.scheduler import pump
@@ -53,6 +54,8 @@ class DeadLetterPort:
         """Dead-letter a message that is in no queue. Keep the original until is_durable() is true for the returned
         copy.
         """
+        if m.clock == NO_TIME:
+            self._core.arrivals.date(m, now)
         return copy_privately(self._core, client_id, m, m.retain, why, now)
 
     def count(self, client_id: str) -> int:
@@ -92,7 +95,7 @@ def copy_privately(core: Core, source: str, m: Message, retain: bool, why: str, 
     why = why[:WHY_CHARS_MAX].replace("\0", " ")
     props = m.forwarded() + encode_pair(WHY, why.encode(errors="replace"))
     s.matched += 1
-    made = Message(m.topic, m.payload, max(m.qos, 1), retain, props, m.deadline)
+    made = inherit(core, Message(m.topic, m.payload, max(m.qos, 1), retain, props, m.deadline), m)
     copy = append_copy(core, Target(s, None, 2, False, True, None), made)
     copy.promised = True
     topic = quoted(m.topic.decode())
@@ -108,7 +111,7 @@ def copy_to_topic(core: Core, uplink: Uplink, m: Message, why: str, now: i64) ->
     ensure_dead_letter_session(core, uplink)
     route = route_of(core, name)
     props = m.forwarded() + mark + encode_pair(b"uplink-refused", why.encode())
-    made = Message(route.topic, m.payload, max(m.qos, 1), False, props, 0)
+    made = inherit(core, Message(route.topic, m.payload, max(m.qos, 1), False, props, 0), m)
     made.promised = True
     deliver_all(core, route, made, None, False, now)
     return made if made.seq else None

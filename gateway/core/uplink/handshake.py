@@ -10,6 +10,7 @@ from mypy_extensions import i64
 from gateway.core.base.commands import COMMANDS
 from gateway.core.base.limits import Limits
 from gateway.core.base.loop_prevention import ORIGIN
+from gateway.core.base.stamp import REQUEST
 from gateway.core.base.topics import overlap
 from gateway.core.base.uplink_config import (
     CONNECTED,
@@ -30,6 +31,7 @@ from gateway.core.model.session import APPLICATION, Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import SILENT
 from gateway.core.outbound import flush_policy, retained_delivery, uplink_isolation, uplink_rate
+from gateway.core.outbound.client_policy import apply_timestamps
 from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.uplink_verdict import kind_of_disconnect
 from gateway.core.session import stored_state
@@ -117,6 +119,8 @@ def connect_packet(uplink: Uplink, login: Login, limits: Limits, origin: str, cl
         properties.topic_alias_maximum = limits.max_topic_alias
         if login.announces:
             properties.user_properties = [(ORIGIN, origin)]
+        if uplink.trusts_time:
+            properties.user_properties = [*properties.user_properties, REQUEST]
     will = Will(login.status_topic.encode(), b"0", 1, uplink.retain) if login.status_topic else None
     made = Connect(
         login.version, login.client_id, clean, login.keep_alive_s, login.username, login.password, will, properties
@@ -202,6 +206,7 @@ def apply_limits(core: Core, c: Channel, s: Session, remote: Remote, p: Connack)
         most = QOS2_WINDOW_V3
     remote.window = 0 if remote.login.visits else min(most, uplink.window or core.limits.max_inflight)
     remote.is_gateway = OFFERS_DELAYED in properties.user_properties
+    c.asks_time = REQUEST in properties.user_properties
     c.window = remote.window
     c.max_packet = max(properties.maximum_packet_size, 0)
     remote.max_payload = uplink.max_payload
@@ -233,6 +238,7 @@ def attach(core: Core, c: Channel, s: Session, remote: Remote, present: bool, no
     s.client = c
     stored_state.connecting(core, s, c.version)
     c.session = s
+    apply_timestamps(core, s, c)
     if remote.progress.isolating:
         c.window = 0
     remote.accepted_before = remote.progress.accepted

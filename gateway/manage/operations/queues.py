@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 from gateway.auth.tokens import ADMIN, OPERATOR
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
-from gateway.manage.message_rows import row_of
+from gateway.manage.message_rows import row_of, time_fields
 from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
 from gateway.mqtt.packets import PUBLISH
 from gateway.mqtt.properties import decode_properties
@@ -83,7 +83,8 @@ def _rows(gateway: Gateway, client_id: str) -> Iterator[dict[str, Any]]:
         message, props = found.message, found.message.forwarded()
         properties = decode_properties(props, 0, len(props), PUBLISH)
         topic = message.topic.decode("utf-8", "replace")
-        yield {"position": message.seq, **row_of(topic, found.qos, message.retain, message.payload, properties)}
+        row = row_of(topic, found.qos, message.retain, message.payload, properties)
+        yield {"position": message.seq, **row, **time_fields(found.arrived, found.clock)}
 
 
 def _chunks(lines: Iterator[bytes]) -> Iterator[bytes]:

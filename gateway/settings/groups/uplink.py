@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import NEVER
+from gateway.core.base.stamp import NO_STAMP, PROPERTY
 from gateway.core.base.uplink_config import Rule, host_rules, looping
 from gateway.settings.entry import RowError, group, setting
+from gateway.settings.groups import timestamps
 from gateway.settings.groups.replay import SparkplugRow, SparkplugTable
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size
 from gateway.settings.uplink_kinds import (
@@ -86,6 +88,10 @@ class UplinkRow:
     clean_session: bool = False
     connect_timeout_ms: int = 10_000
     connack_timeout_ms: int = 10_000
+    timestamp: str = NO_STAMP.place
+    timestamp_field: str = NO_STAMP.field
+    timestamp_format: str = NO_STAMP.format
+    trust_timestamp: bool = False
 
 
 class Field(NamedTuple):
@@ -216,6 +222,20 @@ FIELDS: Final[dict[str, Field]] = {
         "Where rejected messages go: true = a private queue, or a local topic prefix; empty = count and drop them.",
     ),
     "retain": Field("retain", Boolean(), True, "Forward the retain flag."),
+    "timestamp": Field(
+        "timestamp",
+        timestamps.PLACE,
+        NO_STAMP.place,
+        "Send each message's arrival time in its payload, or as the user property forebay-received.",
+    ),
+    "timestamp_field": Field("timestamp_field", timestamps.FIELD, NO_STAMP.field, "Name of that payload field."),
+    "timestamp_format": Field("timestamp_format", timestamps.FORMAT, NO_STAMP.format, "Format of that payload field."),
+    "trust_timestamp": Field(
+        "trust_timestamp",
+        Boolean(),
+        False,
+        "Ask the remote gateway for the arrival times of incoming messages, and keep them. MQTT 5 only.",
+    ),
     "heartbeat": Field(
         "heartbeat_ms",
         Duration(0, 86400, ms=True),
@@ -327,6 +347,8 @@ def _check_together(uplink: UplinkRow, at: str) -> None:
     if (uplink.ca or uplink.cert or uplink.insecure) and not any(remote.tls for remote in uplink.addresses):
         addresses = [str(remote) for remote in uplink.addresses]
         raise RowError(f"{at}.addresses", addresses, "mqtts:// or wss://, since TLS options are set")
+    if uplink.version != VERSIONS["5"] and (uplink.timestamp == PROPERTY or uplink.trust_timestamp):
+        raise RowError(f"{at}.version", "3.1.1", '"5", since the arrival time is to be a user property')
     if uplink.version != VERSIONS["5"] and (pair := looping(_ordinary_rules(uplink))):
         raise RowError(
             f"{at}.version",

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, final
 
 from gateway.core.base.store_batch import PARTIAL, Snapshot
 from gateway.core.log.gaps import META_KEY
+from gateway.core.model.arrival_clock import CLOCK_NAMES, ArrivalClock
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import Corrupt, SessionState, StoredTarget, unpack_segment_targets, unpack_state
@@ -39,12 +40,17 @@ class QueueError(Exception):
 
 
 class Waiting(NamedTuple):
-    """An unacknowledged message. ``qos`` is the delivery QoS; times are monotonic ms; ``expires`` 0 = never."""
+    """An unacknowledged message. ``qos`` is the delivery QoS; times are monotonic ms; ``expires`` 0 = never.
+
+    ``arrived`` is in UTC ms, and ``clock`` says how far it can be trusted; it is "" if the time is unknown.
+    """
 
     message: Message
     qos: int
     since: int
     expires: int
+    arrived: int = 0
+    clock: str = ""
 
 
 def waiting(
@@ -95,6 +101,8 @@ def _waiting(
     first, last = min(ends, default=0), max(ends, default=0)
     states = {sid: _state(data) for sid, data in state.cursors.items()}
     gaps = _gaps(state.meta.get(META_KEY, ""))
+    clock = ArrivalClock()
+    clock.load(state.meta)
     told = -1
     newest = [(row.id, row.targets_crc, row.targets) for row in sorted(pending.rows.values())]
     for id, targets_crc, targets in heapq.merge(_target_lists(db, last, {*pending.dead, *pending.rows}), newest):
@@ -110,7 +118,7 @@ def _waiting(
             row = retrying(partial(read_records, db, id, pending=pending.rows.get(id)))
             if row.corrupt is not None:
                 warn(f"segment {id} of the message log is damaged: only its intact messages are shown")
-            yield from _of_segment(id, row.records, own, states | gaps[id] if id in gaps else states, since)
+            yield from _of_segment(id, row.records, own, states | gaps[id] if id in gaps else states, since, clock)
 
 
 def _target_lists(db: sqlite3.Connection, last: int, left_out: set[int]) -> Iterator[tuple[int, int, bytes]]:
@@ -140,13 +148,17 @@ def _query(db: sqlite3.Connection, sql: str, *values: object) -> list[Any]:
 
 
 def _of_segment(
-    segment_id: int, records: bytes, own: int, states: dict[int, SessionState], since: int
+    segment_id: int, records: bytes, own: int, states: dict[int, SessionState], since: int, clock: ArrivalClock
 ) -> Iterator[Waiting]:
-    for entry in Part(Segment(segment_id), records.removeprefix(PARTIAL)).all() or ():
+    segment = Segment(segment_id)
+    segment.time = since
+    for entry in Part(segment, records.removeprefix(PARTIAL)).all() or ():
         target = _owed(entry.message.seq, entry.targets, own, states)
         if target is not None:
             message = entry.message
-            yield Waiting(message, min(message.qos, target.qos), since, message.deadline)
+            arrived, state = clock.time_of(message, target.sid)
+            qos = min(message.qos, target.qos)
+            yield Waiting(message, qos, since, message.deadline, arrived, CLOCK_NAMES.get(state, ""))
 
 
 def _owed(seq: int, targets: list[StoredTarget], own: int, states: dict[int, SessionState]) -> StoredTarget | None:

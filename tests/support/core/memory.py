@@ -184,6 +184,9 @@ class MemoryBroker:
         self.limits = load(Sources(sets=given), {}).limits()
         self.store = DictStore()
         self.now = 10_000_000
+        self.utc_offset_ms = UTC_OFFSET_MS
+        self.era = ""  # the same text after a crash means the same boot
+        self.stores_times = False  # the store has format 5
         self.seed = 0
         self.holding = False
         self.doubting = False  # logins are left to the test
@@ -196,7 +199,9 @@ class MemoryBroker:
 
     def _start(self, snapshot: Snapshot | None) -> None:
         self.seed += 1
-        self.router = Router(self.limits, snapshot, self.now, self.seed, utc_ms=self.now + UTC_OFFSET_MS)
+        utc_ms = self.now + self.utc_offset_ms
+        self.router = Router(self.limits, snapshot, self.now, self.seed, utc_ms=utc_ms, era=self.era)
+        self.router.arrivals.set_stored(self.stores_times)
         self.router.finish_load(self.store.read_now(self.router.needed_segments()), self.now)
         self.router.on_tick(self.now)
         self.pump()

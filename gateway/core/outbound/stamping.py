@@ -1,0 +1,53 @@
+"""Prepare a delivery with its arrival time, for a receiver that is to get it."""
+
+from mypy_extensions import i64
+
+from gateway.core.base.identity import quoted
+from gateway.core.base.ingest_properties import envelope, with_clock
+from gateway.core.base.stamp import PAYLOAD, PROPERTY, is_sparkplug, time_properties, with_time
+from gateway.core.log.arrival import reveal
+from gateway.core.model.arrival_clock import CLOCK_NAMES
+from gateway.core.model.broker_state import Core
+from gateway.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message
+from gateway.core.model.session import Channel, Delivery
+from gateway.mqtt.packets import V5
+
+
+def versions(core: Core, c: Channel, d: Delivery, now: i64) -> list[Delivery | None]:
+    """Return the forms of a delivery in order of preference: the configured one, or None if it cannot be made, and then
+    any fallback. The caller sends the first that fits the receiver's limit.
+    """
+    m = d.message
+    if m.clock == NO_TIME and m.seq == 0:
+        core.arrivals.date(m, now)  # a message of the gateway itself
+    utc_ms, clock = reveal(core, d.backlog, m)
+    if m.received:
+        props = m.props + envelope(m.seq, utc_ms, with_clock(m.tail, clock == SYNCHRONISED))
+        return [_changed(d, m.payload, props)]
+    stamp = c.stamp
+    in_payload = stamp.place == PAYLOAD and clock != UNDATED and not is_sparkplug(m.topic)
+    in_properties = c.asks_time or stamp.place == PROPERTY
+    timed = time_properties(m.props, utc_ms, CLOCK_NAMES.get(clock, "")) if c.version == V5 else b""
+    props = timed if in_properties else m.props
+    if not in_payload:
+        return [_changed(d, m.payload, props)]
+    payload = with_time(m.payload, stamp, utc_ms)
+    return [None if payload is None else _changed(d, payload, props), _changed(d, m.payload, timed)]
+
+
+def _changed(d: Delivery, payload: bytes, props: bytes) -> Delivery:
+    m = d.message
+    made = Delivery(Message(m.topic, payload, m.qos, m.retain, props, m.deadline), d.qos, d.retain, d.identifiers, None)
+    made.packet_id = d.packet_id
+    return made
+
+
+def note_omission(core: Core, c: Channel, m: Message) -> None:
+    """Count and report a delivery that has no room for its time."""
+    core.ledger.timestamps_omitted += 1
+    name = c.peer if c.session is None else c.session.client_id
+    core.alarm_once(
+        "timestamp " + name,
+        f"{name}: a message on {quoted(m.topic.decode())} was sent without the configured timestamp: "
+        "it is too large or too deeply nested",
+    )

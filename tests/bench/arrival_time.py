@@ -1,0 +1,84 @@
+"""Measure what the arrival time costs in stored bytes and in the core: ``python -m tests.bench.arrival_time``."""
+
+import random
+from time import perf_counter_ns
+from typing import Final
+
+from gateway.core.base.limits import Collector
+from gateway.core.base.stamp import NO_STAMP, PAYLOAD, Stamp
+from gateway.mqtt.encode import encode_publish
+from gateway.mqtt.packets import V311
+from gateway.store.db.compression import Compressor
+from gateway.store.db.segment_row import segment_row
+from tests.bench.core_rig import Rig
+from tests.bench.micro_core import COUNT, ROUNDS, acks_of, rig, to_core
+
+UTC_MS: Final = 1_767_225_600_000
+MESSAGES: Final = 5000
+
+
+def offline_rig(timed: bool) -> Rig:
+    r = rig()
+    r.router.bridge.set_utc(UTC_MS, True, r.now)
+    r.router.arrivals.set_stored(timed)
+    r.subscriber("taker", "plant/#", 1, True)
+    r.leave("taker")
+    r.commit()
+    return r
+
+
+def stored_bytes(timed: bool, per_commit: int, interval_ms: int) -> float:
+    """Return the bytes on disk per message, for bare numbers from 20 topics."""
+    r, chance, compressor, total = offline_rig(timed), random.Random(1), Compressor(), 0
+    r.connect("giver", False)
+    for number in range(MESSAGES):
+        r.now += chance.randint(0, 2 * interval_ms)
+        topic, payload = b"plant/line%d/temperature" % chance.randrange(20), b"%.1f" % chance.gauss(21, 2)
+        r.feed("giver", encode_publish(V311, topic, payload, 1, False, False, number + 1, b""))
+        if number % per_commit == per_commit - 1:
+            batch = r.commit()
+            assert batch is not None
+            total += segment_row(1, batch.segment_last, batch.targets, batch.records, compressor, True).stored_bytes()
+    return total / MESSAGES
+
+
+def store_ns(timed: bool) -> float:
+    """Time a publish to an offline collector, with its share of the commit."""
+    r = offline_rig(timed)
+    frames = r.publisher("giver", b"plant/line1", 1, bytes(64), COUNT)
+    found = []
+    for _ in range(ROUNDS):
+        publish_ns, start = to_core(r, "giver", frames), perf_counter_ns()
+        r.commit()
+        found.append(publish_ns + perf_counter_ns() - start)
+    return min(found) / COUNT
+
+
+def deliver_ns(stamp: Stamp) -> float:
+    """Time a publish of ten JSON fields to a connected collector."""
+    r = rig()
+    r.router.core.limits.declared = [Collector("taker", "taker", (), stamp=stamp)]
+    r.subscriber("taker", "plant/#", 1, True)
+    payload = b"{" + b",".join(b'"field%d":21.5' % number for number in range(10)) + b"}"
+    frames = r.publisher("giver", b"plant/line1", 1, payload, COUNT)
+    found = []
+    for _ in range(ROUNDS):
+        found.append(to_core(r, "giver", frames))
+        r.take()
+        to_core(r, "taker", acks_of(r, "taker"))
+        r.take()
+        r.commit()
+    return min(found) / COUNT
+
+
+def main() -> None:
+    print(f"{'without':>9}{'with':>9}")
+    for per_commit, interval_ms in ((1, 1000), (10, 2), (100, 1), (1000, 1)):
+        sizes = "".join(f"{stored_bytes(timed, per_commit, interval_ms):9.1f}" for timed in (False, True))
+        print(f"{sizes}  stored bytes per message, {per_commit} per commit")
+    print(f"{store_ns(False):9,.0f}{store_ns(True):9,.0f}  ns to queue and commit a message")
+    print(f"{deliver_ns(NO_STAMP):9,.0f}{deliver_ns(Stamp(PAYLOAD)):9,.0f}  ns to deliver ten fields (--timestamp)")
+
+
+if __name__ == "__main__":
+    main()
