@@ -26,6 +26,7 @@ STALL_S: Final = 2.0
 RECONNECT_S: Final = 3.0  # a restart ends this long after the gateway listens again
 BURST_S: Final = (0.3, 1.0)  # commits need reads too, so a burst of STALL_S would stall any gateway
 DRAIN_S: Final = 90.0
+CAUGHT_UP: Final = 100  # messages that still wait, in the publishers and in the collector's queue
 POLL_S: Final = 0.25
 
 
@@ -53,7 +54,7 @@ class Soak:
         stack.callback(self.stop.set)
         self.excused: list[Interval] = []
         self.kills = self.crashes = self.failed_reads = self.rss = self.evicted = self.connections = 0
-        self.start = self.end = 0.0
+        self.start = self.end = self.evicting_at = self.caught_up_at = 0.0
 
     def _gateway(self, folder: Path) -> Broker:
         settings = {
@@ -149,15 +150,18 @@ class Soak:
                 subscriber.keep_connected()
             self.connections = max(self.connections, self.control.status()["connections"])
             evicted = self.control.session("forgotten")["drops"].get("evicted", 0)
+            waiting = self.control.session("collector")["queue_messages"] + sum(len(one.pending) for one in self.live)
         except (OSError, ValueError) as error:
             self.crashes += 1
             self.restart(f"the gateway does not respond ({error!r})")
             return
         self.rss = max(self.rss, peak_rss(self.broker.pid))
         if evicted and not self.evicted:
-            now = time.monotonic()
+            now = self.evicting_at = time.monotonic()
             self.excused.append((now - self.options.push_back - BURST_S[1] - POLL_S, now))
             self.log("first eviction")
+        elif self.evicted and not self.caught_up_at and waiting < CAUGHT_UP:
+            self.caught_up_at = time.monotonic()
         self.evicted = max(self.evicted, evicted)
 
     def wait(self, done: Callable[[], bool]) -> None:
@@ -200,8 +204,16 @@ class Soak:
             times = sorted(arrived[key] for key in publisher.sent if key in arrived)
             gaps += pairwise([self.start, *times, self.end])
             lags += [(when, arrived[key]) for key, when in publisher.acknowledged.items() if key in arrived]
-        for name, intervals in (("gap in one publisher's live data", gaps), ("delay from PUBACK to collector", lags)):
-            length, began = longest(intervals, self.excused)
+        # After the backpressure, the publishers send their backlog through eleven inflight windows, and the collector
+        # takes it through one. Data must flow meanwhile, but it is late.
+        catching_up = (self.evicting_at, self.caught_up_at or self.end)
+        took = catching_up[1] - catching_up[0]
+        yield took < 2 * self.options.push_back + RECONNECT_S * 2, f"caught up {took:.1f} s after the backpressure"
+        for name, intervals, excused in (
+            ("gap in one publisher's live data", gaps, self.excused),
+            ("delay from PUBACK to collector", lags, [*self.excused, catching_up]),
+        ):
+            length, began = longest(intervals, excused)
             yield length < STALL_S, f"longest {name}: {length:.2f} s, at {began - self.start:.1f} s"
 
 
