@@ -1,0 +1,32 @@
+# Sourced by the build scripts, from the top of the tree.
+say() { echo "forebay: $*" >&2; }
+
+need() {  # need PROGRAM:PACKAGE...
+    missing=
+    for pair in "$@"; do
+        PATH="$PATH:/usr/sbin:/sbin" command -v "${pair%%:*}" >/dev/null || missing="$missing ${pair#*:}"
+    done
+    [ -z "$missing" ] && return
+    say "installing$missing ..."
+    # shellcheck disable=SC2086
+    tools/apt $missing
+}
+
+package_for() {  # package_for ARCH: print the path of the Debian 13 package, which is built unless FOREBAY_DEB names it
+    need mmdebstrap:mmdebstrap /usr/bin/python3:python3
+    /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need ensurepip:python3-venv
+    compiles=  # on Debian 12 a chroot has the compiler
+    if [ -z "${FOREBAY_DEB:-}${FOREBAY_INTERPRETED:-}" ] && grep -q '^VERSION_CODENAME=trixie' /etc/os-release; then
+        compiles=yes
+        need gcc:gcc /usr/bin/python3-config:python3-dev
+    fi
+    if [ "$1" != "$(dpkg --print-architecture)" ]; then
+        need qemu-aarch64-static:qemu-user-static arch-test:arch-test
+        if [ -n "$compiles" ]; then
+            need aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu
+            [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || need stdio.h:libc6-dev-arm64-cross
+        fi
+    fi
+    built=${FOREBAY_DEB:-$(/usr/bin/python3 tools/deb.py --release trixie --architecture "$1" ${FOREBAY_INTERPRETED:+--interpreted})} || exit
+    echo "$built" | tail -n 1
+}
