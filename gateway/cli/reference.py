@@ -15,6 +15,8 @@ Every setting has a default, so no file is needed. Later sources win: the board'
 then `--listen` and `--data-dir`. `forebay config init` writes a file with every setting at its default, `forebay config
 check` validates one, `forebay config show` prints the effective values.
 
+For a secret, add `_FILE` to the name of the environment variable and set it to a file that holds the value.
+
 Times: a number means seconds; `"500ms"`, `"30s"`, `"5m"`, `"2h"`, `"7d"` work too. Sizes: a number means bytes;
 `"64KiB"`, `"512MiB"`, `"1GiB"` work too. In the environment and with `--set`, lists are separated by commas. An invalid
 value or unknown key gives exit code 2 and an error that names the source, key, value and allowed values.

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from gateway.doctor.finding import ERROR, GATEWAY, Finding
+from gateway.doctor.finding import ERROR, GATEWAY, WARNING, Finding
 from gateway.doctor.store import HERE
 from gateway.status.process import SettingsFault
 
@@ -14,6 +14,9 @@ def check(rows: Iterable[SettingsFault]) -> Iterator[Finding]:
             what, why = f"forebay.toml on the card has an error: {row['text']}", "that part of the card is not applied"
             remedy = "correct the card and reboot; or make the change remotely, then run forebay config dismiss"
             yield Finding("card_error", ERROR, what, why, remedy, GATEWAY, HERE)
+        elif row["source"] == "container":
+            why, remedy = "queues, users and settings are stored there", "start the container with --volume NAME:/data"
+            yield Finding("no_volume", WARNING, row["text"], why, remedy, GATEWAY, HERE)
         else:
             why = "the gateway does not run as it was configured"
             remedy = "correct the setting with forebay config set; forebay config dismiss accepts an undone change"

@@ -74,7 +74,7 @@ def locked_work_folder(folder: Path) -> Iterator[None]:
 def build(order: BuildRequest, say: Callable[[str], None]) -> Path:
     """Build the image and return the path of the compressed file, beside the other outputs. Raises BuildError."""
     require()
-    allow(order.plan)
+    allow(order.plan.arch)
     with locked_work_folder(order.out):
         return _build(order, say)
 

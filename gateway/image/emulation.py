@@ -5,17 +5,18 @@ from pathlib import Path
 from typing import Final
 
 from gateway.image.build_tools import environment, run
-from gateway.image.plan import BuildError, Plan
+from gateway.image.plan import ARCHITECTURES, BuildError
 
 BINFMT: Final = Path("/proc/sys/fs/binfmt_misc")
 RULES: Final = Path("/usr/lib/binfmt.d")  # from qemu-user-static; systemd registers them where it runs
 
 
-def allow(plan: Plan, binfmt: Path = BINFMT, rules: Path = RULES) -> None:
-    """Register QEMU for the plan's architecture, if necessary. Raises BuildError."""
-    if os.uname().machine == plan.machine:
+def allow(arch: str, binfmt: Path = BINFMT, rules: Path = RULES) -> None:
+    """Register QEMU for a Debian architecture, if necessary. Raises BuildError."""
+    machine = ARCHITECTURES[arch]
+    if os.uname().machine == machine:
         return
-    name = f"qemu-{plan.machine}"
+    name = f"qemu-{machine}"
     rule = rules / f"{name}.conf"
     if not rule.is_file():
         raise BuildError(f"{rule}: not found: run apt-get install qemu-user-static arch-test")
@@ -26,4 +27,4 @@ def allow(plan: Plan, binfmt: Path = BINFMT, rules: Path = RULES) -> None:
     try:
         (binfmt / "register").write_bytes(rule.read_bytes().rstrip(b"\n"))
     except OSError as error:
-        raise BuildError(f"{binfmt}/register: {error.strerror}: {plan.arch} programs cannot be run here") from None
+        raise BuildError(f"{binfmt}/register: {error.strerror}: {arch} programs cannot be run here") from None

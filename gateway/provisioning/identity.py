@@ -3,7 +3,7 @@
 import contextlib
 import ssl
 import tomllib
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -28,10 +28,13 @@ _NAME: Final = "gateway"
 _LISTENERS: Final = {"listeners.tls": ["0.0.0.0:8883"], "http.listen_tls": ["0.0.0.0:8443"]}
 
 
-def make_certificate(places: Places, now_ms: int, stamp: str) -> None:
-    """Create the CA and turn TLS on if the settings have no certificate yet; otherwise renew it if it is due."""
+def make_certificate(places: Places, now_ms: int, stamp: str, hosts: Sequence[str] = ()) -> None:
+    """Create the CA and turn TLS on if the settings have no certificate yet; otherwise renew it if it is due.
+
+    ``hosts`` are further names and addresses for it.
+    """
     folder, name = places.data / "ca", hostname(places)
-    names = renewal.machine_names(name, static_addresses(read_host(places.own).networks))
+    names = renewal.machine_names(name, [*static_addresses(read_host(places.own).networks), *hosts])
     with as_owner_of(places.data):
         present = flat(tomllib.loads(read(places.settings)))
         if "tls.cert" in present:

@@ -21,7 +21,7 @@ _KINDS: Final[dict[type, str]] = {str: "a string", bool: "true or false", dict: 
 @dataclasses.dataclass(frozen=True, slots=True)
 class System:
     """The system that the root service acts on. Its paths come from the unit file, never from a caller. ``own`` holds a
-    flashed gateway's host settings.
+    flashed gateway's host settings. In a container, ``supervisor`` is the socket of the process that replaces systemd.
     """
 
     root: Path
@@ -29,6 +29,7 @@ class System:
     data_dir: Path
     own: Path
     grace_s: float = GRACE_S
+    supervisor: Path | None = None
 
     @property
     def is_appliance(self) -> bool:

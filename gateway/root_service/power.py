@@ -16,6 +16,7 @@ from gateway.provisioning.boot_steps import HELD, writable
 from gateway.provisioning.effects import hold_listeners
 from gateway.root_service.call import Call, System
 from gateway.settings.table import SettingsError
+from gateway.system import supervisor_socket
 from gateway.system.clock import SET_MARK
 
 _EARLIEST_MS: Final = 1_767_225_600_000  # 2026
@@ -36,8 +37,19 @@ def restart(call: Call) -> dict[str, Any]:
     return {}
 
 
+def stop_gateway(system: System, held: contextlib.ExitStack) -> None:
+    """Stop the service until ``restart_gateway`` was called and ``held`` is closed."""
+    if system.supervisor is None:
+        systemd.run("systemctl", "stop", SOCKET, SERVICE)  # the socket too, or a client would start the service
+    else:
+        held.enter_context(supervisor_socket.stopped(system.supervisor))
+
+
 def restart_gateway(system: System) -> None:
     """Restart the service. On a flashed gateway, also update systemd's socket unit if the listeners have changed."""
+    if system.supervisor is not None:
+        with supervisor_socket.stopped(system.supervisor):
+            return
     held = system.root / HELD.relative_to("/")
     try:
         with contextlib.suppress(SettingsError):  # the broker reports them

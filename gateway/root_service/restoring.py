@@ -15,9 +15,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final
 
-from gateway.appliance import backups, systemd
+from gateway.appliance import backups
 from gateway.appliance.privileged import PrivilegedError
-from gateway.appliance.service_install import SERVICE, SOCKET
 from gateway.doctor import start_check
 from gateway.provisioning import network_trial
 from gateway.provisioning.applying import ensure_access
@@ -27,7 +26,7 @@ from gateway.provisioning.network import CardError
 from gateway.provisioning.topology import static_addresses
 from gateway.root_service import backup_settings, network
 from gateway.root_service.call import Call, System
-from gateway.root_service.power import restart_gateway
+from gateway.root_service.power import restart_gateway, stop_gateway
 from gateway.settings.lock import settings_lock
 from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.system.addresses import wired_ports
@@ -66,7 +65,7 @@ def restore(call: Call) -> dict[str, Any]:
                 "(--data-only restores only the database)"
             )
     job = secrets.token_hex(8)
-    call.afterwards = partial(_run, system, job, descriptor, settings, data_only, host)
+    call.afterwards = partial(_run, call, job, descriptor, settings, data_only, host)
     return _record(system, job, "running")
 
 
@@ -88,12 +87,12 @@ def _settings(system: System) -> Settings:
         return Settings(sources=Sources(system.config), data_dir=system.data_dir)
 
 
-def _run(system: System, job: str, descriptor: int, settings: Settings, data_only: bool, host: Host | None) -> None:
+def _run(call: Call, job: str, descriptor: int, settings: Settings, data_only: bool, host: Host | None) -> None:
+    system = call.system
     actions: list[str] = []
     stamp = utc_now().replace(":", "").replace("-", "")
     try:
-        # the socket too, or the next client would start the service again
-        systemd.run("systemctl", "stop", SOCKET, SERVICE)
+        stop_gateway(system, call.resources)
         with as_owner_of(system.data_dir), settings_lock(system.config):
             actions += backups.restore_upload(descriptor, settings, data_only)
         if host is not None:

@@ -12,6 +12,7 @@ from gateway.server import last_good
 from gateway.settings.ports import displaced
 from gateway.settings.table import Settings
 from gateway.status.process import SettingsFault, SettingsStatus
+from gateway.system import container
 from gateway.util.files import replace
 from gateway.util.log import Log
 
@@ -64,6 +65,8 @@ def _faults(settings: Settings) -> Iterator[tuple[str, str]]:
         yield from (
             ("card", line) for line in (settings.data_dir / CARD_ERRORS).read_text("utf-8", "replace").splitlines()
         )
+    if container.is_container() and (text := container.volume_fault(settings.data_dir)):
+        yield "container", text
     if text := last_good.reverted(settings.sources.config):
         yield "settings", text
     for port in displaced(settings):

@@ -2,10 +2,12 @@
 
 import dataclasses
 from pathlib import Path
-from typing import Any, final
+from typing import Any, Final, final
 
 from gateway.util import typed_toml
 from gateway.util.text import TextError
+
+SECRET_BYTES_MAX: Final = 1_048_576
 
 
 class SettingsError(Exception):
@@ -29,6 +31,22 @@ def read(path: Path) -> dict[str, Any]:
         return parse(path.read_bytes(), str(path))
     except OSError as error:
         raise SettingsError(f"{path}: cannot be read: {error.strerror}") from None
+
+
+def read_secret(variable: str, path: str) -> str:
+    """Return the text of the file that an environment variable names, without its last line break. Raises
+    SettingsError.
+    """
+    try:
+        with open(path, "rb") as file:
+            data = file.read(SECRET_BYTES_MAX + 1)
+        if len(data) <= SECRET_BYTES_MAX:
+            return data.decode("utf-8-sig").rstrip("\r\n")
+    except OSError as error:
+        raise SettingsError(f"{variable}: {path}: cannot be read: {error.strerror}") from None
+    except UnicodeDecodeError:
+        pass
+    raise SettingsError(f"{variable}: {path}: expected UTF-8 text of at most {SECRET_BYTES_MAX} bytes")
 
 
 def parse(data: bytes, where: str) -> dict[str, Any]:

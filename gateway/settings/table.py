@@ -46,7 +46,8 @@ from gateway.settings.kinds import (
 from gateway.settings.realm_kinds import UNIX_SOCKET, stray_listener
 from gateway.settings.sources import SettingsError as SettingsError
 from gateway.settings.sources import Sources as Sources
-from gateway.settings.sources import read
+from gateway.settings.sources import read, read_secret
+from gateway.system import container
 from gateway.system.boards import NONE
 from gateway.system.partition_quota import appliance_quota
 
@@ -56,7 +57,10 @@ _CODES: dict[str, dict[str, int]] = {  # limit -> word -> value
     "shared_strategy": STRATEGIES,
     "app_start": STARTS,
 }
-_OF_COMMANDS = ("FOREBAY_CONFIG", "FOREBAY_PASSWORD", "FOREBAY_ROOT_SOCKET")  # variables that are no settings
+_OF_COMMANDS = (  # variables that are no settings
+    "FOREBAY_CONFIG", "FOREBAY_PASSWORD", "FOREBAY_ROOT_SOCKET", container.VARIABLE, container.HOSTS_VARIABLE,
+    container.ADMIN_VARIABLE,
+)  # fmt: skip
 
 
 @final
@@ -137,7 +141,8 @@ TABLE: dict[str, Entry] = {entry.name: entry for entries in GROUPS.values() for 
 def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings:
     """Load the settings from all sources. Raises SettingsError."""
     settings = Settings(sources=sources)
-    given = list(_given(sources, os.environ if environ is None else environ, settings.notes))
+    environ = os.environ if environ is None else environ
+    given = list(_given(sources, environ, settings.notes))
     board = board_of(given)
     for where, name, value in [*defaults_of(board), *given]:
         entry = TABLE[name]
@@ -158,10 +163,19 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
     settings.fixed_commit_interval = any(name == "store.commit_interval_ms" for _, name, _ in given)
     if all(name != "store.max_bytes" for _, name, _ in given):
         settings.store_max_bytes = max(settings.store_max_bytes, appliance_quota(settings.data_dir))
+    if container.is_container(environ):
+        _fit_memory(settings, {name for _, name, _ in given})
     _check_together(settings)
     _check_realms(settings, [value for _, name, value in given if name == "listen"])
     _check_replay(settings)
     return settings
+
+
+def _fit_memory(settings: Settings, given: set[str]) -> None:
+    """Lower the defaults of the memory settings to fit the container's limit."""
+    for name, most in container.memory_shares(container.memory_limit()).items():
+        if name not in given:
+            setattr(settings, TABLE[name].field, min(getattr(settings, TABLE[name].field), most))
 
 
 def _resolve_paths(settings: Settings, folder: Path) -> None:
@@ -191,6 +205,10 @@ def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> It
             yield variable, by_env[variable].name, by_env[variable].kind.from_text(text)
         elif variable in _OF_COMMANDS or not variable.startswith(PREFIX):
             continue
+        elif (plain := variable.removesuffix("_FILE")) in by_env:
+            if plain in environ:
+                raise SettingsError(f"{plain} and {variable} are both set: expected only one")
+            yield variable, by_env[plain].name, by_env[plain].kind.from_text(read_secret(variable, text))
         elif near := difflib.get_close_matches(variable, by_env, 1, 0.85):
             notes.append(f"{variable} is not a setting and has no effect; did you mean {near[0]}?")
     for item in sources.sets:

@@ -6,7 +6,7 @@ from gateway.status.store import WearStatus
 
 
 class SettingsFault(TypedDict):
-    source: str  # "card" or "settings"
+    source: str  # "card", "settings" or "container"
     text: str
 
 

@@ -18,6 +18,7 @@ from gateway.manage.operations import acl, broker, certificates, machine, nodes,
 from gateway.settings.entry import discreet
 from gateway.settings.table import as_toml
 from gateway.system.clock import read_clocks
+from gateway.system.container import is_container
 from gateway.util.log import Line
 
 UNITS: Final = ("gateway", "update", "provision", "backup", "network", "kernel", "all")
@@ -41,7 +42,7 @@ def logs(
     if unit not in UNITS:
         raise UsageError(f"--unit {unit}: expected one of {', '.join(UNITS)}")
     since_ms = None if since_s is None else max(0, read_clocks().wall_ms - 1000 * since_s)
-    if privileged.available() or unit != "gateway" or boot:
+    if _has_journal() or unit != "gateway" or boot:
         return [dict(entry) for entry in privileged.logs(unit, lines=lines, since_ms=since_ms, boot=boot, after=after)]
     number = int(after) if after.isascii() and after.isdigit() and len(after) < 19 else 0
     entries = [_entry(row) for row in gateway.ask("report", log_after=number)["log"]]
@@ -57,7 +58,7 @@ def audit_log(gateway: Gateway, lines: Lines = 100) -> list[dict[str, Any]]:
 @operation("GET", "/support-bundle", ADMIN, audited=True, slow=True)
 def bundle(gateway: Gateway) -> Download:
     """Download a ZIP file with status, findings, settings and logs, and without passwords, tokens, keys or payloads."""
-    unit = "all" if privileged.available() else "gateway"
+    unit = "all" if _has_journal() else "gateway"
     content = io.BytesIO()
     with zipfile.ZipFile(content, "w", zipfile.ZIP_DEFLATED) as archive:
 
@@ -76,6 +77,10 @@ def bundle(gateway: Gateway) -> Download:
         add("audit", lambda: audit.entries(gateway.data_dir, 1000))
         add("logs", lambda: [_masked(entry) for entry in logs.run(gateway, {"unit": unit, "lines": 5000})])
     return Download(f"{socket.gethostname()}-support.zip", iter([content.getvalue()]), content.tell())
+
+
+def _has_journal() -> bool:
+    return privileged.available() and not is_container()
 
 
 def _entry(row: list[Any]) -> dict[str, Any]:

@@ -20,7 +20,7 @@ def plans() -> tuple[Plan, Plan]:
 def test_native_architecture_needs_no_emulation(tmp_path: Path) -> None:
     own = plans()[0]
     if os.uname().machine in ARCHITECTURES.values():
-        allow(own, tmp_path / "no", tmp_path / "no")
+        allow(own.arch, tmp_path / "no", tmp_path / "no")
 
 
 def test_qemu_is_registered_once(tmp_path: Path) -> None:
@@ -28,21 +28,21 @@ def test_qemu_is_registered_once(tmp_path: Path) -> None:
     name = f"qemu-{plan.machine}"
     (tmp_path / f"{name}.conf").write_bytes(RULE + b"\n")
     (tmp_path / "register").touch()
-    allow(plan, tmp_path, tmp_path)
+    allow(plan.arch, tmp_path, tmp_path)
     assert (tmp_path / "register").read_bytes() == RULE
     (tmp_path / "register").write_bytes(b"")
     (tmp_path / name).touch()
-    allow(plan, tmp_path, tmp_path)
+    allow(plan.arch, tmp_path, tmp_path)
     assert (tmp_path / "register").read_bytes() == b""
 
 
 def test_error_names_a_missing_emulator(tmp_path: Path) -> None:
     plan = plans()[1]
     with pytest.raises(BuildError, match=r"qemu-\w+\.conf: not found: .*apt-get install qemu-user-static arch-test"):
-        allow(plan, tmp_path, tmp_path)
+        allow(plan.arch, tmp_path, tmp_path)
     (tmp_path / f"qemu-{plan.machine}.conf").write_bytes(RULE)
     with pytest.raises(BuildError, match="mount failed"):
-        allow(plan, tmp_path / "no/folder", tmp_path)
+        allow(plan.arch, tmp_path / "no/folder", tmp_path)
     (tmp_path / "register").mkdir()
     with pytest.raises(BuildError, match=f"register: .*: {plan.arch} programs cannot be run here"):
-        allow(plan, tmp_path, tmp_path)
+        allow(plan.arch, tmp_path, tmp_path)

@@ -1,0 +1,86 @@
+"""Prepare the volume as the appliance's boot does, print how to log in, and become the broker."""
+
+import os
+import shutil
+import socket
+import sys
+from pathlib import Path
+from typing import Final
+
+from gateway.auth.ca import CertificateError
+from gateway.auth.certificates import read_chain
+from gateway.auth.passwords import AuthError, Passwords
+from gateway.auth.policy import ADMIN, Access, AccessError
+from gateway.container import paths
+from gateway.manage.operations.login import PASSWORD_CHARS_MIN
+from gateway.provisioning import effects, identity, setup_code
+from gateway.provisioning.effects import Places
+from gateway.settings.entry import PREFIX
+from gateway.settings.sources import read_secret
+from gateway.settings.table import SettingsError, Sources, load
+from gateway.system.addresses import addresses
+from gateway.system.clock import read_clocks, utc_now
+from gateway.system.container import ADMIN_VARIABLE, HOSTS_VARIABLE
+from gateway.util.fingerprint import fingerprint
+
+PLACES: Final = Places(paths.OWN, paths.OWN, paths.CONFIG, paths.DATA)
+_ERRORS: Final = (SettingsError, CertificateError, AuthError, AccessError, OSError, ValueError)
+_TEMPORARY: Final = paths.OWN / "tmp"  # uploads can be larger than the RAM
+_FIRST_ADMIN: Final = "admin"
+
+
+def main() -> int:
+    was_set_up = paths.CONFIG.exists() and (paths.OWN / "ready").exists()
+    environment = {**os.environ, "TMPDIR": str(_TEMPORARY)}
+    for name in [name for name in os.environ if name.startswith(PREFIX)]:
+        del os.environ[name]  # the file is written in steps, which the environment's settings may not fit yet
+    try:
+        _prepare(environment)
+    except _ERRORS as error:
+        is_denied = isinstance(error, PermissionError)
+        hint = f"; the volume must be writable for user {os.getuid()}" if is_denied else ""
+        print(f"forebay: {error}{hint}", file=sys.stderr, flush=True)
+        if not was_set_up:  # otherwise management can run, and the admin can repair it
+            return 2
+    os.chdir(paths.DATA)
+    line = [sys.executable, *["-P"] * sys.flags.safe_path, "-m", "gateway", "run", "--config", str(paths.CONFIG)]
+    os.execve(sys.executable, line, environment)
+
+
+def _prepare(environment: dict[str, str]) -> None:
+    shutil.rmtree(_TEMPORARY, ignore_errors=True)
+    for folder in (paths.DATA, _TEMPORARY):
+        Path(os.path.realpath(folder)).mkdir(parents=True, exist_ok=True)
+    stamp = utc_now().replace(":", "").replace("-", "")
+    if not paths.CONFIG.exists():
+        effects.first_settings(PLACES, stamp)
+    if not (paths.OWN / "ready").exists():
+        # a forwarded port can make any client look local
+        effects.set_keys(PLACES, {"allow_anonymous": "false", "http.login": "always"}, stamp)
+    effects.name_machine(PLACES, socket.gethostname())
+    hosts = [*environment.get(HOSTS_VARIABLE, "").replace(",", " ").split(), *(one.ip for one in addresses())]
+    identity.make_certificate(PLACES, read_clocks().wall_ms, stamp, hosts)
+    settings = load(Sources(paths.CONFIG, folder=paths.DATA), environment)
+    passwords, access = Passwords(settings.passwords), Access(settings.access_file)
+    if environment.get(ADMIN_VARIABLE) and setup_code.is_needed(passwords, access):
+        _add_admin(passwords, access, read_secret(ADMIN_VARIABLE, environment[ADMIN_VARIABLE]))
+    code = setup_code.offer(setup_code.read(PLACES.code), passwords, access)
+    PLACES.code.write_text(code)
+    (paths.OWN / "ready").touch()
+    if settings.tls_cert is not None and (chain := read_chain(settings.tls_cert)):
+        print(f"Fingerprint: {fingerprint(chain[-1].der)}", flush=True)
+    if code:
+        print(f"Setup code: {code}\nLog in: forebay login HOST --setup-code {code}", flush=True)
+        print(f"HOST is localhost, or a name or address from {HOSTS_VARIABLE}.", flush=True)
+
+
+def _add_admin(passwords: Passwords, access: Access, password: str) -> None:
+    if len(password) < PASSWORD_CHARS_MIN:
+        raise SettingsError(f"{ADMIN_VARIABLE}: expected a password of at least {PASSWORD_CHARS_MIN} characters")
+    passwords.add(_FIRST_ADMIN, password.encode())  # first: an earlier password must not become an admin's
+    with access.change():
+        access.set_role(_FIRST_ADMIN, ADMIN)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,122 @@
+"""The container archive ``FOREBAY_ARCHIVE`` under podman, used only as its documentation describes."""
+
+import json
+import os
+import re
+import ssl
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.image.laptop import Laptop, fingerprint_on
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import free_port
+from tests.support.process.status_page import wait_for
+
+pytestmark = pytest.mark.timeout(3600)
+ARCHIVE = Path(os.environ.get("FOREBAY_ARCHIVE", ""))
+IS_NATIVE = ARCHIVE.name.endswith({"x86_64": "amd64", "aarch64": "arm64"}.get(os.uname().machine, "") + ".tar.gz")
+NAME = f"forebay-test-{os.getpid()}"
+PASSWORD = "correct horse"
+MESSAGES = 5000
+WAIT_S = 900
+
+
+def podman(*words: object, check: bool = True) -> str:
+    done = subprocess.run(["podman", "--runtime", "runc", *map(str, words)], capture_output=True, text=True)
+    assert not check or done.returncode == 0, done
+    return done.stdout + done.stderr
+
+
+class Container:
+    def __init__(self) -> None:
+        self.image = re.findall(r"Loaded image.*: (\S+)", podman("load", "--input", ARCHIVE))[0]
+        self.mqtt, self.tls, self.https = free_port(), free_port(), free_port()
+
+    def start(self, *options: str) -> str:
+        """Start a new container on loopback ports, and return its log once it serves."""
+        ports = {"LISTEN": self.mqtt, "LISTENERS_TLS": self.tls, "HTTP_LISTEN_TLS": self.https}
+        podman(
+            "run", "--detach", "--name", NAME, "--pull=never", "--network=host", "--read-only",
+            "--read-only-tmpfs=false", "--cap-drop=all", "--security-opt=no-new-privileges",
+            "--ulimit=nofile=4096:4096", "--ulimit=nproc=4096:4096",
+            *(f"--env=FOREBAY_{key}=127.0.0.1:{port}" for key, port in ports.items()), *options, self.image,
+        )  # fmt: skip
+        wait_for(lambda: "status page and metrics at" in self.log() or not self.state()["Running"], "it starts", WAIT_S)
+        assert self.state()["Running"], self.log()
+        return self.log()
+
+    def log(self) -> str:
+        return podman("logs", NAME)
+
+    def state(self) -> dict:
+        return json.loads(podman("inspect", NAME))[0]["State"]
+
+
+@pytest.fixture
+def container():
+    yield Container()
+    print(podman("logs", NAME, check=False))
+    podman("rm", "--force", "--volumes", NAME, check=False)
+    podman("volume", "rm", "--force", NAME, check=False)
+
+
+def test_image_starts_compiled_is_healthy_and_stops_cleanly(container):
+    log = container.start()
+    assert "(compiled)" in log and "unnamed volume" in log
+    assert ARCHIVE.stat().st_size < 100_000_000
+    podman("healthcheck", "run", NAME)
+    assert podman("exec", NAME, "id", "-u").strip() == "5883"
+    assert "no_volume" in podman("exec", NAME, "forebay", "doctor", "--json", check=False)
+    podman("stop", "--time=60", NAME)
+    assert container.state()["ExitCode"] == 0
+
+
+@pytest.mark.skipif(not IS_NATIVE, reason="the emulator's memory would count")
+def test_acknowledged_messages_survive_the_container_in_128_mib(container, tmp_path):
+    laptop, options = Laptop(tmp_path), (f"--volume={NAME}:/data", "--memory=128m", "--memory-swap=128m")
+    (tmp_path / "pw").write_text(PASSWORD)
+    log = container.start(*options)
+    assert "volume" not in log
+    Wire.connect(container.mqtt, "anonymous", code=5).close()
+    code = re.findall(r"Setup code: (\S+)", log)[0]
+    laptop.run(
+        f"login localhost:{container.https} --name box --fingerprint {fingerprint_on(log)} --setup-code {code} "
+        "--password-file pw"
+    )
+    laptop.run("--gateway box user add plc --role device --password-file pw")
+    added = json.loads(laptop.run("--gateway box collector add other historian --topic 'line/#' --json"))
+    assert json.loads(laptop.run("--gateway box config get mqtt.max_waiting_bytes")) == "9MiB"
+    laptop.run("--gateway box cert ca ca.crt")
+    tls = ssl.create_default_context(cafile=tmp_path / "ca.crt")
+
+    def collector() -> Wire:
+        return Wire.connect(
+            container.tls, "historian", clean=False, username="historian", password=added["password"], tls=tls
+        )
+
+    with collector() as wire:
+        wire.subscribe("line/#", qos=1)
+    with Wire.connect(container.tls, "plc", username="plc", password=PASSWORD, tls=tls) as wire:
+        for number in range(MESSAGES):
+            wire.publish_done("line/1", b"%d" % number, qos=1)
+            if number == MESSAGES // 2:
+                assert "ended by signal" not in container.log()
+        podman("kill", NAME)
+    assert not container.state()["OOMKilled"]
+    podman("rm", "--force", NAME)
+
+    again = container.start(*options)
+    assert fingerprint_on(again) == fingerprint_on(log) and "Setup code" not in again
+    laptop.run("--gateway box backup box.backup")
+    laptop.run("--gateway box restore box.backup --replace --yes")
+    laptop.run("--gateway box restart")
+    with collector() as wire:
+        for number in range(MESSAGES):
+            packet = wire.wait_for(mqtt.PUBLISH)
+            wire.puback(packet["pid"])
+            assert packet["payload"] == b"%d" % number
+    podman("healthcheck", "run", NAME)
+    assert not re.search("ended by signal|exited with status", container.log())

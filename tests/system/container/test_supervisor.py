@@ -1,0 +1,100 @@
+"""The container's processes, run without a container. tests/image/test_container.py tests the image."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.image.laptop import Laptop, fingerprint_on
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import free_port
+from tests.support.process.status_page import wait_for
+
+PASSWORD = "correct horse"
+
+
+class Container:
+    def __init__(self, folder: Path, runtime: Path) -> None:
+        self.port, self.https, self.log = free_port(), free_port(), folder / "log"
+        self.env = {
+            **os.environ, "FOREBAY_CONTAINER": "1", "RUNTIME_DIRECTORY": str(runtime),
+            "FOREBAY_CONFIG": str(folder / "etc/forebay.toml"), "FOREBAY_DATA_DIR": str(folder / "lib"),
+            "FOREBAY_LISTEN": f"127.0.0.1:{self.port}", "FOREBAY_LISTENERS_TLS": f"127.0.0.1:{free_port()}",
+            "FOREBAY_HTTP_LISTEN_TLS": f"127.0.0.1:{self.https}",
+        }  # fmt: skip
+        self.process = None
+
+    def start(self) -> None:
+        with self.log.open("w") as log:
+            line = [sys.executable, "-m", "gateway.container"]
+            self.process = subprocess.Popen(line, env=self.env, stdout=log, stderr=log)
+
+    def serves(self, times: int) -> None:
+        def is_up() -> bool:
+            assert self.process.poll() is None
+            return self.log.read_text().count("status page and metrics at") >= times
+
+        wait_for(is_up, "the web process runs", 120)
+
+    def health(self) -> int:
+        return subprocess.run([sys.executable, "-m", "gateway.container.health"], env=self.env).returncode
+
+    def stop(self) -> int:
+        self.process.terminate()
+        return self.process.wait(60)
+
+
+@pytest.fixture
+def container(tmp_path, tmp_path_factory):
+    made = Container(tmp_path, tmp_path_factory.mktemp("run"))
+    yield made
+    made.stop()
+    print(made.log.read_text())
+
+
+def test_container_is_managed_like_the_appliance(container, tmp_path):
+    laptop = Laptop(tmp_path)
+    (tmp_path / "pw").write_text(PASSWORD)
+    container.start()
+    container.serves(1)
+    said = container.log.read_text()
+    code = re.findall(r"Setup code: (\S+)", said)[0]
+    Wire.connect(container.port, "anonymous", code=5).close()
+    login = f"login localhost:{container.https} --name box --fingerprint {fingerprint_on(said)} --password-file pw"
+    laptop.run(f"{login} --setup-code {code}")
+    with Wire.connect(container.port, "c", clean=False, username="admin", password=PASSWORD) as wire:
+        wire.subscribe("line/#", qos=1)
+    with Wire.connect(container.port, "p", username="admin", password=PASSWORD) as wire:
+        wire.publish_done("line/1", b"21.5", qos=1)
+    laptop.run("--gateway box backup box.backup")
+    laptop.run("--gateway box queue drop c --yes")
+    laptop.run("--gateway box restore box.backup --replace --yes")
+    container.serves(2)
+
+    broker = int(Path(f"/proc/{container.process.pid}/task/{container.process.pid}/children").read_text().split()[-1])
+    os.kill(broker, signal.SIGKILL)
+    container.serves(3)
+    assert "listening on" in laptop.run("--gateway box logs")
+    assert json.loads(laptop.run("--gateway box restart --json"))["restarted"]
+    with Wire.connect(container.port, "c", clean=False, username="admin", password=PASSWORD, present=1) as wire:
+        assert wire.wait_for(3)["payload"] == b"21.5"
+    assert (container.health(), container.stop(), container.health()) == (0, 0, 1)
+    assert container.log.read_text().count("Setup code") == 1
+
+
+def test_short_admin_password_in_a_secret_file_ends_the_first_start(container, tmp_path):
+    (tmp_path / "secret").write_text("short\n")
+    container.env["FOREBAY_ADMIN_PASSWORD_FILE"] = str(tmp_path / "secret")
+    container.start()
+    assert container.process.wait(120) == 2
+    assert "FOREBAY_ADMIN_PASSWORD_FILE: expected a password of at least 8" in container.log.read_text()
+    (tmp_path / "secret").write_text(PASSWORD + "\n")
+    container.start()
+    container.serves(1)
+    Wire.connect(container.port, "p", username="admin", password=PASSWORD).close()
+    assert "Setup code" not in container.log.read_text()
