@@ -1,4 +1,4 @@
-.PHONY: help run test test-slow image soak soak-uplinks sweep-store sweep-settings sparkplug-model lint format bench drill docs lock clean
+.PHONY: help run test test-slow image container release soak soak-uplinks sweep-store sweep-settings sparkplug-model lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
@@ -22,8 +22,14 @@ test-slow: .venv/.dev .venv/.installed  ## run the other tests: system, crash, b
 	$(INSTALLED) -m slow
 	$(INTERPRETED) -m 'both_builds and slow'
 
-image: $(if $(filter test journey recovery plant upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=test, journey, recovery, plant, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
+image: $(if $(filter test journey recovery import plant upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=test, journey, recovery, import, plant, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
+
+container: $(if $(filter test,$(TASK)),.venv/.dev .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=test tests it with podman
+	@BASE=$(BASE) tools/container $(or $(TASK),build) $(or $(ARCH),amd64 arm64)
+
+release: .venv/.dev  ## gather the wheel, the sdist and the packages, containers and images that were built in dist/, with signed checksums
+	PYTHONPATH=. .venv/bin/python tools/release.py
 
 soak: .venv/.dev .venv/.installed  ## soak-test a full store in 256 MiB with injected faults, for ten minutes or SOAK_S seconds
 	PYTHONSAFEPATH=1 .venv/bin/python tests/soak $(if $(SOAK_S),--seconds $(SOAK_S)) $(SOAK_ARGS)
