@@ -34,7 +34,7 @@ EXAMPLES: Final = {
     "sub": "'line/#' --id historian --persistent",
     "collect": "'line/#' --into line.db",
     "consume": "presses:app",
-    "collector add": "telegraf historian -t 'line/#' -t 'spBv1.0/#' --decoded",
+    "collector add": "telegraf historian -t 'line/#' -t 'spBv1.0/#' --decoded --timestamp",
     "uplink add": "cloud mqtts://broker.example --out 'line/#' -c forebay.toml",
     "sparkplug simulate": "--nodes 3 --duration 60",
     "sparkplug watch": "Simulation/node-1",

@@ -110,7 +110,7 @@ def _summary(told: dict[str, Any], config: Path | None) -> str:
         f"CA        {told['ca']} (copy it to the clients that use TLS)",
         f"User      {told['user']}{password}",
         "",
-        f"Add a collector: forebay collector add telegraf historian --topic '#'{option}",
+        f"Add a collector: forebay collector add telegraf historian --topic '#' --timestamp{option}",
         start,
     ]
     return "\n".join(lines)

@@ -5,11 +5,14 @@ import zlib
 from typing import Any, Final
 
 from gateway.commission.collector_presets import CollectorSpec
+from gateway.commission.collector_time import javascript, starlark
+from gateway.core.base.stamp import ISO8601, OFF, PAYLOAD, PROPERTY
 from gateway.settings.groups.collector import PRODUCTS, WINDOW, is_sparkplug
 from gateway.settings.kinds import quoted
 
 PAYLOADS: Final = ("json", "number", "text")
 WITHOUT_SPARKPLUG: Final = ("telegraf", "node-red", "redpanda")  # they cannot decode it by themselves
+WITHOUT_MQTT5: Final = ("telegraf", "ignition", "redpanda")
 CA_COMMAND: Final = "forebay cert ca ca.crt"
 _FACTRY_GENERIC: Final = "generic collector (mqtt-generic)"
 
@@ -17,9 +20,28 @@ _FACTRY_GENERIC: Final = "generic collector (mqtt-generic)"
 def client_config(wanted: CollectorSpec, password: str) -> list[str]:
     """Return the lines to enter on the collector. For Telegraf and Redpanda Connect they are a valid file."""
     lines = _LINES[wanted.product](wanted, password)
-    at = 1 if wanted.product == "node-red" else len(lines)  # its last line is pasted into Import
-    notes = _failover(wanted)
+    at = -3 if wanted.product == "node-red" else len(lines)  # it ends with the nodes to import
+    notes = [*_time(wanted), *_failover(wanted)]
     return [*lines[:at], *(_comments(notes) if wanted.product in ("telegraf", "redpanda") else notes), *lines[at:]]
+
+
+def _time(wanted: CollectorSpec) -> list[str]:
+    stamp = wanted.stamp
+    if stamp.place == PROPERTY:
+        return ["Connect with MQTT 5. The user property forebay-received has each message's arrival time in UTC ms."]
+    if stamp.place == PAYLOAD:
+        form = "ISO 8601" if stamp.format == ISO8601 else "UTC ms"
+        return [
+            f'Payloads are JSON with their arrival time in {quoted(stamp.field)} ({form}); a bare value is in "value".',
+            "A device's own field of that name stays. If that is no Unix time or ISO 8601 time with a zone, choose",
+            "another name with --timestamp-field.",
+        ]
+    if not wanted.plain_topics:
+        return []
+    return [
+        "Note: after an outage, queued values are dated by their delivery, unless the payload has its own time.",
+        "To keep the time at which they arrived, add the collector with --timestamp.",
+    ]
 
 
 def _failover(wanted: CollectorSpec) -> list[str]:
@@ -85,7 +107,11 @@ def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
         '  data_format = "value"',
         f'  data_type = "{"base64" if binary else "string"}"',
         '  value_field_name = "payload"',
-        *([] if binary else _telegraf_parsers(wanted)),
+        *(
+            ["  # Payloads are not parsed, so points get the time of delivery."]
+            if binary
+            else _telegraf_parsers(wanted)
+        ),
         "",
         "# Telegraf subscribes only at its first connection, so later changes to topics have no effect.",
         "# To change them, let it catch up, then remove the collector and its session and add it again.",
@@ -97,16 +123,27 @@ def _telegraf_parsers(wanted: CollectorSpec) -> list[str]:
     as_json = ['  data_format = "json"', '  json_string_fields = ["*"]']
     decoded = f"{{ topic = [{quoted(wanted.decoded_prefix + '/*')}] }}"
     lines = []
-    if wanted.payload != "text" and not all(one.startswith(f"{wanted.decoded_prefix}/") for one in wanted.topics):
+    stamped = wanted.stamp.place == PAYLOAD  # then every payload is JSON
+    not_decoded = [f"  tagdrop = {decoded}"] if wanted.decoded_prefix else []
+    if wanted.plain_topics and (stamped or wanted.payload != "text"):
         lines += [
             "",
             "# Adds the parsed fields. Each message also stays whole in the field payload.",
-            "# Points get the time of delivery, which is late after an outage. If the payload has its own time, set",
-            '# json_time_key, json_time_format and merge = "override-with-timestamp".',
             *start,
-            *([f"  tagdrop = {decoded}"] if wanted.decoded_prefix else []),
+            *not_decoded,
             '  merge = "override"',
-            *(as_json if wanted.payload == "json" else ['  data_format = "value"', '  data_type = "float"']),
+            *(as_json if stamped or wanted.payload == "json" else ['  data_format = "value"', '  data_type = "float"']),
+        ]
+    if wanted.plain_topics and stamped:
+        lines += [
+            "",
+            "# Dates each point by the time in its payload. A point without a usable one keeps the time of delivery.",
+            "[[processors.starlark]]",
+            f"  namepass = [{quoted(wanted.name)}]",
+            *not_decoded,
+            "  source = '''",
+            *starlark(wanted.stamp),
+            "'''",
         ]
     if wanted.decoded_prefix:
         lines += [
@@ -165,6 +202,7 @@ def _node_red(wanted: CollectorSpec, password: str) -> list[str]:
         f"  Security           user {wanted.name}, password {password}",
         "  Auto-unsubscribe   unticked: a redeploy would unsubscribe and drop queued messages",
         f"mqtt in nodes: topics {', '.join(wanted.topics)}; QoS 1",
+        *([] if wanted.stamp.place == OFF else ["The function node below puts each value's time into msg.timestamp."]),
         *_trust(wanted),
         *_acknowledges_early("Node-RED", wanted),
         "",
@@ -185,15 +223,22 @@ def _node_red_nodes(wanted: CollectorSpec, password: str) -> list[dict[str, Any]
         "id": f"{stem}tls", "type": "tls-config", "name": wanted.name, "cert": "", "key": "", "ca": "",
         "caname": "ca.crt" if wanted.ca_pem else "", "verifyservercert": True, "credentials": {"cadata": wanted.ca_pem},
     }  # fmt: skip
+    if wanted.stamp.place == PROPERTY:
+        broker |= {"protocolVersion": "5", "sessionExpiry": str(wanted.kept_s)}
+    dating = {
+        "id": f"{stem}time", "type": "function", "name": "arrival time", "func": javascript(wanted.stamp),
+        "outputs": 1, "x": 400, "y": 80, "wires": [[]],
+    }  # fmt: skip
+    functions = [] if wanted.stamp.place == OFF else [dating]
     inputs = [
         {
             "id": f"{stem}in{number}", "type": "mqtt in", "name": "", "topic": topic, "qos": "1",
             "datatype": "auto-detect", "broker": broker["id"], "inputs": 0, "x": 160, "y": 80 + 60 * number,
-            "wires": [[]],
+            "wires": [[one["id"] for one in functions]],
         }
         for number, topic in enumerate(wanted.topics)
     ]  # fmt: skip
-    return [*inputs, broker, *([tls] if wanted.tls else [])]
+    return [*inputs, *functions, broker, *([tls] if wanted.tls else [])]
 
 
 def _redpanda(wanted: CollectorSpec, password: str) -> list[str]:

@@ -4,6 +4,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, final
 
+from gateway.core.base.stamp import NO_STAMP, Stamp
+from gateway.core.base.topics import split_share
+from gateway.settings.groups.collector import CollectorRule
+
 KEPT_LEAST_S: Final = 7 * 86_400  # of a session that is granted: a weekend and a public holiday
 DRAIN_RATES: Final = {"node-red": 100}  # messages/s for products that would move a backlog into their memory
 
@@ -29,6 +33,13 @@ class CollectorSpec:
     max_inflight: int | None = None  # None = the product's default
     drain_rate: int | None = None  # likewise; 0 = unlimited
     failover_client_id: str = ""
+    stamp: Stamp = NO_STAMP
+
+    @property
+    def plain_topics(self) -> list[str]:
+        """The filters for messages that may have no time of their own."""
+        decoded = f"{self.decoded_prefix}/" if self.decoded_prefix else "spBv1.0/"
+        return [one for one in self.topics if not split_share(one)[1].startswith(("spBv1.0/", decoded))]
 
     @property
     def drains_at(self) -> int:
@@ -46,6 +57,9 @@ class CollectorSpec:
 
 def rows(wanted: CollectorSpec) -> dict[str, list[Mapping[str, Any]]]:
     """The rows of the settings file, by table."""
+    rule = CollectorRule(
+        wanted.name, wanted.client_id, wanted.product, wanted.topics, wanted.failover_client_id, wanted.stamp
+    )
     own = {"max_inflight": wanted.max_inflight, "drain_rate": wanted.drains_at}
     return {
         "collector": [
@@ -55,7 +69,7 @@ def rows(wanted: CollectorSpec) -> dict[str, list[Mapping[str, Any]]]:
                 "product": wanted.product,
                 "topics": list(wanted.topics),
             }
-            | ({"failover_client_id": wanted.failover_client_id} if wanted.failover_client_id else {})
+            | rule.options()
         ],
         "client_type": [{"username": wanted.name, "type": "application"} | {k: v for k, v in own.items() if v}],
         "min_session_expiry": [{"client_id": wanted.client_id, "seconds": wanted.kept_s}],

@@ -8,6 +8,8 @@ from dataclasses import fields
 from typing import Any
 
 from gateway.core.base.limits import NEVER
+from gateway.core.base.stamp import OFF
+from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.doctor.snapshot import Gateway
 from gateway.settings.table import Settings
 from gateway.status.alarms import AlarmsStatus
@@ -28,7 +30,11 @@ def collect(
     return {
         "gateway": {field.name: getattr(gateway, field.name) for field in fields(gateway)}
         | {"collectors": [rule[:4] for rule in gateway.collectors]},  # earlier releases expect four items
-        "failovers": {rule.name: rule.failover_client_id for rule in gateway.collectors if rule.failover_client_id},
+        "collector_options": {rule.name: rule.options() for rule in gateway.collectors},
+        "timestamped": [
+            *(rule.client_id for rule in gateway.collectors if rule.stamp.place != OFF),
+            *(SESSION_PREFIX + row.name for row in settings.uplink if row.timestamp != OFF),
+        ],
         "clients": facts["clients"],
         "keepers": facts["keepers"],
         "flows": facts["flows"],

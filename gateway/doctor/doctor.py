@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
-from gateway.doctor import collectors, limits, publishers, sparkplug_flows
+from gateway.doctor import arrival_time, collectors, limits, publishers, sparkplug_flows
 from gateway.doctor.finding import (
     ALWAYS,
     COLLECTOR_AWAY,
@@ -38,7 +38,7 @@ def examine(snapshot: Snapshot, ask: Ask) -> Report:
 
 def _findings(case: Case, declared: bool = True) -> list[Finding]:
     found = [*collectors.check(case), *publishers.check(case), *limits.check(case), *sparkplug_flows.check(case)]
-    return ranked([*found, *(collectors.check_declared(case) if declared else ())])
+    return ranked([*found, *arrival_time.check(case), *(collectors.check_declared(case) if declared else ())])
 
 
 def _rank(flow: Flow) -> int:

@@ -10,14 +10,14 @@ from gateway.commission.profiles import Profile, load
 from gateway.doctor.doctor import examine
 from gateway.doctor.snapshot import Ask, Gateway, Snapshot, clients_of, routes_of, sessions_of
 from gateway.services.nodes.facts import NodeFacts
-from gateway.settings.groups.collector import CollectorRule
+from gateway.settings.groups.collector import CollectorRule, with_options
 
 
 def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
     """Analyse a decoded response to the ``doctor`` control command."""
-    gateway = dict(told["gateway"])
+    gateway, options = dict(told["gateway"]), told.get("collector_options", {})
     gateway["collectors"] = tuple(
-        CollectorRule(name, client_id, product, tuple(topics), told.get("failovers", {}).get(name, ""))
+        with_options(CollectorRule(name, client_id, product, tuple(topics)), options.get(name, {}))
         for name, client_id, product, topics in gateway["collectors"]
     )
     probes = _probes(told.get("profiles"))
@@ -36,6 +36,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         replays=tuple(told.get("replays", ())),
         webhook=told.get("webhook"),
         decoded=told.get("decoded"),
+        timestamped=frozenset(told["timestamped"]) if "timestamped" in told else None,
         engine=told.get("engine", {}),
     )
     return examine(snapshot, ask).as_dict()

@@ -152,6 +152,8 @@ class Snapshot:
     replays: tuple[ReplayRow, ...] = ()
     webhook: WebhookStatus | None = None
     decoded: DecodedStatus | None = None
+    # The client id patterns and uplink sessions that get arrival times; None = the gateway is too old to send them.
+    timestamped: frozenset[str] | None = None
     engine: EngineStatus = field(default_factory=lambda: LocalEngine(name="sqlite"))
 
 

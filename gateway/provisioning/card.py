@@ -14,6 +14,7 @@ from gateway.provisioning import setup_code
 from gateway.provisioning.network import CardError, Network, Wifi, parse_hostname, parse_wifi, table_of
 from gateway.provisioning.ssh import parse_keys
 from gateway.provisioning.topology import parse_networks
+from gateway.settings.entry import RowError
 from gateway.settings.groups.collector import OPTIONAL_KEYS, PRODUCTS, Collectors
 from gateway.util import typed_toml
 from gateway.util.text import TextError
@@ -220,7 +221,7 @@ def _collector(where: str, row: object) -> Preset:
     for key, value in options.items():
         try:
             Collectors().parse([{"name": name, key: value}])
-        except ValueError:
+        except RowError:
             raise CardError(f"{where}.{key} = {value!r}: expected {OPTIONAL_KEYS[key]}") from None
     return Preset(product.lower(), name, password, tuple(topics), client_id, options)
 

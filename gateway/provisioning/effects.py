@@ -24,6 +24,7 @@ from gateway.provisioning.host import Ports, damaged_networks, read_host, write_
 from gateway.provisioning.network import CardError, Network, Wifi, with_stored_password
 from gateway.provisioning.topology import require_ports, static_addresses
 from gateway.settings.file import check, edited, read, write
+from gateway.settings.groups.timestamps import stamp_of
 from gateway.settings.lock import settings_lock
 from gateway.settings.ports import ports_of
 from gateway.settings.rows import with_rows, without_rows
@@ -193,8 +194,9 @@ def add_uplink(places: Places, row: Mapping[str, Any], stamp: str) -> None:
 def add_collector(places: Places, preset: Preset, stamp: str) -> None:
     path = places.settings
     wanted = CollectorSpec(
-        preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S, **preset.options
-    )
+        preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S,
+        failover_client_id=preset.options.get("failover_client_id", ""), stamp=stamp_of(preset.options),
+    )  # fmt: skip
     earlier = is_ours(preset.name, preset.client_id)
     _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), rows(wanted)), stamp)
     access = Access(places.access)

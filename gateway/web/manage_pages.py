@@ -35,7 +35,7 @@ from gateway.web.views.times import clock_of
 
 Values = dict[str, Any]
 ROWS_MAX: Final = 200  # of a list on a page
-_COLLECTOR_FIELDS: Final = ("client_id", "failover_client_id")
+_COLLECTOR_FIELDS: Final = ("client_id", "failover_client_id", "timestamp", "timestamp_field", "timestamp_format")
 
 
 class Action(NamedTuple):
@@ -55,7 +55,10 @@ def _user(form: Form) -> Values:
 
 
 def _collector(form: Form) -> Values:
-    given = {"product": form.get("product", ""), **{key: form.get(key, "").strip() for key in _COLLECTOR_FIELDS}}
+    given = {
+        "product": form.get("product", ""),
+        **{key: text for key in _COLLECTOR_FIELDS if (text := form.get(key, "").strip())},
+    }
     return _named(form) | given | {"topics": _lines(form.get("topics", ""))}
 
 

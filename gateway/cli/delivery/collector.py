@@ -12,6 +12,13 @@ from rich.table import Table
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import for_target, gateway_at, is_remote
 from gateway.cli.common.terminal import stdout
+from gateway.cli.common.timestamp_options import (
+    Timestamp,
+    TimestampField,
+    TimestampFormat,
+    TimestampProperty,
+    timestamp_keys,
+)
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.cli.monitor.status import JsonOption, say
 from gateway.commission.collector_config import CA_COMMAND
@@ -61,6 +68,10 @@ def add(
     drain_rate: Annotated[
         int | None, typer.Option(min=0, max=1_000_000, help="Backlog messages per second; 0 = unlimited.")
     ] = None,
+    timestamp: Timestamp = False,
+    timestamp_property: TimestampProperty = False,
+    timestamp_field: TimestampField = "",
+    timestamp_format: TimestampFormat = "",
     outage: OutageOption = "8h",
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
@@ -71,6 +82,7 @@ def add(
     added = gateway_at(config, data_dir).call(
         collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded, payload,
         max_inflight, drain_rate, failover_client_id,
+        **timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format),
     )  # fmt: skip
     added["set"] = [line.replace(CA_COMMAND, _ca_command(config, data_dir)) for line in added["set"]]
     if as_json:
@@ -106,10 +118,10 @@ def list_collectors(config: ConfigOption = None, data_dir: DataDirOption = None,
         typer.echo(json.dumps(found, indent=2, ensure_ascii=False))
         return
     table = Table(box=None, pad_edge=False)
-    for heading in ("name", "kind", "client id", "topics", "user"):
+    for heading in ("name", "kind", "client id", "topics", "user", "timestamp"):
         table.add_column(heading, overflow="fold")
     for row in found:
         user = "yes" if row["user"] else "no"
         ids = " or ".join(filter(None, (row["client_id"], row.get("failover_client_id"))))
-        table.add_row(row["name"], row["product"], ids, ", ".join(row["topics"]), user)
+        table.add_row(row["name"], row["product"], ids, ", ".join(row["topics"]), user, row.get("timestamp", "off"))
     stdout().print(table)

@@ -5,10 +5,11 @@ from typing import Annotated, Any
 from gateway.auth.passwords import AuthError, Passwords, check_user, generate
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
-from gateway.commission.collector_config import PAYLOADS, WITHOUT_SPARKPLUG, client_config
+from gateway.commission.collector_config import PAYLOADS, WITHOUT_MQTT5, WITHOUT_SPARKPLUG, client_config
 from gateway.commission.collector_presets import CollectorSpec, is_ours, rows
 from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.decoded_topics import sources_of
+from gateway.core.base.stamp import NO_STAMP, OFF, PROPERTY, Stamp
 from gateway.core.base.topics import check_filter, split_share
 from gateway.core.outbound.client_policy import rule_of
 from gateway.manage.endpoint import endpoint
@@ -16,9 +17,11 @@ from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
 from gateway.manage.settings_edit import save
+from gateway.settings.entry import RowError
 from gateway.settings.file import check, planned, read
 from gateway.settings.groups.bridge import state_topics
 from gateway.settings.groups.collector import PRODUCTS, is_sparkplug
+from gateway.settings.groups.timestamps import KEYS, stamp_of
 from gateway.settings.rows import with_rows, without_rows
 from gateway.settings.table import Settings
 from sparkplug.topic import TopicError, check_id
@@ -32,7 +35,7 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
         {
             "name": rule.name, "product": rule.product, "client_id": rule.client_id, "topics": list(rule.topics),
             "user": rule.name in users,
-        } | ({"failover_client_id": rule.failover_client_id} if rule.failover_client_id else {})
+        } | rule.options()
         for rule in gateway.settings.collector
     ]  # fmt: skip
 
@@ -44,17 +47,20 @@ def add(
     tls: bool | None = None, decoded: bool = False, payload: str = "json",
     max_inflight: Annotated[int, Range(1, 65_535)] | None = None,
     drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None, failover_client_id: str = "",
+    timestamp: str = OFF, timestamp_field: str = NO_STAMP.field, timestamp_format: str = NO_STAMP.format,
 ) -> dict[str, Any]:  # fmt: skip
     """Create a collector's user, ACL rules, settings and session. Return its password, once, and its configuration.
 
     Ignition with a Sparkplug topic becomes the primary host, as does any collector with a `host_id`. With `decoded`,
     Sparkplug topics are collected as JSON. It uses TLS if the gateway has a TLS listener, unless `tls` is false.
     A client whose id matches `failover_client_id` takes turns with the main one on the same queue.
+    `timestamp` is `off`, or where the collector gets each message's arrival time: `payload` or `property`.
     """
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
     if payload not in PAYLOADS:
         raise UsageError(f"--payload {payload}: expected one of {', '.join(PAYLOADS)}")
+    stamp = _stamp(product, dict(zip(KEYS, (timestamp, timestamp_field, timestamp_format), strict=True)))
     if not host_id and not decoded and product == "ignition" and any(map(is_sparkplug, topics)):
         host_id = name
     filters, decoding = _decoded_topics(gateway, topics) if decoded else (tuple(topics), {})
@@ -64,7 +70,7 @@ def add(
     wanted = CollectorSpec(
         product, name, client_id or name, filters, end.host, end.port, outage_s, host_id, end.tls, end.ca_file,
         end.ca_pem, payload, prefix if reads_decoded else "",
-        max_inflight, drain_rate, failover_client_id,
+        max_inflight, drain_rate, failover_client_id, stamp,
     )  # fmt: skip
     changes = {**decoding, **_host_settings(gateway, wanted, stand_in)}
     text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))
@@ -134,6 +140,16 @@ def _validate(settings: Settings, product: str, name: str, topics: list[str], cl
     for topic in topics or [""]:
         if not _is_filter(topic):
             raise UsageError(f"--topic {topic}: expected a topic filter such as line/#")
+
+
+def _stamp(product: str, keys: dict[str, str]) -> Stamp:
+    try:
+        stamp = stamp_of(keys)
+    except RowError as error:
+        raise UsageError(str(error).lstrip(".")) from None
+    if stamp.place == PROPERTY and product in WITHOUT_MQTT5:
+        raise UsageError(f"--timestamp-property: {product} uses MQTT 3.1.1, which has no properties: use --timestamp")
+    return stamp
 
 
 def _decoded_topics(gateway: Gateway, topics: list[str]) -> tuple[tuple[str, ...], dict[str, object]]:

@@ -4,17 +4,25 @@ See docs/reference/doctor.md.
 """
 
 import tomllib
+from collections.abc import Mapping
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.limits import UNSET, Collector, Limits
+from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.topics import check_filter, split_share
-from gateway.settings.entry import group, setting
+from gateway.settings.entry import RowError, group, setting
+from gateway.settings.groups import timestamps
 from gateway.settings.kinds import quoted
 
 PRODUCTS: Final = ("factry", "telegraf", "ignition", "node-red", "redpanda", "other")
 BATCHING: Final = ("telegraf", "redpanda")  # they acknowledge a batch at a time
 WINDOW: Final = 1000  # inflight messages for them
-OPTIONAL_KEYS: Final = {"failover_client_id": "a client id in quotes"}  # with the values that they take
+OPTIONAL_KEYS: Final = {  # with the values that they take
+    "failover_client_id": "a client id in quotes",
+    "timestamp": timestamps.PLACE.allowed,
+    "timestamp_field": timestamps.FIELD.allowed,
+    "timestamp_format": timestamps.FORMAT.allowed,
+}
 
 
 @final
@@ -24,6 +32,12 @@ class CollectorRule(NamedTuple):
     product: str
     topics: tuple[str, ...]  # filters that it is to hold
     failover_client_id: str = ""  # the pattern of a second client that takes turns on the queue
+    stamp: Stamp = NO_STAMP
+
+    def options(self) -> dict[str, str]:
+        """Return the optional keys that are set. Without any, earlier releases can read the row."""
+        failover = {"failover_client_id": self.failover_client_id} if self.failover_client_id else {}
+        return failover | timestamps.keys_of(self.stamp)
 
     def queued_topics(self) -> tuple[str, ...]:
         """The topics to queue for this collector. Sparkplug is excluded for Ignition, which reads it with a clean
@@ -36,13 +50,21 @@ def is_sparkplug(topic: str) -> bool:
     return topic.startswith("spBv1.0/")
 
 
+def with_options(rule: CollectorRule, row: Mapping[str, object]) -> CollectorRule:
+    """Apply the optional keys of a table. Raises RowError."""
+    failover = row.get("failover_client_id", "")
+    if not isinstance(failover, str):
+        raise RowError(".failover_client_id", failover, OPTIONAL_KEYS["failover_client_id"])
+    return rule._replace(failover_client_id=failover, stamp=timestamps.stamp_of(row))
+
+
 @final
 class Collectors:
     """A list of tables. The text form is TOML too, because a row contains a list."""
 
     allowed = (
         f"tables with name, client_id (a pattern with * and ?), product (one of {', '.join(PRODUCTS)}) and topics "
-        "(a list of filters); optionally failover_client_id"
+        f"(a list of filters); optionally {', '.join(OPTIONAL_KEYS)}"
     )
 
     def parse(self, value: object) -> list[CollectorRule]:
@@ -54,16 +76,15 @@ class Collectors:
         return rules
 
     def _one(self, row: object) -> CollectorRule:
-        if not isinstance(row, dict) or not row.keys() <= set(CollectorRule._fields):
+        if not isinstance(row, dict) or not row.keys() <= {"name", "client_id", "product", "topics", *OPTIONAL_KEYS}:
             raise ValueError
         name, product, topics = row.get("name"), row.get("product", "other"), row.get("topics", [])
         client_id = row.get("client_id", name)
         if not isinstance(name, str) or not name or not isinstance(client_id, str) or not client_id:
             raise ValueError
-        failover = row.get("failover_client_id", "")
-        if product not in PRODUCTS or not isinstance(topics, list) or not isinstance(failover, str):
+        if product not in PRODUCTS or not isinstance(topics, list):
             raise ValueError
-        return CollectorRule(name, client_id, product, tuple(self._filter(topic) for topic in topics), failover)
+        return with_options(CollectorRule(name, client_id, product, tuple(map(self._filter, topics))), row)
 
     def _filter(self, topic: object) -> str:
         if not isinstance(topic, str) or not check_filter(split_share(topic)[1], 0):
@@ -82,7 +103,7 @@ class Collectors:
         for rule in value:
             assert isinstance(rule, CollectorRule)
             topics = ", ".join(quoted(topic) for topic in rule.topics)
-            more = f", failover_client_id = {quoted(rule.failover_client_id)}" if rule.failover_client_id else ""
+            more = "".join(f", {key} = {quoted(value)}" for key, value in rule.options().items())
             rows.append(
                 f"{{ name = {quoted(rule.name)}, client_id = {quoted(rule.client_id)}, "
                 f"product = {quoted(rule.product)}, topics = [{topics}]{more} }}"
@@ -103,7 +124,9 @@ class CollectorSettings:
         """Declare the collectors, and widen the inflight window of those that acknowledge in batches."""
         limits.collectors = [rule.client_id for rule in self.collector]
         limits.declared = [
-            Collector(rule.client_id, rule.name, rule.queued_topics(), rule.failover_client_id)
+            Collector(
+                rule.client_id, rule.name, rule.queued_topics(), failover=rule.failover_client_id, stamp=rule.stamp
+            )
             for rule in self.collector
         ]
         batching = {rule.name for rule in self.collector if rule.product in BATCHING}

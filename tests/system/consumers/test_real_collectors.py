@@ -1,27 +1,21 @@
 """Real Telegraf and Node-RED use the printed settings unedited, over TLS, and get everything across an outage."""
 
 import json
-import shutil
-import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
-from http.client import HTTPConnection
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.support.mqtt.wire import Wire
 from tests.support.peers import telegraf
 from tests.support.process.cli_gateway import Installed
-from tests.support.process.harness import free_port
 from tests.support.sparkplug.spb_bytes import data, metric, nbirth
+from tests.system.consumers.programs import PATIENCE_S, NodeRed, rows, running
 from tests.system.disks import until
-from tests.system.drivers import NODE, install_npm
+from tests.system.drivers import install_npm
 
 EACH = 150  # messages of each kind in each phase
 T = 1_700_000_000_000
-PATIENCE_S = 120.0
 Values = set[tuple[str, int]]
 
 pytestmark = pytest.mark.timeout(900)
@@ -35,29 +29,8 @@ def gateway(tmp_path: Path) -> Iterator[Installed]:
         yield made
 
 
-@contextmanager
-def running(line: list[str], log: Path) -> Iterator[None]:
-    with log.open("a") as out:
-        process = subprocess.Popen(line, cwd=log.parent, stdout=out, stderr=subprocess.STDOUT)
-    try:
-        yield
-    except BaseException as error:
-        error.add_note(log.read_text()[-3000:])
-        raise
-    finally:
-        process.terminate()
-        try:
-            process.wait(60)
-        finally:
-            process.kill()
-
-
 def add(gateway: Installed, product: str) -> str:
     return gateway.run("collector", "add", product, "historian", "-t", "line/#", "-t", "spBv1.0/#", "--decoded")
-
-
-def rows(path: Path) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in path.read_text().split("\n")[:-1]] if path.exists() else []
 
 
 def publish(plc: Wire, phase: int) -> Values:
@@ -131,24 +104,9 @@ def test_telegraf_receives_all_messages_across_an_outage(gateway: Installed, tmp
 def test_node_red_receives_all_messages_across_an_outage(gateway: Installed, tmp_path: Path) -> None:
     if missing := install_npm("node-red"):
         pytest.skip(missing)
-    printed, output = add(gateway, "node-red"), tmp_path / "messages.jsonl"
-    nodes = json.loads(printed.splitlines()[-1])
+    node_red = NodeRed(tmp_path, add(gateway, "node-red"))
+    nodes, output = node_red.nodes, node_red.output
     assert [(one["usetls"], one["port"]) for one in nodes if "usetls" in one] == [(True, str(gateway.tls_port))]
-    for node in nodes:  # what the editor does on import, and the user's wire
-        node.update({"z": "tab", "wires": [["line"]]} if node["type"] == "mqtt in" else {})
-    to_line = "return {payload: JSON.stringify({topic: msg.topic, payload: msg.payload})}"
-    nodes += [
-        {"id": "tab", "type": "tab"},
-        {"id": "line", "type": "function", "z": "tab", "x": 1, "y": 1, "func": to_line, "wires": [["file"]]},
-        {"id": "file", "type": "file", "z": "tab", "x": 1, "y": 1, "filename": str(output), "filenameType": "str",
-         "appendNewline": True, "overwriteFile": "false", "wires": [[]]},
-    ]  # fmt: skip
-    port = free_port()
-    settings = {
-        "uiHost": "127.0.0.1", "uiPort": port, "disableEditor": True, "httpNodeRoot": False,
-        "credentialSecret": False, "telemetry": {"enabled": False},
-    }  # fmt: skip
-    (tmp_path / "settings.js").write_text(f"module.exports = {json.dumps(settings)}")
 
     def received() -> Values:
         found = set()
@@ -160,14 +118,4 @@ def test_node_red_receives_all_messages_across_an_outage(gateway: Installed, tmp
                 found.add(("json", payload["count"]) if row["topic"] == "line/press" else ("text", int(payload[6])))
         return found
 
-    def deploy() -> None:
-        """Send the Node-RED editor's deploy request, which moves the credentials into their own file."""
-        until(lambda: "Started flows" in log.read_text(), "Node-RED does not start", PATIENCE_S)
-        with closing(HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as editor:
-            editor.request("POST", "/flows", json.dumps(nodes), {"Content-Type": "application/json"})
-            assert editor.getresponse().status == 204
-
-    log = tmp_path / "node-red.log"
-    program = [str(shutil.which("node")), str(NODE / "node_modules/node-red/red.js")]
-    line = [*program, "--userDir", str(tmp_path), "--settings", str(tmp_path / "settings.js"), "flows.json"]
-    check_outage(gateway, line, log, received, deploy)
+    check_outage(gateway, node_red.command, node_red.log, received, node_red.deploy)

@@ -17,13 +17,16 @@ def read(collect: dict[str, Any]) -> Any:
     return json.loads(json.dumps(collect, default=list))
 
 
+HISTORIAN = '{ name = "historian", timestamp = "payload" }'
+
+
 def examined(
     clean: bool,
     topic: str = "line/1",
     qos: int = 1,
     nodes: Any = (),
     ask: Ask | None = None,
-    sets: tuple[str, ...] = (),
+    sets: tuple[str, ...] = (f"collector=[{HISTORIAN}]",),
     left: float = 1.0,
 ) -> dict[str, Any]:
     b = broker()
@@ -47,12 +50,20 @@ def test_only_a_misconfigured_setup_has_findings() -> None:
     assert finding["code"] == "collector_clean_session"
 
 
+def test_queue_without_arrival_times_gets_a_note() -> None:
+    for sets, fix in (((), "--timestamp"), (('collector=[{ name = "historian" }]',), 'timestamp = "payload"')):
+        found = examined(clean=False, sets=sets)
+        (finding,) = found["findings"]
+        assert (finding["code"], finding["severity"]) == ("arrival_time_missing", "note")
+        assert fix in finding["setting"] and found["flows"][0]["buffered"] == "yes"
+
+
 def test_requested_outage_length_applies() -> None:
     assert examined(clean=False, ask=Ask(outage_s=60))["outage_s"] == 60
 
 
 def test_declared_collectors_are_included() -> None:
-    sets = ('collector=[{ name = "h", client_id = "nobody", topics = ["other/#", "#"] }]',)
+    sets = (f'collector=[{HISTORIAN}, {{ name = "h", client_id = "nobody", topics = ["other/#", "#"] }}]',)
     (finding,) = examined(clean=False, sets=sets)["findings"]
     assert finding["code"] == "collector_missing"
 

@@ -185,6 +185,15 @@ def test_all_collectors_and_uplinks_on_a_card_are_applied(places: Places) -> Non
     assert [rule.username for rule in Access(places.access).rules] == ["tele"]
 
 
+def test_collector_options_on_a_card_are_applied_or_reported(places: Places) -> None:
+    text = '[[collector]]\nname = "tele"\npassword = "12345678"\ntopics = ["a/#"]\nfailover_client_id = "spare"\n'
+    (error,) = start(places, text + "timestamp = true\n").errors
+    assert "timestamp" in error and '"payload"' in error
+    assert start(places, text + 'timestamp = "payload"\n').errors == []
+    (rule,) = load(Sources(places.settings), {}).collector
+    assert rule.options() == {"failover_client_id": "spare", "timestamp": "payload"}
+
+
 def test_fat_partition_is_remounted_read_only_even_after_an_error(tmp_path: Path) -> None:
     calls: list[bool] = []
     with pytest.raises(KeyError), remounted(tmp_path, lambda mount, writing: calls.append(writing)):

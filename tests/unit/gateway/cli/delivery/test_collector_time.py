@@ -1,0 +1,88 @@
+"""The arrival time in ``collector add``, doctor, ``collect`` and ``queue``."""
+
+import csv
+import json
+import sqlite3
+import time
+import tomllib
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from gateway.collect.files import Row, file_at
+from gateway.util.safe_csv import utc_text
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.command import Forebay, Result
+from tests.support.process.harness import Broker
+
+
+@pytest.fixture
+def run(forebay: Forebay, tmp_path: Path):
+    file = tmp_path / "forebay.toml"
+    file.write_text(f'data_dir = "{tmp_path}/data"\nallow_anonymous = true\n')
+    return lambda line: forebay(*line.split(), "-c", str(file))
+
+
+def test_add_says_when_queued_values_would_lose_their_time(run) -> None:
+    def has_note(result: Result) -> bool:
+        assert result.code == 0, result.err
+        return "add the collector with --timestamp" in result.out
+
+    assert has_note(run("collector add telegraf a -t line/#"))
+    assert not has_note(run("collector add telegraf b -t line/# --timestamp"))
+    assert not has_note(run("collector add telegraf c -t spBv1.0/# --decoded"))
+    assert "MQTT 3.1.1" in run("collector add telegraf d -t line/# --timestamp-property").err
+    printed = tomllib.loads(run("collector add telegraf e -t line/# --timestamp-field it'''s").out)
+    assert r'"it\x27\x27\x27s"' in printed["processors"]["starlark"][0]["source"]
+
+
+def test_only_the_chosen_collector_gets_the_time_and_all_tools_agree_on_it(
+    run, forebay: Forebay, tmp_path: Path
+) -> None:
+    def add(name: str, options: str) -> dict:
+        password = json.loads(run(f"collector add other {name} -t line/# --json {options}").out)["password"]
+        return {"username": name, "password": password, "clean": False}
+
+    stamped = add("stamped", "--timestamp-field at --timestamp-format iso8601 --failover-client-id spare")
+    plain = add("plain", "")
+    with Broker(tmp_path / "data", arguments=["--config", str(tmp_path / "forebay.toml")]) as broker:
+        collect = ("collect", "line/#", "--port", str(broker.port), "--into")
+        for name in ("m.csv", "m.jsonl"):
+            assert forebay(*collect, name, "--count", "0").code == 0
+        with Wire.connect(broker.port, "plc") as plc:
+            start = time.time_ns() // 1_000_000
+            plc.publish_done("line/t", b"21.5")
+            end = time.time_ns() // 1_000_000
+            findings = json.loads(run("doctor --json").out)["findings"]
+        assert [one["collector"] for one in findings if one["code"] == "arrival_time_missing"] == ["plain"]
+        arrived = json.loads(run("queue export plain").out)["arrived"]
+        assert start - 100 <= arrived <= end + 100
+        assert utc_text(arrived)[:10] in run("queue peek plain").out
+        with Wire.connect(broker.port, "spare", **stamped) as wire:
+            wire.subscribe("line/#", qos=1)
+            assert json.loads(wire.expect(mqtt.PUBLISH)["payload"]) == {"value": 21.5, "at": utc_text(arrived)}
+        with Wire.connect(broker.port, "plain", **plain) as wire:
+            wire.subscribe("line/#", qos=1)
+            assert wire.expect(mqtt.PUBLISH)["payload"] == b"21.5"
+        for name in ("m.csv", "m.jsonl"):
+            assert forebay(*collect, name, "--count", "1").code == 0
+    line = json.loads((tmp_path / "m.jsonl").read_text())
+    assert (line["payload"], line["arrived"], line["properties"]) == ("21.5", arrived, {})
+    (row,) = csv.DictReader((tmp_path / "m.csv").read_text().splitlines())
+    assert (row["time"], row["value"]) == (utc_text(arrived), "21.5")
+
+
+def test_database_of_an_earlier_release_gains_the_columns(tmp_path: Path) -> None:
+    with closing(sqlite3.connect(tmp_path / "m.db")) as database:
+        columns = "topic, payload, qos, retain, received, properties, ingest"
+        database.execute(f"CREATE TABLE messages (number INTEGER PRIMARY KEY, {columns})")
+        with database:
+            database.execute("INSERT INTO messages (topic) VALUES ('old')")
+        file = file_at(tmp_path / "m.db")
+        file.open()
+        file.write([Row("new", b"1", 1, False, 9, {}, "", 5, "estimated")])
+        file.close()
+        found = database.execute("SELECT topic, arrived, clock FROM messages ORDER BY number").fetchall()
+    assert found == [("old", None, None), ("new", 5, "estimated")]
