@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Iterator
 
-from gateway.settings.groups.uplink import FIELDS
+from gateway.settings.groups import mapping, uplink
 from gateway.settings.table import GROUPS
 
 _HEAD = """# Settings
@@ -77,6 +77,15 @@ Each `[[uplink]]` table accepts these keys, which a reload applies; [uplinks.md]
 | Key | Default | Allowed | Description |
 |---|---|---|---|
 """
+_MAPPING = """
+## Keys of a mapping
+
+Each `[[mapping]]` table accepts these keys, which a reload applies.
+[The guide](../how-to/map-to-sparkplug.md) explains their use.
+
+| Key | Default | Allowed | Description |
+|---|---|---|---|
+"""
 
 
 def lines() -> Iterator[str]:
@@ -88,10 +97,11 @@ def lines() -> Iterator[str]:
             env = f"`{entry.env}`" + (f" or `{entry.foreign_env}`" if entry.foreign_env else "")
             applies = "restart" if entry.restart else "reload"
             yield _row(f"`{entry.name}`", f"`{default}`", entry.kind.allowed, applies, env, entry.help)
-    yield _TAIL
-    for key, field in FIELDS.items():
-        default = "required" if field.default is None else f"`{field.kind.show(field.kind.parse(field.default))}`"
-        yield _row(f"`{key}`", default, field.kind.allowed, field.help)
+    for head, fields in ((_TAIL, uplink.FIELDS), (_MAPPING, mapping.FIELDS)):
+        yield head
+        for key, field in fields.items():
+            default = "required" if field.default is None else f"`{field.kind.show(field.kind.parse(field.default))}`"
+            yield _row(f"`{key}`", default, field.kind.allowed, field.help)
 
 
 def _row(*cells: str) -> str:

@@ -24,7 +24,7 @@ SOURCES: Final = {
     "pub": "clients.pubsub:pub", "sub": "clients.pubsub:sub", "collect": "clients.collect:collect",
     "consume": "clients.consume:consume",
     "collector": "delivery.collector", "uplink": "uplink.commands", "sparkplug": "sparkplug.commands",
-    "profile": "sparkplug.profile",
+    "profile": "sparkplug.profile", "mapping": "sparkplug.mapping",
     "user": "security.user", "acl": "security.acl", "cert": "security.cert", "token": "security.token",
     "size": "delivery.size:size_command", "backup": "backup:backup", "restore": "backup:restore_backup",
     "image": "image.commands", "update": "system.update", "board": "system.board:board_command",

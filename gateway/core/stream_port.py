@@ -9,18 +9,20 @@ from typing import final
 from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import is_late
-from gateway.core.base.uplink_config import DEAD_PREFIX, STREAM_PREFIX
+from gateway.core.base.uplink_config import DEAD_PREFIX, MAPPING_ID, STREAM_PREFIX
 from gateway.core.log.durable_queue import release_segment
 from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment, target_of
 from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import STREAM_READ, Core, Reading
 from gateway.core.model.message import Message, Segment
-from gateway.core.model.session import Backlog
+from gateway.core.model.session import Backlog, Channel
+from gateway.core.model.sparkplug_nodes import COMMAND
 from gateway.core.outbound.client_policy import apply
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.internal import ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
+from gateway.core.sparkplug.ingest import MAPPED_KEY, publish_mapped
 from gateway.core.sparkplug.origin import stored_origin
 from gateway.core.status import report
 from gateway.core.uplink import queues
@@ -42,6 +44,7 @@ class Read:
         self.row = row
         self.reading = reading
         self.messages: list[Message] = []
+        self.segments: list[Segment] = []  # of each message
         self.origins: dict[int, tuple[int, int]] = {}  # of the late ones, by offset
         self.more: bool = False  # further messages were committed already
         self.failed: bool = False  # repeat it, without a row
@@ -57,6 +60,7 @@ class StreamPort:
         self._core = core
         self._filters: dict[str, list[str]] = {}  # of the configured streams, by client id
         self._refused: dict[int, int] = {}  # by sid
+        self._node_channel: Channel | None = None  # stands for the connection of all mapped nodes
 
     def open(self, name: str, filters: list[str], max_bytes: int, max_age_s: int, now: int) -> bool:
         """Create or update a stream; return True if it is new."""
@@ -166,6 +170,7 @@ class StreamPort:
                     seq: int = e.message.seq
                     if seq > read.after and seq > b.loaded and seq not in b.ahead:
                         read.messages.append(e.message)
+                        read.segments.append(segment)
                         if is_late(e.message.tail):
                             read.origins[seq] = stored_origin(target_of(e.targets, b.sid))
             damaged = any(part.damaged for part in parts.values())
@@ -242,6 +247,55 @@ class StreamPort:
             core.commit_lazily(now)
         fanout.deliver_all(core, route, m, None, False, now)
         return m
+
+    def is_real_node(self, key: str) -> bool:
+        """Tell whether a client has published for the edge node "GROUP/NODE"."""
+        node = self._core.nodes.by_key.get(key)
+        if node is None or node.mapped:
+            return False
+        return node.stays() or any(s.kind < COMMAND and s.qos0 + s.qos1 + s.qos2 > 0 for s in node.sources)
+
+    def restore_node(self, key: str, data: bytes, now: int) -> None:
+        """Mark a node as mapped from its stored row, unless the last birth is of another session."""
+        node = self._core.nodes.by_key.get(key)
+        if node is not None and data == b"%d" % int(node.bd_seq):
+            node.mapped = True
+            node.born = False
+            node.birth_time = node.left_time = -1
+        else:
+            self._core.commit.put_bridge(MAPPED_KEY + key, None)
+            self._core.commit_lazily(now)
+
+    def claim_node(self, group: str, edge: str) -> int | None:
+        """Reserve an edge node id for a mapping, and return its last bdSeq, or -1. Return None if it is a real node's
+        id, or the limit of nodes is reached.
+        """
+        node = self._core.nodes.by_key.get(group + "/" + edge)
+        if node is None or not node.mapped:
+            source = route_of(self._core, f"spBv1.0/{group}/NBIRTH/{edge}").source
+            if source is None or self.is_real_node(source.node.key):
+                return None
+            node = source.node
+            node.mapped = True
+        return int(node.bd_seq)
+
+    def begin_node(self, key: str, bd_seq: int, will: bytes, now: int) -> None:
+        """Record the session of a claimed node, before its NBIRTH. ``will`` is published if a real node appears."""
+        core = self._core
+        node = core.nodes.by_key[key]
+        node.bd_seq = bd_seq
+        node.will = will
+        core.commit.put_bridge(MAPPED_KEY + key, b"%d" % bd_seq)
+        core.commit_lazily(now)
+
+    def publish_for_node(self, topic: str, payload: bytes, at: int, qos: int, now: int) -> None:
+        """Publish a Sparkplug message of a claimed node, as received at the UTC time ``at``."""
+        c = self._node_channel
+        if c is None:  # it has no socket; through its session, the bridge sees that the node listens for commands
+            c = Channel(None, MAPPING_ID, 0, now)
+            self._node_channel = c
+        c.session = self._core.sessions.get(MAPPING_ID)
+        publish_mapped(self._core, c, topic, payload, at, qos, now)
 
     def clear_retained(self, filter: str) -> None:
         for topic, _ in self._core.retained.match(filter):

@@ -49,6 +49,7 @@ def collect(
         "replays": status.get("replays", ()),
         "webhook": alarms and alarms["webhook"],
         "decoded": status.get("decoded"),
+        "mapping": status.get("mapping"),
         "profiles": str(settings.data_dir.absolute() / "profiles"),
         "engine": status.get("engine", {}),
     }

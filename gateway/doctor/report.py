@@ -37,6 +37,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         webhook=told.get("webhook"),
         decoded=told.get("decoded"),
         timestamped=frozenset(told["timestamped"]) if "timestamped" in told else None,
+        mapping=told.get("mapping"),
         engine=told.get("engine", {}),
     )
     return examine(snapshot, ask).as_dict()

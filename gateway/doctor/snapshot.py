@@ -8,7 +8,7 @@ from gateway.settings.groups.collector import CollectorRule
 from gateway.status.alarms import WebhookStatus
 from gateway.status.engine import EngineStatus, LocalEngine
 from gateway.status.process import CertificateRow, SettingsFault
-from gateway.status.sparkplug import DecodedStatus, ReplayRow
+from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
 from gateway.status.store import StoreStatus
 from gateway.status.uplinks import UplinkStatus
 
@@ -154,6 +154,7 @@ class Snapshot:
     decoded: DecodedStatus | None = None
     # The client id patterns and uplink sessions that get arrival times; None = the gateway is too old to send them.
     timestamped: frozenset[str] | None = None
+    mapping: MappingStatus | None = None
     engine: EngineStatus = field(default_factory=lambda: LocalEngine(name="sqlite"))
 
 

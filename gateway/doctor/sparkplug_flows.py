@@ -1,4 +1,4 @@
-"""Check Sparkplug traffic: hosts without a replay, plain uplinks that carry Sparkplug messages, and the decoded topics.
+"""Check Sparkplug traffic: hosts without a replay, plain uplinks that carry it, decoded topics and mappings.
 
 The specification requires hosts and edge nodes to use clean sessions and QoS 0, so every remedy is a gateway setting.
 """
@@ -10,7 +10,7 @@ from gateway.core.base.topics import overlap
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.doctor.finding import COLLECTOR_AWAY, ERROR, GATEWAY, GATEWAY_KILLED, WARNING, Finding
 from gateway.doctor.snapshot_index import Case
-from gateway.status.sparkplug import DecodedStatus
+from gateway.status.sparkplug import DecodedStatus, MappingStatus
 
 HERE: Final = "this gateway"
 DATA: Final = ("spBv1.0/+/NDATA/+", "spBv1.0/+/DDATA/+/+")
@@ -21,6 +21,8 @@ def check(case: Case) -> Iterator[Finding]:
     yield from _plain_uplinks(case)
     if case.snapshot.decoded:
         yield from _decoded(case.snapshot.decoded)
+    if case.snapshot.mapping:
+        yield from _mapping(case.snapshot.mapping)
 
 
 def _hosts(case: Case) -> Iterator[Finding]:
@@ -69,4 +71,24 @@ def _decoded(row: DecodedStatus) -> Iterator[Finding]:
         yield Finding(
             "decoded_dropped", WARNING, f"{row['dropped']} Sparkplug messages were dropped before they were decoded",
             "the store was full, or an operator removed them", "store.max_bytes, or fewer decoded.nodes", GATEWAY, HERE,
+        )  # fmt: skip
+
+
+def _mapping(row: MappingStatus) -> Iterator[Finding]:
+    if row["error"]:
+        yield Finding(
+            "mapping_waiting", WARNING, f"{row['queued']} messages wait to be mapped to Sparkplug", row["error"],
+            "the store's state in forebay status", GATEWAY, HERE,
+        )  # fmt: skip
+    if row["dead_letters"]:
+        reasons = [use["last_refusal"] for use in row["mappings"] if use["last_refusal"]]
+        yield Finding(
+            "mapping_dead_letters", WARNING, f"{row['dead_letters']} messages could not be mapped in full",
+            reasons[0] if reasons else "they do not fit their mapping",
+            f"the mapping or the device: forebay queue peek '$dead/{row['session']}'", GATEWAY, HERE,
+        )  # fmt: skip
+    if row["dropped"]:
+        yield Finding(
+            "mapping_dropped", WARNING, f"{row['dropped']} messages were dropped from the queue of the mappings",
+            "the store was full, they expired, or an operator removed them", "store.max_bytes", GATEWAY, HERE,
         )  # fmt: skip

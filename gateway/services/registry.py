@@ -5,7 +5,7 @@ import importlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, final
 
-from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
+from gateway.core.base.uplink_config import MAPPING_ID, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.services.base import Context, Service
 from gateway.settings.table import Settings
@@ -41,6 +41,10 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "decoded", "gateway.services.decoded.service:DecodedTopics",
         lambda settings: settings.decoded_enabled and settings.bridge_enabled,
         sessions=(STREAM_PREFIX + "decoded",), rows=("decoded ",),
+    ),
+    Registration(
+        "mapping", "gateway.services.mapping.service:Mappings", lambda settings: settings.mapping,
+        sessions=(MAPPING_ID,), rows=("mapping ",), commands=("real_node",),
     ),
     Registration(
         "engine", "gateway.services.engine.service:EngineService",

@@ -4,7 +4,8 @@ import asyncio
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.uplink_config import STREAM_PREFIX
-from gateway.core.model.message import Message
+from gateway.core.log.arrival import set_time
+from gateway.core.model.message import Message, Segment
 from gateway.core.uplink.dead_letter import is_durable
 from gateway.net.connection import Turn
 from sparkplug._cache.stored_message import Origin, Record
@@ -44,11 +45,12 @@ class Stream:
 
     Reading consumes nothing: a message stays until ``release``, or until the quota or a limit drops it. To lose
     nothing in a crash, release a message only when the confirmations of its output are ``durable``.
-    The owner must call ``wake`` from ``Service.wake``.
+    The owner must call ``wake`` from ``Service.wake``. ``with_arrivals`` fills in each record's arrival times and QoS.
     """
 
-    def __init__(self, turn: Turn, name: str) -> None:
+    def __init__(self, turn: Turn, name: str, with_arrivals: bool = False) -> None:
         self.name = name
+        self._with_arrivals = with_arrivals
         self.client_id = STREAM_PREFIX + name
         self._turn = turn
         self._port = turn.router.streams
@@ -100,7 +102,21 @@ class Stream:
         if len(self._rows) > 8:
             self._rows.clear()
         self._rows[read.upto] = read.row
-        return Batch([_record(m, read.origins.get(m.seq)) for m in read.messages], after, read.upto, read.more)
+        if self._with_arrivals:
+            records = [self._arrival(m, segment) for m, segment in zip(read.messages, read.segments, strict=True)]
+        else:
+            records = [_record(m, read.origins.get(m.seq)) for m in read.messages]
+        return Batch(records, after, read.upto, read.more)
+
+    def _arrival(self, m: Message, segment: Segment) -> Record:
+        router = self._turn.router
+        arrived, clock = router.arrivals.for_queue(self.client_id, m)
+        queued = min(max(arrived - router.bridge.utc_ms(0), segment.since), segment.time)
+        requeued = m.single and m.qos > 0  # a QoS 0 message is a copy for one session too
+        origin = Origin.REQUEUED if requeued else Origin.UNKNOWN
+        return Record(
+            m.seq, m.topic.decode(), m.payload, m.received, requeued, origin, 0, arrived, clock, queued, m.qos
+        )
 
     def release(self, offset: int) -> None:
         """Acknowledge the messages up to an offset. Some may be read again, also after a restart."""
@@ -125,6 +141,8 @@ class Stream:
         copies = []
         if keep:
             message = Message(record.topic.encode(), record.payload, 1, False)
+            if record.clock:
+                set_time(message, record.arrived, record.clock)
             copies.append(self._turn.router.dead_letters.add(self.client_id, message, why, self._turn.now()))
         self._turn.touch()
         return [Confirmation(copy) for copy in copies]

@@ -17,6 +17,7 @@ from gateway.core.base.acl import Acl
 from gateway.core.base.limits import (
     Limits,
 )
+from gateway.core.base.topics import overlap
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.settings.entry import PREFIX, Entry, RowError, entries_of, shown
 from gateway.settings.groups.alarms import AlarmSettings
@@ -30,6 +31,7 @@ from gateway.settings.groups.general import GeneralSettings
 from gateway.settings.groups.http import HttpSettings
 from gateway.settings.groups.kafka import KafkaSettings
 from gateway.settings.groups.listeners import ListenerSettings
+from gateway.settings.groups.mapping import MappingSettings
 from gateway.settings.groups.mqtt import POLICIES, STRATEGIES, MqttSettings
 from gateway.settings.groups.outbound import OutboundSettings
 from gateway.settings.groups.replay import NODE_TOPICS, ReplaySettings
@@ -79,6 +81,7 @@ class Settings(
     BridgeSettings,
     ReplaySettings,
     DecodedSettings,
+    MappingSettings,
     UplinkSettings,
     EngineSettings,
     KafkaSettings,
@@ -168,6 +171,7 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
     _check_together(settings)
     _check_realms(settings, [value for _, name, value in given if name == "listen"])
     _check_replay(settings)
+    _check_mappings(settings)
     return settings
 
 
@@ -294,6 +298,18 @@ def _check_replay(settings: Settings) -> None:
     if settings.bridge_host_id and settings.bridge_host_id in {local, *remote}:
         own = shown(settings.bridge_host_id)
         raise SettingsError(f"bridge.host_id = {own}: expected another id than a primary host's; see stand_in")
+
+
+def _check_mappings(settings: Settings) -> None:
+    """Check that the bridge is enabled for the mappings, and that none reads its own output as decoded topics."""
+    if settings.mapping and not settings.bridge_enabled:
+        raise SettingsError("bridge.enabled = false: expected true, since there is a mapping")
+    prefix = settings.decoded_prefix
+    for row in settings.mapping if settings.decoded_enabled else ():
+        if overlap(row.topic, f"{prefix}/+/+/+/#"):
+            raise SettingsError(
+                f"mapping {row.name}: topic = {shown(row.topic)}: expected a filter outside the decoded topics"
+            )
 
 
 def as_toml(settings: Settings, names: Sequence[str] = ()) -> Iterator[str]:

@@ -10,7 +10,7 @@ from typing import TypedDict
 from gateway.status.engine import EngineStatus
 from gateway.status.process import ProcessStatus
 from gateway.status.sessions import SessionRow
-from gateway.status.sparkplug import DecodedStatus, NodeTotals, ReplayRow
+from gateway.status.sparkplug import DecodedStatus, MappingStatus, NodeTotals, ReplayRow
 from gateway.status.store import LogStatus, StoreStatus
 from gateway.status.uplinks import UplinkStatus
 
@@ -71,6 +71,7 @@ class ServicesStatus(TypedDict):
     uplinks: list[UplinkStatus]
     replays: list[ReplayRow]
     decoded: DecodedStatus | None
+    mapping: MappingStatus | None
     engine: EngineStatus
 
 

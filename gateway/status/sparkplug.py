@@ -1,4 +1,4 @@
-"""The status of Sparkplug edge nodes, replays and decoded topics."""
+"""The status of Sparkplug edge nodes, replays, decoded topics and mappings."""
 
 from typing import TypedDict
 
@@ -119,3 +119,28 @@ class DecodedStatus(DecodedCounts):
     queued: int
     dropped: int
     dead_letters: int
+
+
+class MappingCounts(TypedDict):
+    """Messages since the gateway started."""
+
+    mapped: int
+    refused: int  # in whole or in part
+
+
+class MappingUse(MappingCounts):
+    name: str
+    nodes: int
+    metrics: int
+    last_refusal: str | None
+
+
+class MappingStatus(MappingCounts):
+    state: str
+    error: str | None
+    session: str
+    queued: int  # not mapped yet
+    dropped: int
+    dead_letters: int
+    nodes_online: int
+    mappings: list[MappingUse]

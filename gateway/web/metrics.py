@@ -130,12 +130,21 @@ REPLAY_METRICS: Final[tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily],
     (CounterMetricFamily, "commands_dropped", "Commands that could not be delivered at once.", "commands_dropped"),
 )
 
-DECODED_METRICS: Final[tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily], str, str, str], ...]] = (
+_ServiceMetrics = tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily], str, str, str], ...]
+DECODED_METRICS: Final[_ServiceMetrics] = (
     (GaugeMetricFamily, "up", "1 while Sparkplug messages are being decoded.", "up"),
     (GaugeMetricFamily, "queued_messages", "Sparkplug messages in the decoder's queue.", "queued"),
     (GaugeMetricFamily, "dead_letters", "Messages in the decoder's dead-letter queue.", "dead_letters"),
     (CounterMetricFamily, "published_messages", "JSON messages published.", "published"),
     (CounterMetricFamily, "refused_messages", "Sparkplug messages that could not be decoded in full.", "refused"),
+)
+
+MAPPING_METRICS: Final[_ServiceMetrics] = (
+    (GaugeMetricFamily, "up", "1 while plain messages are being mapped to Sparkplug.", "up"),
+    (GaugeMetricFamily, "queued_messages", "Messages that wait to be mapped.", "queued"),
+    (GaugeMetricFamily, "dead_letters", "Messages in the dead-letter queue of the mappings.", "dead_letters"),
+    (CounterMetricFamily, "mapped_messages", "Messages mapped in full.", "mapped"),
+    (CounterMetricFamily, "refused_messages", "Messages that could not be mapped in full.", "refused"),
 )
 
 NODE_COUNTERS: Final[tuple[tuple[str, str, Literal["seq_gaps", "rebirths_asked", "rebirths_answered"]], ...]] = (
@@ -175,7 +184,8 @@ class Exposition(Collector):
         yield from self._sessions()
         yield from self._uplinks()
         yield from self._replays()
-        yield from self._decoded()
+        yield from self._service("decoded", self._status.get("decoded"), DECODED_METRICS)
+        yield from self._service("mapping", self._status.get("mapping"), MAPPING_METRICS)
         yield from self._engine()
         yield from self._store()
         yield from self._disk()
@@ -263,11 +273,11 @@ class Exposition(Collector):
                 family.add_metric([row["uplink"] or "", row["primary_host"] or ""], value)
             yield family
 
-    def _decoded(self) -> Iterator[Metric]:
-        if row := self._status.get("decoded"):
+    def _service(self, service: str, row: Mapping[str, Any] | None, table: _ServiceMetrics) -> Iterator[Metric]:
+        if row:
             values = {**row, "up": row["state"] == "running"}
-            for kind, name, help, key in DECODED_METRICS:
-                yield kind(f"{PREFIX}sparkplug_decoded_{name}", help, value=_at(values, key))
+            for kind, name, help, key in table:
+                yield kind(f"{PREFIX}sparkplug_{service}_{name}", help, value=_at(values, key))
 
     def _engine(self) -> Iterator[Metric]:
         """Yield the metrics of an external log engine, if any."""

@@ -29,3 +29,5 @@ class Record(NamedTuple):
     since: int = 0
     arrived: int = 0
     clock: str = ""
+    queued: int = 0  # monotonic ms at which it reached this gateway; ``arrived`` may be from an earlier one
+    qos: int = 1

@@ -128,11 +128,13 @@ class Birth:
 
 
 def as_data(birth: Pb) -> None:
-    """Turn a birth into a data message with the same values, in place."""
+    """Turn a birth into a data message with the same values, in place. A metric without an alias keeps its datatype,
+    since Eclipse Tahu drops data without one that it decodes before it has processed the birth.
+    """
     keep_metrics(birth, [not metric.template_value.is_definition for metric in birth.metrics])
     for metric in birth.metrics:
-        metric.ClearField("datatype")
         if metric.HasField("alias"):
+            metric.ClearField("datatype")
             metric.ClearField("name")
 
 

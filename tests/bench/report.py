@@ -93,6 +93,12 @@ def show_scale(figures: Figures, out: TextIO) -> None:
             f" p50 {one['live_p50_ms']} ms old, at most {one['live_max_ms']} ms",
             file=out,
         )
+    for one in figures["scale"].get("mapping", {}).values():
+        print(
+            f"\n{one['messages']:,} JSON messages of ten fields mapped to Sparkplug at {one['rate']:,.0f}/s:"
+            f" {one['cpu_us']:.0f} us of CPU for each, RSS {one['rss'] / 1e6:.0f} MB",
+            file=out,
+        )
     show_engines(figures["scale"].get("engines", {}), out)
     if figures.get("commits"):
         shown = ", ".join(f"{group}: {one['each']:,.0f}" for group, one in figures["commits"].items())

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from tests.bench.extended import applications, engines, replay, scale, sweep, uplinks
+from tests.bench.extended import applications, engines, mapping, replay, scale, sweep, uplinks
 from tests.bench.measuring import Bench, Figures, interpreted_modules
 from tests.bench.plant import report as plant_report
 from tests.bench.plant import run as plant
@@ -29,6 +29,7 @@ SCALES = (
     "drain",
     "uplinks",
     "replay",
+    "mapping",
     "commits",
     "gil",
     "payloads",
@@ -120,6 +121,9 @@ def scales(bench: Bench, names: Sequence[str], kinds: Sequence[str], quick: bool
     if "replay" in names and FOREBAY in kinds:
         note("replay")
         found["scale"]["replay"] = {FOREBAY: replay.catch_up(bench, 60 if quick else 600)}
+    if "mapping" in names and FOREBAY in kinds:
+        note("mapping")
+        found["scale"]["mapping"] = {FOREBAY: mapping.steady(bench, 12 if quick else 60)}
     if "engines" in names and FOREBAY in kinds:
         note("engines")
         found["scale"]["engines"] = engines.measure(bench, 20_000 if quick else 100_000)

@@ -147,6 +147,7 @@ TARGETS: Final = [
     _scale("replay", "Sparkplug replay: history, messages/s", "rate", 5000, True),
     _scale("replay", "Sparkplug replay: oldest live value, ms", "live_max_ms", 2000),
     _scale("replay", "Sparkplug replay: peak RSS, MB", "peak_rss", 150, unit=1e6),
+    _scale("mapping", "mapping: % of a core at 1,000 messages/s", "core_percent", 50),
     Target("drain: live p99 beside it, ms", lambda f: drain_p99_ms(f), 5, False),
     Target("drain at half speed: live p99 beside it / before", paced_ratio),
     *(Target(f"queued in commits of {group}: RSS, MB for 1,000,000", partial(million_mb, group), 150, False)

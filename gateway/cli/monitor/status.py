@@ -13,7 +13,7 @@ from gateway.doctor.store import check as store_findings
 from gateway.manage.operations import broker
 from gateway.status.broker import DelayedStatus, DrainStatus, Status
 from gateway.status.engine import ExternalEngine
-from gateway.status.sparkplug import DecodedStatus, ReplayRow
+from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
 from gateway.status.store import WearStatus
 from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import hours
@@ -73,6 +73,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
         *((f"uplink {row['name']}", _uplink(row)) for row in answer["uplinks"]),
         *map(_replay, answer.get("replays", ())),
         *([("decoded topics", _decoded(decoded))] if decoded else ()),
+        *([("mappings", mapping_summary(mapping))] if (mapping := answer.get("mapping")) else ()),
         *(_engine(engine) if "state" in engine else ()),
         ("clock", "synchronised" if answer["clock"]["synchronised"] else "not synchronised"),
         ("dropped", drops if answer["exact"] else f"{drops} (may be incomplete after an unclean shutdown)"),
@@ -136,6 +137,12 @@ def _replay(row: ReplayRow) -> tuple[str, str]:
 def _decoded(row: DecodedStatus) -> str:
     counts = f"{row['published']} published, {row['queued']} queued, {row['dead_letters']} dead letters"
     return ", ".join(filter(None, (f"{row['state']} below {row['prefix']}/", counts, row["error"])))
+
+
+def mapping_summary(row: MappingStatus) -> str:
+    counts = f"{row['nodes_online']} nodes online, {row['mapped']} mapped, {row['queued']} queued"
+    lost = f"{row['dropped']} dropped" if row["dropped"] else ""
+    return ", ".join(filter(None, (row["state"], counts, f"{row['dead_letters']} dead letters", lost, row["error"])))
 
 
 def _engine(row: ExternalEngine) -> list[tuple[str, str]]:

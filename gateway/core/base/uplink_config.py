@@ -10,6 +10,7 @@ from gateway.core.base.topics import matches, overlap
 
 SESSION_PREFIX: Final = "$uplink/"  # client id prefix of uplink sessions; refused for clients
 STREAM_PREFIX: Final = "$sparkplug/"  # likewise, of the sessions that Sparkplug services read
+MAPPING_ID: Final = STREAM_PREFIX + "mapping"  # the stream of plain messages that become Sparkplug
 REPLAY_PREFIX: Final = STREAM_PREFIX + "uplink/"  # of the Sparkplug replay of an uplink
 DEAD_PREFIX: Final = "$dead/"  # client id prefix of dead-letter sessions
 

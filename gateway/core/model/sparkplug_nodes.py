@@ -155,6 +155,8 @@ class Node:
         self.birth_sources: dict[str, Source] = {}  # by device; "" is the node's own
         self.tap: Tap | None = None
         self.outdated: bool = False  # the primary host has earlier births of it
+        self.mapped: bool = False  # the gateway itself publishes for it, until a client does
+        self.will: bytes = b""  # the NDEATH of a mapped node that is online
 
     def births_at(self, device: str, offset: int) -> "list[tuple[Source, Birth]]":
         """Return the NBIRTH that was current at a log offset, and the device's DBIRTH if one had followed it."""
@@ -184,7 +186,7 @@ class Node:
     def stays(self) -> bool:
         """Tell whether the node is connected or has a birth, which protects it from eviction."""
         speaker = self.speaker
-        if self.born or self.client is not None or (speaker is not None and not speaker.closed):
+        if self.born or self.mapped or self.client is not None or (speaker is not None and not speaker.closed):
             return True
         return any(source.births for source in self.sources)
 

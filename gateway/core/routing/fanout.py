@@ -2,13 +2,14 @@
 
 from mypy_extensions import i64
 
+from gateway.core.base.uplink_config import MAPPING_ID
 from gateway.core.log.deferred_write import append_copy, defer_write
 from gateway.core.log.durable_queue import add, delivery, drop_newest
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets, sid_of
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.retained_saves import retain_unsaved
-from gateway.core.log.write_stall import must_wait, overdrawn
+from gateway.core.log.write_stall import must_wait, no_room, overdrawn
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.record_format import pack_message
@@ -148,7 +149,12 @@ def deliver_unlogged(core: Core, o: Session, t: Target, m: Message, now: i64) ->
     o.matched += 1
     d = delivery(core, m, t.qos, t.retain_as_published, t.identifiers, None)
     if d.qos == 0:
-        if t.kept and core.limits.mqueue_store_qos0_persistent and qos0_blocked(o):
+        if t.kept and o.client is None and o.client_id == MAPPING_ID:  # in its one queue, in order with QoS 1
+            if no_room(core):
+                drop(core, o, d, DISK, now)
+            else:
+                append_copy(core, t, m, 0, core.qos0_due(now))
+        elif t.kept and core.limits.mqueue_store_qos0_persistent and qos0_blocked(o):
             if must_wait(core):  # its publisher cannot be paused here
                 drop(core, o, d, DISK, now)
                 return

@@ -7,6 +7,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.base.identity import quoted
 from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, tail_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
@@ -23,14 +24,17 @@ from gateway.core.model.sparkplug_nodes import (
     Node,
     Source,
 )
-from gateway.core.sparkplug.births import store_backlog
-from gateway.core.sparkplug.order import LATE, LIVE, SEQ, emit, end_sequence, on_birth, on_data, on_death
+from gateway.core.routing.fanout import deliver_durable, deliver_rest
+from gateway.core.routing.route_cache import route_of
+from gateway.core.sparkplug.births import store_backlog, store_birth
+from gateway.core.sparkplug.order import LATE, LIVE, SEQ, emit, end_sequence, on_birth, on_data, on_death, on_mapped
 from gateway.mqtt.user_properties import without_prefix
 from gateway.status.drop_reasons import EXPIRED
 
 REPEATED: Final = 2  # beside LIVE and LATE
 
 IDS_KEY: Final = "ingest.ids"  # meta key: ids below it may have been used
+MAPPED_KEY: Final = "mapping node "  # a row is "mapping node GROUP/NODE", with the last bdSeq
 ID_BLOCK: Final = 65_536
 
 
@@ -68,6 +72,8 @@ def classify(core: Core, c: Channel | None, source: Source, payload: bytes, qos:
     ``c`` is None for a will. Call it once, after the message has passed backpressure.
     """
     node = source.node
+    if node.mapped:
+        displace(core, node, now)
     kind = source.kind
     source.count(qos)
     core.nodes.origin = UNKNOWN
@@ -99,6 +105,39 @@ def classify(core: Core, c: Channel | None, source: Source, payload: bytes, qos:
         if tap is not None:
             tap.note(source.kind, source.device, payload)
     return verdict
+
+
+def publish_mapped(core: Core, c: Channel | None, topic: str, payload: bytes, at: i64, qos: i64, now: i64) -> None:
+    """Publish a message of a mapped node, which is always in order. It counts as received at the UTC time ``at``, with
+    this QoS.
+    """
+    route = route_of(core, topic)
+    expiry_ms: i64 = core.limits.message_expiry_s * 1000
+    m = Message(route.topic, payload, 0, False, b"", now + expiry_ms if expiry_ms else 0)
+    offset = core.log.next_seq
+    if route.durable:
+        upgraded = for_collectors(core, m, LIVE, now)
+        upgraded.received = at
+        upgraded.due = core.qos0_due(now)
+        deliver_durable(core, route, upgraded, None, False, now)
+    deliver_rest(core, route, m, None, now)
+    source = route.source
+    if source is not None:
+        source.count(qos)
+        on_mapped(core, c, source, payload, now)
+        if source.kind <= DBIRTH:
+            store_birth(core, source, payload, offset, now)
+
+
+def displace(core: Core, node: Node, now: i64) -> None:
+    """End a mapped node for good, because a real node uses its id."""
+    if node.born and len(node.will):
+        topic = f"spBv1.0/{node.group}/NDEATH/{node.edge}"
+        publish_mapped(core, None, topic, node.will, now + core.nodes.utc_offset_ms, 0, now)
+    node.mapped = node.born = False
+    core.commit.put_bridge(MAPPED_KEY + node.key, None)
+    core.commit_lazily(now)
+    core.alarms.append(f"a real Sparkplug node uses the id {quoted(node.key)}: its mapping now makes dead letters")
 
 
 def is_duplicate(node: Node, c: Channel | None, source: Source, payload: bytes, seq: i64) -> bool:

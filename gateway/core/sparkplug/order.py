@@ -21,6 +21,9 @@ from gateway.core.model.sparkplug_nodes import (
     EARLY,
     FILLED,
     GAP,
+    LEFT,
+    NBIRTH,
+    NDEATH,
     OLD_BIRTH,
     STALE_DEATH,
     Event,
@@ -144,6 +147,29 @@ def on_birth(core: Core, c: Channel | None, source: Source, qos: i64, dup: bool,
     source.rebirth = scan.rebirth
     emit(core, BORN, node, source, now, 1 if doubtful else 0, bd_seq)
     return LIVE
+
+
+def on_mapped(core: Core, c: Channel | None, source: Source, payload: bytes, now: i64) -> None:
+    """Record a message of a mapped node. The gateway made it, so no evidence of its order is needed."""
+    node = source.node
+    if source.kind == NDEATH:
+        emit(core, DIED, node, source, now, node.bd_seq, node.bd_seq)
+        emit(core, LEFT, node, None, now, 1, 0)
+        node.born = False
+        node.client = None
+        node.expected = -1
+        return
+    if source.kind == NBIRTH:
+        node.client = c
+        node.born = node.in_sequence = source.rebirth = True
+        node.asked = False
+        node.expected = 0
+        emit(core, BORN, node, source, now, 0, node.bd_seq)
+    node.expected = (node.expected + 1) % SEQ
+    node.heard = now + core.nodes.utc_offset_ms
+    tap = node.tap
+    if tap is not None:
+        tap.note(source.kind, source.device, payload)
 
 
 def bd_seq_of_will(core: Core, c: Channel | None, node: Node) -> i64:

@@ -56,7 +56,7 @@ def copier(monkeypatch):
 
 
 def test_the_broker_imports_no_optional_service():
-    optional = ("uplink", "replay", "decoded", "engine", "alarms")
+    optional = ("uplink", "replay", "decoded", "mapping", "engine", "alarms")
     heavy = ("nats", "aiokafka", "tenacity", "wsproto", "google.protobuf", *(f"gateway.services.{s}" for s in optional))
     code = f"import gateway.server.broker, sys; print([m for m in sys.modules if m.startswith({heavy})])"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "[]\n"
@@ -66,7 +66,8 @@ async def test_default_settings_load_no_optional_service(tmp_path):
     services = services_of(MemoryBroker())
     services.configure(Settings(data_dir=tmp_path))
     services.run()
-    assert services.status() == {"uplinks": [], "replays": [], "decoded": None, "engine": {"name": "sqlite"}}
+    absent = {"uplinks": [], "replays": [], "decoded": None, "mapping": None, "engine": {"name": "sqlite"}}
+    assert services.status() == absent
     services.stop()
     await services.finish()
     assert list(tmp_path.iterdir()) == []

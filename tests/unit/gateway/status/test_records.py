@@ -48,6 +48,7 @@ def mismatches(value, kind, path=""):
 def test_the_brokers_json_has_the_declared_keys_and_types(tmp_path):
     uplink = {"name": "up", "addresses": [f"mqtt://127.0.0.1:{free_port()}"], "sparkplug": {"primary_host": "a"}}
     settings = {"uplink": json.dumps([uplink]), "primary_host.id": "b", "decoded.enabled": True}
+    settings["mapping"] = '[{name="m", topic="plain", group="g", node="n"}]'
     with Broker(tmp_path / "data", settings) as broker, Wire.connect(broker.port, "one", clean=False) as wire:
         wire.subscribe("t", qos=1)
         wire.subscribe("$share/group/t", qos=1)

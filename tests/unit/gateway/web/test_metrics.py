@@ -140,6 +140,7 @@ def test_the_documentation_names_every_metric_and_no_other() -> None:
     given = report(pid=os.getpid())
     given["status"]["replays"] = [status_row()]
     given["status"]["decoded"] = {"state": "running", "queued": 0, "dead_letters": 0, "published": 1, "refused": 0}
+    given["status"]["mapping"] = {"state": "running", "queued": 0, "dead_letters": 0, "mapped": 1, "refused": 0}
     text = encode(given, "", 100)[0].decode()
     families = re.findall(r"^# TYPE (\w+) \w+$", text, re.MULTILINE)
     # the format without type information beyond a line names the times of counters apart

@@ -1,0 +1,97 @@
+"""Mappings: plain topics that the gateway presents as Sparkplug edge nodes."""
+
+import contextlib
+from typing import Any
+
+from gateway.auth.policy import Access
+from gateway.auth.tokens import ADMIN, OPERATOR, READ_ONLY
+from gateway.core.base.topics import matches, overlap
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.manage.settings_edit import save
+from gateway.settings.entry import RowError
+from gateway.settings.file import read
+from gateway.settings.groups.mapping import FIELDS, LEVEL, MappingRow, mapping_of
+from gateway.settings.rows import with_rows, without_rows
+from gateway.system.clock import read_clocks
+
+
+@operation("GET", "/mappings", READ_ONLY)
+def list_(gateway: Gateway) -> dict[str, Any]:
+    """List the settings of each mapping. `status` has the counters, or is null if no mapping is running."""
+    defaults = {key: field.default for key, field in FIELDS.items()}
+    status = None
+    with contextlib.suppress(NoBrokerError):
+        status = gateway.ask("status").get("mapping")
+    return {"mappings": [defaults | row.as_table() for row in gateway.settings.mapping], "status": status}
+
+
+@operation("POST", "/mappings", ADMIN)
+def add(gateway: Gateway, mapping: dict[str, Any]) -> dict[str, Any]:
+    """Add a mapping, which has the keys of a `[[mapping]]` table. It applies to messages from now on."""
+    path, settings, row = gateway.settings_file, gateway.settings, _parsed(mapping)
+    for other in settings.mapping:
+        if other.name == row.name:
+            raise UsageError(f"{row.name}: mapping already exists; remove it with forebay mapping remove {row.name}")
+        if other.topic == row.topic:
+            raise UsageError(f"{row.topic}: the mapping {other.name} already takes these messages")
+    if not LEVEL.search(row.group + row.node) and _is_real(gateway, row.group, row.node):
+        raise RefusedError(f"{row.group}/{row.node} is the id of a real edge node: choose another group or node")
+    saved = _save(gateway, with_rows(path, read(path), {"mapping": [row.as_table()]}))
+    for other in settings.mapping:
+        if overlap(other.topic, row.topic):
+            gateway.warn(f"messages that also match {other.topic} go only to the earlier mapping {other.name}")
+    access = Access(settings.access_file)
+    if settings.acl or access.rules or access.roles:
+        gateway.warn(f"clients that may read the Sparkplug topics get these values, even if denied {row.topic}")
+    return {"name": row.name, "file": str(path), "running": saved["running"]}
+
+
+@operation("DELETE", "/mappings", ADMIN)
+def remove(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Remove a mapping. Its nodes and devices die, and their metrics are forgotten. Dead letters stay."""
+    path = gateway.settings_file
+    if all(row.name != name for row in gateway.settings.mapping):
+        raise UsageError(f"{name}: no such mapping; forebay mapping list shows them")
+    _save(gateway, without_rows(path, read(path), {"mapping": lambda row: row.get("name") == name}))
+    return {"name": name, "removed": True}
+
+
+@operation("POST", "/mappings/test", OPERATOR, audited=False)
+def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | None = None) -> dict[str, Any]:
+    """Show what a sample message becomes, with the configured mappings or with `mapping`. Nothing is published."""
+    from gateway.services.mapping.trial import try_sample  # protobuf takes several megabytes
+
+    if not topic or "+" in topic or "#" in topic or not topic.isprintable():
+        raise UsageError(f"{topic!r}: expected the topic of one message, without wildcards")
+    rows = gateway.settings.mapping if mapping is None else [_parsed(mapping)]
+    if not any(matches(row.topic, topic) for row in rows):
+        filters = ", ".join(row.topic for row in rows) or "there is none"
+        raise UsageError(f"{topic}: no mapping matches this topic ({filters})")
+    result = try_sample(rows, topic, payload.encode(errors="surrogatepass"), read_clocks().wall_ms)
+    if result["node"] and _is_real(gateway, result["group"], result["node"]):
+        why = f"the id {result['group']}/{result['node']} belongs to a real edge node"
+        return result | {"metrics": [], "dead_letter": why}
+    return result
+
+
+def _parsed(mapping: dict[str, Any]) -> MappingRow:
+    try:
+        return mapping_of(mapping, "mapping")
+    except RowError as error:
+        raise UsageError(str(error)) from None
+
+
+def _is_real(gateway: Gateway, group: str, node: str) -> bool:
+    try:
+        return bool(gateway.ask("real_node", node=f"{group}/{node}"))
+    except NoBrokerError:
+        return False
+
+
+def _save(gateway: Gateway, text: str) -> dict[str, Any]:
+    saved = save(gateway, text)
+    if saved["fault"]:
+        gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
+    return saved

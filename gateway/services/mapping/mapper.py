@@ -1,0 +1,312 @@
+"""The state machine of the mappings: it turns plain messages and silences into Sparkplug sessions, and does no I/O.
+
+Times named ``now``, ``heard`` and ``due`` are monotonic, so that setting the clock kills no device.
+"""
+
+import heapq
+import itertools
+import json
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final, Protocol, final
+
+from gateway.services.mapping.nodes import Message, Metric, Node, Source
+from gateway.services.mapping.payloads import (
+    METRICS_MAX,
+    NAME_BYTES_MAX,
+    Target,
+    Targets,
+    UnfitError,
+    Value,
+    converted,
+    read,
+    type_of,
+)
+from gateway.settings.groups.mapping import MappingRow
+from sparkplug._cache.stored_message import Origin, Record
+from sparkplug._metrics.metric_table import BD_SEQ
+from sparkplug.datatypes import DataType
+from sparkplug.topic import NodeId
+
+SOURCE_KEY: Final = "mapping source "  # GROUP/NODE/DEVICE follows; DEVICE is empty for the node's own metrics
+_CONTROLS: Final = ("Node Control/", "Device Control/")
+
+
+class Outlet(Protocol):
+    """The gateway, as the mapper sees it."""
+
+    def claim(self, id: NodeId) -> int | None:
+        """Reserve a node id, and return its last bdSeq, or -1. Return None if the id is not available."""
+
+    def publish(self, node: Node, messages: list[Message], at: int, qos: int) -> None:
+        """Publish a node's messages as having arrived at the UTC time ``at``, with their source's QoS."""
+
+    def keep(self, key: str, data: bytes | None) -> None:
+        """Store or delete a row, in one transaction with what was just published."""
+
+
+@final
+class Mapper:
+    """Maps messages in their order of arrival. The caller keeps ``now`` and ``utc_offset`` (UTC minus ``now``) current.
+
+    A birth or death is stored at once. ``unsaved`` has the sources whose values have changed since.
+    """
+
+    def __init__(self, outlet: Outlet, rows: list[MappingRow]) -> None:
+        self.now = self.utc_offset = 0
+        self.offset = 0  # of the last message taken or recalled
+        self.targets = Targets(rows)
+        self.nodes: dict[NodeId, Node] = {}
+        self.unsaved: set[Source] = set()
+        self.node_counts: Counter[str] = Counter()  # by mapping
+        self.metric_counts: Counter[str] = Counter()
+        self._outlet = outlet
+        self._deadlines: list[tuple[int, int, Source]] = []
+        self._order = itertools.count()
+
+    def restore(self, rows: Mapping[str, bytes]) -> list[str]:
+        """Load the stored sources that the mappings still produce, and delete the others. Return warnings."""
+        warnings = []
+        for key, data in rows.items():
+            try:
+                state = json.loads(data)
+                target = self._target(str(state["topic"]))
+                if target is not None and key == _key(target.node, target.device):
+                    source = self._source(target, state["topic"])
+                    source.restore(state)
+                    source.heard = min(source.heard, self.now)
+                    if self._admit(source):
+                        continue
+            except (ValueError, KeyError, TypeError, UnfitError):
+                warnings.append(f"ignoring the invalid stored state {key!r}")
+            self._outlet.keep(key, None)
+        self.configure(self.targets.rows)
+        return warnings
+
+    def configure(self, rows: list[MappingRow]) -> None:
+        """Apply changed mappings. What they no longer produce dies and is forgotten."""
+        self.targets = Targets(rows)
+        names = {row.name for row in rows}
+        self._deadlines = []
+        for source in [source for node in self.nodes.values() for source in node.sources.values()]:
+            target = self._target(source.topic)
+            if target is None or (target.node, target.device) != (source.node.id, source.device):
+                if source.alive and source.node.online:
+                    self._die(source, self.now)
+                self._forget(source)
+                continue
+            source.row, source.timed = target.row, False
+            self._watch(source)
+            if source.node.owner not in names:  # the mapping was renamed, or shared the node with a removed one
+                source.node.owner = target.row.name
+            for metric in source.metrics.values():
+                if metric.owner not in names:
+                    metric.owner = target.row.name
+        sources = [source for node in self.nodes.values() for source in node.sources.values()]
+        self.node_counts = Counter(node.owner for node in self.nodes.values())
+        self.metric_counts = Counter(metric.owner for source in sources for metric in source.metrics.values())
+
+    def take(self, record: Record) -> str:
+        """Publish a message's values. Return why all or some of them were left out, or ""."""
+        arrived = record.arrived or self.now + self.utc_offset
+        requeued = record.origin is Origin.REQUEUED
+        self.expire(record.queued)
+        self.offset = record.offset
+        try:
+            target = self.targets.of(record.topic)
+            values, at = read(target, record.payload, arrived)
+            source = self._source(target, record.topic)
+            metrics, faults = self._typed(source, target.row, values, at)
+            if not metrics and (faults or not source.metrics):
+                raise UnfitError(_reason(faults) or "it has no values")
+            if not self._admit(source):
+                raise UnfitError(f"the id {target.node} belongs to a real edge node, or there are too many nodes")
+        except UnfitError as error:
+            return str(error)
+        known = source.metrics
+        changed = {
+            name: one for name, one in metrics.items() if name not in known or known[name].datatype is not one.datatype
+        }
+        self.metric_counts.update(one.owner for name, one in changed.items() if name not in known)
+        known.update(changed if requeued else metrics)
+        if not (requeued and source.alive):
+            source.topic, source.row, source.heard = record.topic, target.row, record.queued
+        self._send(source, metrics, changed, arrived, record)
+        self._watch(source)
+        return _reason(faults)
+
+    def recall(self, record: Record) -> None:
+        """Take the values of a message that was published before a restart."""
+        self.offset = record.offset
+        try:
+            target = self.targets.of(record.topic)
+            values, at = read(target, record.payload, record.arrived or self.now + self.utc_offset)
+        except UnfitError:
+            return
+        node = self.nodes.get(target.node)
+        source = node and node.sources.get(target.device)
+        if source is None or not source.alive or record.offset <= source.saved or record.origin is Origin.REQUEUED:
+            return
+        for name, metric in self._typed(source, target.row, values, at)[0].items():
+            if name in source.metrics and source.metrics[name].datatype is metric.datatype:
+                source.metrics[name] = metric
+        source.heard = record.queued
+        self.unsaved.add(source)
+
+    def expire(self, now: int) -> None:
+        """Publish the deaths that are due at a time up to which all messages have been taken."""
+        deadlines = self._deadlines
+        while deadlines and deadlines[0][0] < now:
+            due, _, source = heapq.heappop(deadlines)
+            source.timed = False
+            if source.heard + source.row.silence > due or not source.row.silence:
+                self._watch(source)
+            elif source.alive and self._holds(source.node):
+                self._die(source, due)
+
+    def rebirth(self, node: Node) -> None:
+        """Publish a node's births, if it has a live source."""
+        if any(source.alive for source in node.sources.values()) and self._holds(node):
+            utc = self.now + self.utc_offset
+            self._outlet.publish(node, node.births(utc), utc, 0)
+
+    def drop_displaced(self) -> None:
+        """Forget the nodes whose ids real nodes have taken."""
+        for node in list(self.nodes.values()):
+            self._holds(node)
+
+    def save(self, source: Source) -> None:
+        self.unsaved.discard(source)
+        source.saved = max(source.saved, self.offset)
+        self._outlet.keep(_key(source.node.id, source.device), source.pack())
+
+    def _target(self, topic: str) -> Target | None:
+        try:
+            return self.targets.of(topic)
+        except UnfitError:
+            return None
+
+    def _source(self, target: Target, topic: str) -> Source:
+        """Return the target's source. A new one counts only after ``_admit``."""
+        node = self.nodes.get(target.node) or Node(target.node, target.row.name, -1)
+        return node.sources.get(target.device) or Source(node, target.device, topic, target.row)
+
+    def _admit(self, source: Source) -> bool:
+        node = source.node
+        if not self._holds(node):
+            return False
+        if not node.sources:
+            self.nodes[node.id] = node
+            self.node_counts[node.owner] += 1
+        node.sources[source.device] = source
+        return True
+
+    def _holds(self, node: Node) -> bool:
+        """Claim a node's id, or else forget the node."""
+        bd_seq = self._outlet.claim(node.id)
+        if bd_seq is None:
+            for source in list(node.sources.values()):
+                self._forget(source)
+        elif not node.online:
+            node.bd_seq = bd_seq
+        return bd_seq is not None
+
+    def _forget(self, source: Source) -> None:
+        node = source.node
+        if node.sources.pop(source.device, None) is None:
+            return
+        source.alive = False
+        self.unsaved.discard(source)
+        self.metric_counts.subtract(metric.owner for metric in source.metrics.values())
+        self._outlet.keep(_key(node.id, source.device), None)
+        if not node.sources:
+            del self.nodes[node.id]
+            self.node_counts[node.owner] -= 1
+
+    def _typed(
+        self, source: Source, row: MappingRow, values: dict[str, Value], at: int
+    ) -> tuple[dict[str, Metric], list[str]]:
+        """Return the values that fit as metrics, and the reasons for the others."""
+        if not source.node.sources and self.node_counts[row.name] >= row.max_nodes:
+            return {}, [f"the mapping {row.name} has reached max_nodes = {row.max_nodes}"]
+        metrics: dict[str, Metric] = {}
+        faults: list[str] = []
+        added = 0
+        for name, value in values.items():
+            known = source.metrics.get(name)
+            fixed = row.types.get(name)
+            if known is None and fixed is None and value is None:
+                continue  # it has no type yet
+            try:
+                if known is None:
+                    self._check_new(source, row, name, added)
+                datatype = DataType[fixed] if fixed else type_of(value) if known is None else known.datatype
+                if datatype is DataType.Int64 and type(value) is float and not fixed and value % 1 > 0:
+                    datatype = DataType.Double  # many devices write 21.0 as 21
+                elif fixed == "String" and value is not None and not isinstance(value, str):
+                    value = json.dumps(value)
+                metrics[name] = Metric(datatype, converted(value, datatype), at, known.owner if known else row.name)
+                added += known is None
+            except UnfitError as error:
+                faults.append(f"metric {name!r:.80}: {error}")
+        return metrics, faults
+
+    def _check_new(self, source: Source, row: MappingRow, name: str, added: int) -> None:
+        if not name or not name.isprintable() or len(name.encode()) > NAME_BYTES_MAX:
+            raise UnfitError(f"a name needs 1 to {NAME_BYTES_MAX} bytes of printable text")
+        if name.startswith(_CONTROLS) or (name == BD_SEQ and source.device is None):
+            raise UnfitError("Sparkplug reserves this name")
+        if len(source.metrics) + added >= METRICS_MAX:
+            raise UnfitError(f"a node or device can have at most {METRICS_MAX} metrics")
+        if self.metric_counts[row.name] + added >= row.max_metrics:
+            raise UnfitError(f"the mapping {row.name} has reached max_metrics = {row.max_metrics}")
+
+    def _send(
+        self, source: Source, metrics: dict[str, Metric], changed: dict[str, Metric], arrived: int, record: Record
+    ) -> None:
+        """Publish values: in a birth if the host needs one, or else as data. Requeued values are historical."""
+        node, historical = source.node, record.origin is Origin.REQUEUED
+        if historical:
+            arrived = self.now + self.utc_offset
+        messages: list[Message] = []
+        if changed or not source.alive or not node.online:
+            source.alive = True
+            whole = source.device is None or not node.online
+            messages = node.births(arrived) if whole else [node.birth(source, arrived)]
+            metrics = {name: one for name, one in metrics.items() if historical and name not in changed}
+            self.save(source)
+        else:
+            self.unsaved.add(source)
+        if metrics:
+            messages.append(node.data(source, metrics.items(), arrived, historical))
+        self._outlet.publish(node, messages, arrived, record.qos)
+
+    def _watch(self, source: Source) -> None:
+        if source.alive and source.row.silence and not source.timed:
+            source.timed = True
+            heapq.heappush(self._deadlines, (source.heard + source.row.silence, next(self._order), source))
+
+    def _die(self, source: Source, now: int) -> None:
+        """Publish a source's death. Its values are unknown from then on. The node dies with its last source."""
+        node, utc = source.node, now + self.utc_offset
+        messages = [] if node.online else node.births(utc)  # after a restart, a death needs a session
+        source.alive = False
+        for metric in source.metrics.values():
+            metric.value, metric.at = None, utc
+        lives = any(other.alive for other in node.sources.values())
+        if source.device is not None:
+            messages.append(node.device_death(source, utc))
+        elif lives:
+            messages.append(node.data(source, source.metrics.items(), utc, False))
+        if not lives:
+            messages.append(node.death(utc))
+        self.save(source)
+        self._outlet.publish(node, messages, utc, 0)
+
+
+def _key(id: NodeId, device: str | None) -> str:
+    return f"{SOURCE_KEY}{id}/{device or ''}"
+
+
+def _reason(faults: list[str]) -> str:
+    return "" if not faults else faults[0] + (f" (and {len(faults) - 1} more)" if len(faults) > 1 else "")

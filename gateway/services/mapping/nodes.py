@@ -1,0 +1,135 @@
+"""The state of mapped edge nodes, its stored form, and their Sparkplug messages."""
+
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any, Final, final
+
+from gateway.services.mapping.payloads import Value, converted
+from gateway.settings.groups.mapping import TYPES, MappingRow
+from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH
+from sparkplug.datatypes import DataType
+from sparkplug.sequence import SEQ_COUNT
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from sparkplug.topic import NAMESPACE, NodeId
+
+Message = tuple[str, bytes]  # topic and payload
+
+_UINT64: Final = (1 << 64) - 1
+
+
+@final
+@dataclass(slots=True)
+class Metric:
+    """A metric's last value and its time in UTC ms. The mapping named ``owner`` counts it towards its limit."""
+
+    datatype: DataType
+    value: Value
+    at: int
+    owner: str
+
+
+@final
+class Source:
+    """A device, or with ``device`` None the node's own metrics. ``topic`` and ``row`` are those of its last message,
+    which arrived at the monotonic time ``heard``.
+    """
+
+    def __init__(self, node: "Node", device: str | None, topic: str, row: MappingRow) -> None:
+        self.node = node
+        self.device = device
+        self.topic = topic
+        self.row = row
+        self.metrics: dict[str, Metric] = {}
+        self.alive = False
+        self.heard = 0
+        self.saved = 0  # its stored state has the messages up to this offset
+        self.timed = False  # it has an entry among the silence deadlines
+
+    def pack(self) -> bytes:
+        metrics = [[name, one.datatype.name, one.value, one.at, one.owner] for name, one in self.metrics.items()]
+        state = {"topic": self.topic, "alive": self.alive, "heard": self.heard, "saved": self.saved}
+        return json.dumps({**state, "metrics": metrics}, separators=(",", ":")).encode()
+
+    def restore(self, state: dict[str, Any]) -> None:
+        """Take the values from ``pack``. Raises ValueError, KeyError, TypeError or UnfitError."""
+        self.alive, self.heard = bool(state["alive"]), int(state["heard"])
+        self.saved = int(state["saved"])
+        for name, word, value, at, owner in state["metrics"]:
+            datatype = DataType[TYPES[TYPES.index(word)]]
+            self.metrics[str(name)] = Metric(datatype, converted(value, datatype), int(at), str(owner))
+
+
+@final
+class Node:
+    """A mapped edge node. ``online`` is set from its NBIRTH to its NDEATH, and never survives a restart.
+
+    Metrics are sent by name, without aliases, so that no value depends on a particular birth for its name. Data has
+    datatypes too, because Eclipse Tahu may decode it before it has processed the birth.
+    """
+
+    def __init__(self, id: NodeId, owner: str, bd_seq: int) -> None:
+        self.id = id
+        self.owner = owner
+        self.bd_seq = bd_seq  # of its last session
+        self.sources: dict[str | None, Source] = {}
+        self.online = False
+        self.birth_topic = self._topic("BIRTH", None)
+        self._seq = 0
+
+    def births(self, now: int) -> list[Message]:
+        """Return the NBIRTH, and the DBIRTH of each live device. An offline node begins a new session."""
+        if not self.online:
+            self.online, self.bd_seq = True, (self.bd_seq + 1) % SEQ_COUNT
+        self._seq = 0
+        own = self.sources.get(None)
+        payload = self._payload(own.metrics.items() if own else (), now)
+        payload.metrics.add(name=BD_SEQ, timestamp=now, datatype=DataType.Int64, long_value=self.bd_seq)
+        payload.metrics.add(name=REBIRTH, timestamp=now, datatype=DataType.Boolean, boolean_value=False)
+        devices = [self.birth(one, now) for one in self.sources.values() if one.alive and one is not own]
+        return [(self.birth_topic, payload.SerializeToString()), *devices]
+
+    def birth(self, device: Source, now: int) -> Message:
+        return self._topic("BIRTH", device.device), self._payload(device.metrics.items(), now).SerializeToString()
+
+    def data(self, source: Source, metrics: Iterable[tuple[str, Metric]], now: int, historical: bool) -> Message:
+        payload = self._payload(metrics, now)
+        for metric in payload.metrics if historical else ():
+            metric.is_historical = True
+        return self._topic("DATA", source.device), payload.SerializeToString()
+
+    def device_death(self, device: Source, now: int) -> Message:
+        return self._topic("DEATH", device.device), self._payload((), now).SerializeToString()
+
+    def death(self, now: int) -> Message:
+        self.online = False
+        return self._topic("DEATH", None), self.will(now)
+
+    def will(self, now: int) -> bytes:
+        """Return the payload of the session's NDEATH."""
+        bd_seq = Pb.Metric(name=BD_SEQ, timestamp=now, datatype=DataType.Int64, long_value=self.bd_seq)
+        return Pb(timestamp=now, metrics=[bd_seq]).SerializeToString()
+
+    def _topic(self, kind: str, device: str | None) -> str:
+        if device is None:
+            return f"{NAMESPACE}/{self.id.group}/N{kind}/{self.id.node}"
+        return f"{NAMESPACE}/{self.id.group}/D{kind}/{self.id.node}/{device}"
+
+    def _payload(self, metrics: Iterable[tuple[str, Metric]], now: int) -> Pb:
+        payload = Pb(timestamp=now, seq=self._seq)
+        self._seq = (self._seq + 1) % SEQ_COUNT
+        add = payload.metrics.add
+        for name, one in metrics:
+            metric, value = add(), one.value
+            metric.name, metric.timestamp, metric.datatype = name, one.at, one.datatype
+            if isinstance(value, float):
+                metric.double_value = value
+            elif isinstance(value, bool):
+                metric.boolean_value = value
+            elif isinstance(value, int):
+                metric.long_value = value & _UINT64
+            elif value is None:
+                metric.is_null = True
+            else:
+                metric.string_value = value
+        return payload

@@ -1,0 +1,212 @@
+"""Read a plain message as the named values of a Sparkplug node or device."""
+
+import json
+import math
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, NamedTuple, TypeAlias, final
+
+from gateway.core.base.topics import matches
+from gateway.settings.groups.mapping import LEVEL, MappingRow
+from sparkplug.datatypes import DataType
+from sparkplug.topic import NodeId
+
+PAYLOAD_BYTES_MAX: Final = 131_072
+DEPTH_MAX: Final = 8
+METRICS_MAX: Final = 1000  # of one node or device, and so of one message
+NAME_BYTES_MAX: Final = 256  # of a metric name or an id
+TEXT_BYTES_MAX: Final = 4096
+_TARGETS_MAX: Final = 20_000  # cached topics
+_TIMES_MS: Final = range(946_684_800_000, 4_102_444_800_000)  # the years 2000 to 2099
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+
+Value: TypeAlias = bool | int | float | str | None
+
+_decode: Final = json.JSONDecoder(object_pairs_hook=tuple).decode  # pairs, so that a repeated key is noticed
+
+
+class UnfitError(Exception):
+    """A message cannot be mapped. The text is the reason for its dead letter; the status shows it, so it quotes no
+    value.
+    """
+
+
+class Target(NamedTuple):
+    """Where a topic's values go. ``bare`` names a bare value, and ``folder`` precedes the names of JSON fields."""
+
+    row: MappingRow
+    node: NodeId
+    device: str | None
+    bare: str
+    folder: str
+
+
+@final
+class Targets:
+    """Resolves topics by the first mapping that matches."""
+
+    def __init__(self, rows: list[MappingRow]) -> None:
+        self.rows = rows
+        self._cache: dict[str, Target] = {}
+
+    def row_of(self, topic: str) -> MappingRow | None:
+        if (target := self._cache.get(topic)) is not None:
+            return target.row
+        return next((row for row in self.rows if matches(row.topic, topic)), None)
+
+    def of(self, topic: str) -> Target:
+        """Raises UnfitError."""
+        target = self._cache.get(topic)
+        if target is None:
+            row = self.row_of(topic)
+            if row is None or topic.startswith("spBv1.0/"):
+                raise UnfitError("no mapping matches its topic")
+            target = _target(row, topic.split("/"))
+            if len(self._cache) >= _TARGETS_MAX:
+                self._cache.clear()
+            if len(topic) <= NAME_BYTES_MAX:
+                self._cache[topic] = target
+        return target
+
+
+def _target(row: MappingRow, levels: list[str]) -> Target:
+    used: set[int] = set()
+
+    def filled(what: str, template: str) -> str:
+        for number in map(int, LEVEL.findall(template)):
+            if number > len(levels) or not levels[number - 1]:
+                raise UnfitError(f"the {what} needs level {number} of the topic, which is missing or empty")
+            used.add(number - 1)
+        text = LEVEL.sub(lambda found: levels[int(found[1]) - 1], template)
+        if len(text.encode()) > NAME_BYTES_MAX:
+            raise UnfitError(f"the {what} is longer than {NAME_BYTES_MAX} bytes")
+        return text
+
+    node = NodeId(filled("group id", row.group), filled("node id", row.node))
+    device = filled("device id", row.device) or None
+    pattern = row.topic.split("/")
+    # Two topics that differ only in a level that no id uses must not share their metrics.
+    spare = [
+        level for at, level in enumerate(levels) if at not in used and pattern[min(at, len(pattern) - 1)] in ("+", "#")
+    ]
+    path = filled("metric name", row.metric) if row.metric else "/".join(spare)
+    last = [levels[-1]] if pattern[-1] not in ("+", "#") and len(levels) - 1 not in used else []
+    bare = path if row.metric else "/".join([*spare, *last])
+    return Target(row, node, device, bare or "value", path + "/" if path else "")
+
+
+def read(target: Target, payload: bytes, arrived: int) -> tuple[dict[str, Value], int]:
+    """Return a payload's values by metric name, and their time in UTC ms. Raises UnfitError."""
+    document = _parsed(payload)
+    values: dict[str, Value] = {}
+    if type(document) is tuple:
+        _flatten(document, target.folder, values, 1)
+    else:
+        _flatten(((target.bare, document),), "", values, 0)
+    field = target.row.time_field
+    if not field:
+        return values, arrived
+    if target.folder + field not in values:
+        raise UnfitError(f"it has no time field {field!r}")
+    return values, _time(field, values.pop(target.folder + field))
+
+
+def _parsed(payload: bytes) -> Any:
+    if len(payload) > PAYLOAD_BYTES_MAX:
+        raise UnfitError(f"the payload is larger than {PAYLOAD_BYTES_MAX} bytes")
+    try:
+        text = payload.rstrip(b"\0").decode().removeprefix("\ufeff").strip(" \t\r\n")  # PLCs pad their strings
+    except UnicodeDecodeError:
+        raise UnfitError("the payload is not UTF-8 text") from None
+    if not text:
+        raise UnfitError("the payload is empty")
+    try:
+        return _decode(text)
+    except RecursionError:
+        raise UnfitError(f"the JSON is nested deeper than {DEPTH_MAX} levels") from None
+    except ValueError as error:
+        if text[0] in "{[":
+            raise UnfitError(f"the payload is not valid JSON: {error}") from None
+    if not "".join(text.split()).isprintable():
+        raise UnfitError("the payload is binary")
+    return text
+
+
+def _flatten(pairs: Any, folder: str, values: dict[str, Value], depth: int) -> None:
+    if depth > DEPTH_MAX:
+        raise UnfitError(f"the JSON is nested deeper than {DEPTH_MAX} levels")
+    if len(folder) > NAME_BYTES_MAX:
+        raise UnfitError(f"the name {folder!r:.80} is longer than {NAME_BYTES_MAX} bytes")
+    for key, value in pairs:
+        name, kind = f"{folder}{key}", type(value)
+        if kind is tuple or kind is list:
+            _flatten(value if kind is tuple else enumerate(value), name + "/", values, depth + 1)
+        elif name in values:
+            raise UnfitError(f"two of its fields have the name {name!r:.80}")
+        elif len(values) == METRICS_MAX:
+            raise UnfitError(f"it has more than {METRICS_MAX} values")
+        else:
+            values[name] = value
+
+
+def _time(field: str, value: Value) -> int:
+    """Read ISO 8601 with a time zone, or Unix time. Only one of s, ms, µs and ns puts a number into this century."""
+    if isinstance(value, str):
+        try:
+            value = float(value)
+        except ValueError:
+            value = _iso_time(field, str(value))
+    if isinstance(value, int | float) and 0 < value < 1e19:
+        for ms in (round(value * 1000), round(value), int(value // 1000), int(value // 1_000_000)):
+            if ms in _TIMES_MS:
+                return ms
+    raise UnfitError(f"the time field {field!r} is not a time between the years 2000 and 2099")
+
+
+def _iso_time(field: str, text: str) -> int | None:
+    try:
+        moment = datetime.fromisoformat(text)
+    except ValueError:
+        raise UnfitError(f"the time field {field!r} is neither Unix time nor ISO 8601") from None
+    if moment.tzinfo is None:
+        raise UnfitError(f"the time field {field!r} has no time zone")
+    ms = (moment - _EPOCH) // timedelta(milliseconds=1)
+    return ms if ms in _TIMES_MS else None
+
+
+def type_of(value: Value) -> DataType:
+    """Return the datatype for a metric whose first value this is."""
+    if isinstance(value, bool):
+        return DataType.Boolean
+    if isinstance(value, int):
+        return DataType.Int64 if value < 1 << 63 else DataType.UInt64
+    return DataType.Double if isinstance(value, float) else DataType.String
+
+
+def converted(value: Value, datatype: DataType) -> Value:
+    """Return a value in a datatype. Raises UnfitError if that would change it."""
+    kind = type(value)
+    if value is None or (kind is bool and datatype is DataType.Boolean):
+        return value
+    if isinstance(value, str):
+        if datatype is DataType.String:
+            return _text(value)
+    elif kind is not bool:
+        if datatype is DataType.Double and abs(value) < math.inf and (kind is float or abs(value) <= 1 << 53):
+            return float(value)
+        if datatype is DataType.Int64 or datatype is DataType.UInt64:
+            low = -(1 << 63) if datatype is DataType.Int64 else 0
+            if low <= value < low + (1 << 64) and value == int(value):
+                return int(value)
+        if value != value:  # NaN: PLCs use it for a missing reading
+            return None
+    raise UnfitError(f"its {type_of(value).name} value does not fit the type {datatype.name}")
+
+
+def _text(value: str) -> str:
+    try:
+        size = len(value.encode())
+    except UnicodeEncodeError:
+        raise UnfitError("its text is not valid Unicode") from None
+    if size > TEXT_BYTES_MAX:
+        raise UnfitError(f"its text is longer than {TEXT_BYTES_MAX} bytes")
+    return value

@@ -1,0 +1,49 @@
+"""Start and stop the mappings of plain topics to Sparkplug edge nodes."""
+
+from collections.abc import Mapping
+from typing import Any, final
+
+from gateway.core.sparkplug.ingest import MAPPED_KEY
+from gateway.services.base import Context, Service
+from gateway.services.mapping.reader import STREAM, Reader
+from gateway.settings.table import Settings
+from gateway.status.sparkplug import MappingStatus
+
+
+@final
+class Mappings(Service):
+    """After the last mapping is removed, the reader empties its queue and ends. The node ids stay reserved for later
+    mappings, since their stored births would otherwise count as those of real nodes.
+    """
+
+    def __init__(self, context: Context, settings: Settings) -> None:
+        super().__init__(context, settings)
+        self._port = context.turn.router.streams
+        for key, data in context.take_rows(MAPPED_KEY).items():
+            self._port.restore_node(key.removeprefix(MAPPED_KEY), data, context.turn.now())
+        self._reader: Reader | None = None
+
+    def configure(self, settings: Settings) -> None:
+        if self._reader is not None and self._port.exists(STREAM):
+            self._reader.configure(settings.mapping)
+        elif settings.mapping or self._port.exists(STREAM):
+            self._reader = Reader(self.context, settings.mapping, self.context.take_rows("mapping "))
+        else:
+            self._reader = None
+        if self._reader is not None and not self.context.held:
+            self._reader.start()
+
+    def wake(self) -> None:
+        if self._reader is not None:
+            self._reader.stream.wake()
+
+    def stop(self) -> None:
+        if self._reader is not None:
+            self._reader.stop()
+
+    def status(self) -> MappingStatus | None:
+        return self._reader.view() if self._reader is not None and self._port.exists(STREAM) else None
+
+    def command(self, name: str, request: Mapping[str, Any]) -> bool:
+        """Tell whether the request's ``node``, as GROUP/NODE, is the id of a real edge node."""
+        return self._port.is_real_node(str(request.get("node")))

@@ -1,0 +1,193 @@
+"""Mappings in a running gateway, checked at a collector and at Eclipse Tahu's host application."""
+
+import asyncio
+import json
+import shutil
+import time
+
+import pytest
+
+from sparkplug.check.checker import Checker
+from sparkplug.check.verdicts import Outcome
+from sparkplug.payload import decode
+from tests.support.mqtt.wire import Wire
+from tests.support.peers import tahu
+from tests.support.process.harness import Broker, Mosquitto
+from tests.support.process.waiting import until
+from tests.support.sparkplug.checking_relay import utc_ms
+from tests.support.sparkplug.replay_rig import control, rebirth_request
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth
+from tests.support.uplink.wan import Wan
+from tests.unit.gateway.cli.conftest import forebay as forebay
+
+ROW = '{name="m", topic="line/+/data", group="g", node="n", device="{2}", silence="never"}'
+DEAD = "$dead/$sparkplug/mapping"
+
+
+def collector(broker):
+    return Wire.connect(broker.port, "collector", clean=False, timeout=60)
+
+
+def read(wire, count):
+    """Return the next messages other than commands, as topics and {name: value}."""
+    found = []
+    while len(found) < count:
+        (packet,) = wire.take(1)
+        if "CMD/" not in packet["topic"]:
+            metrics = decode(packet["payload"]).metrics
+            values = {one.name: one.value for one in metrics if one.name != "Node Control/Rebirth"}
+            found.append((packet["topic"].removeprefix("spBv1.0/g/"), values))
+    return found
+
+
+def wait_status(broker, holds):
+    deadline = time.monotonic() + 60
+    while not holds(status := control(broker, "status")["mapping"]):
+        assert time.monotonic() < deadline, status
+        time.sleep(0.02)
+    return status
+
+
+def test_commands_manage_a_mapping_whose_dead_letters_can_be_requeued(tmp_path, forebay):
+    config = tmp_path / "forebay.toml"
+    config.write_text(f'data_dir = "{tmp_path / "data"}"\n')
+    at = ("--config", str(config))
+    add = ("mapping", "add", "m", "-t", "line/+/data", "--group", "g", "--node", "n", "--device", "{2}", *at)
+    with Broker(tmp_path / "data", arguments=at) as broker, collector(broker) as wire, Wire.connect(broker.port) as plc:
+        wire.subscribe("spBv1.0/#", qos=1)
+        assert forebay(*add, "--max-metrics", "1").code == 0
+        assert "already exists" in forebay(*add).err
+        tried = forebay("mapping", "test", "line/a/data", '{"x": 1, "y": 2}', *at)
+        assert (tried.code, "Int64" in tried.out, "max_metrics" in tried.out) == (1, True, True)
+        before = utc_ms()
+        plc.publish("line/a/data", b'{"x": 1}')  # QoS 0
+        plc.publish("line/a/data", b'{"y": 2}')
+        assert read(wire, 2) == [("NBIRTH/n", {"bdSeq": 0}), ("DBIRTH/n/a", {"x": 1})]
+        wait_status(broker, lambda status: status["dead_letters"] == 1)
+        after = utc_ms()
+        assert "max_metrics = 1" in forebay("mapping", "list", *at).out
+        assert "1 dead letters" in forebay("status", *at).out
+        assert "mapping_dead_letters" in forebay("doctor", "--json", *at).out
+        assert control(broker, "status")["drops"]["refused"] == 1
+        plc.publish("spBv1.0/g/NCMD/n", rebirth_request())
+        assert read(wire, 2) == [("NBIRTH/n", {"bdSeq": 0}), ("DBIRTH/n/a", {"x": 1})]
+        assert forebay("sparkplug", "rebirth", "g/n", *at).code == 0
+        assert read(wire, 2) == [("NBIRTH/n", {"bdSeq": 0}), ("DBIRTH/n/a", {"x": 1})]
+        assert forebay("mapping", "remove", "m", *at).code == 0
+        assert read(wire, 2) == [("DDEATH/n/a", {}), ("NDEATH/n", {"bdSeq": 0})]
+        wait_status(broker, lambda status: status is None)
+        assert forebay(*add, "--silence", "0.2s").code == 0
+        assert forebay("queue", "requeue", DEAD, *at).code == 0
+        assert read(wire, 1) == [("NBIRTH/n", {"bdSeq": 1})]
+        (value,) = decode(wire.take(1)[0]["payload"]).metrics
+        assert (value.name, value.value) == ("y", 2)
+        assert before - 50 <= value.timestamp <= after
+        assert read(wire, 2) == [("DDEATH/n/a", {}), ("NDEATH/n", {"bdSeq": 1})]
+
+
+def test_kill_9_neither_skips_nor_repeats_a_value(tmp_path):
+    spans = {}
+    with Broker(tmp_path / "data", {"mapping": f"[{ROW}]", "decoded.enabled": True}) as broker:
+        with collector(broker) as wire:
+            wire.subscribe("uns/#", qos=1)
+            wire.subscribe("spBv1.0/+/DDATA/#", qos=1)
+        for first in (0, 40):
+            with Wire.connect(broker.port) as plc:
+                for value in range(first, first + 40):
+                    before = utc_ms()
+                    plc.publish_done("line/a/data", b'{"x": %d}' % value)
+                    spans[value] = (before - 50, utc_ms() + 50)
+                broker.kill9()
+            broker.start()
+        decoded, sent = {}, []
+        with collector(broker) as wire:
+            while 79 not in decoded:
+                (packet,) = wire.take(1)
+                if packet["topic"] == "uns/g/n/a/x":
+                    row = json.loads(packet["payload"])
+                    assert decoded.setdefault(row["value"], row["timestamp"]) == row["timestamp"]
+                elif "DDATA" in packet["topic"]:
+                    sent.append(decode(packet["payload"]).metrics[0].value)
+    assert sent == sorted(set(sent))
+    assert [value for value, (low, high) in spans.items() if not low <= decoded.get(value, 0) <= high] == []
+
+
+def test_real_node_keeps_its_id_whether_it_comes_first_or_later(tmp_path):
+    row = '{name="m", topic="line/+/data", group="g", node="{2}"}'
+    with Broker(tmp_path / "data", {"mapping": f"[{row}]"}) as broker:
+        with collector(broker) as wire, Wire.connect(broker.port) as plc, Wire.connect(broker.port) as edge:
+            wire.subscribe("spBv1.0/#", qos=1)
+            edge.publish_done("spBv1.0/g/NBIRTH/first", nbirth(7, 0, utc_ms(), metric("real", 1, 1)))
+            for name in ("first", "later", "free"):
+                plc.publish_done(f"line/{name}/data", b"1")
+            assert [topic for topic, _ in read(wire, 3)] == ["NBIRTH/first", "NBIRTH/later", "NBIRTH/free"]
+            edge.publish_done("spBv1.0/g/NBIRTH/later", nbirth(0, 0, utc_ms(), metric("real", 1, 1)))
+            edge.publish_done("spBv1.0/g/NDATA/later", data(1, 2, utc_ms()))
+            assert [topic for topic, _ in read(wire, 3)] == ["NDEATH/later", "NBIRTH/later", "NDATA/later"]
+            (node,) = [row for row in control(broker, "sparkplug_nodes") if row["node"] == "g/later"]
+            assert (node["born"], node["late"], node["seq_gaps"]) == (True, 0, 0)
+        broker.kill9()
+        broker.start()
+        with Wire.connect(broker.port) as plc:
+            for name in ("first", "later", "free"):
+                plc.publish_done(f"line/{name}/data", b"2")
+        status = wait_status(broker, lambda status: status["mapped"] == 1)
+        assert (status["dead_letters"], status["nodes_online"]) == (3, 1)
+        assert "real edge node" in status["mappings"][0]["last_refusal"]
+
+
+async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
+    if why := tahu.missing() or ("" if shutil.which("mosquitto") else "mosquitto is not installed"):
+        pytest.skip(why)
+    checker, spans = Checker(grace_ms=10_000), {}
+
+    def publish(numbers, *fields):
+        with Wire.connect(gateway.port) as plc:
+            for number in numbers:
+                document = {
+                    "count": -number,
+                    "temperature": 20 + number / 2,
+                    "state": f"s{number}",
+                    "on": number % 2 > 0,
+                }
+                before = utc_ms()
+                plc.publish_done("line/press/data", json.dumps({key: document[key] for key in fields}).encode())
+                spans.update({(key, document[key], number): (before - 50, utc_ms() + 50) for key in fields})
+
+    def missing():
+        times = {}
+        for event in host.of("birth", "data"):
+            if event.source == "g/n/press":
+                times.setdefault((event.name, event.value), set()).add(event.timestamp)
+        return [
+            key for key, (low, high) in spans.items() if not any(low <= at <= high for at in times.get(key[:2], ()))
+        ]
+
+    with Mosquitto(tmp_path / "central", {"max_queued_messages": 1000}) as central:
+        async with Wan(central.port, checker.see) as wan:
+            uplink = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{wan.port}"], "sparkplug": {"primary_host": "h"}}
+            host = await tahu.Tahu(tmp_path / "host.log", "HostDriver", central.port, "h").start()
+            try:
+                with Broker(tmp_path / "gateway", {"mapping": f"[{ROW}]", "uplink": json.dumps([uplink])}) as gateway:
+                    await asyncio.to_thread(publish, range(5), "count", "temperature")
+                    await until(lambda: not missing())
+                    wan.fail()
+                    await asyncio.to_thread(publish, range(5, 150), "count", "temperature")
+                    await asyncio.to_thread(publish, range(150, 300), "count", "temperature", "state")
+                    gateway.kill9()
+                    await asyncio.to_thread(gateway.start)
+                    await asyncio.to_thread(publish, range(300, 320), "count", "state", "on")
+                    wan.mend()
+                    await until(lambda: not missing())
+                    await asyncio.to_thread(publish, range(320, 325), "count", "temperature")
+                    await until(lambda: not missing())
+                    status = control(gateway, "status")
+            finally:
+                await host.kill()
+    assert (status["mapping"]["dead_letters"], status["replays"][0]["refused"]) == (0, 0)
+    values = [event for event in host.of("birth", "data") if event.name == "count" and event.value is not None]
+    assert len({(event.value, event.timestamp) for event in values}) == 325  # none has a second time
+    assert not [event for event in values if event.event == "data" and 5 <= -event.value < 320 and not event.historical]
+    # The failed link swallowed CONNECTs, so bdSeq jumps. Data has datatypes, as that of Tahu's own nodes does.
+    expected = ("will-message-payload-bdSeq", "nbirth-bdseq-increment", "metric-datatype-not-req")
+    assert [one for one in checker.findings() if one.outcome is Outcome.FAIL and not one.id.endswith(expected)] == []
