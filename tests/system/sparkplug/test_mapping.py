@@ -112,6 +112,30 @@ def test_kill_9_neither_skips_nor_repeats_a_value(tmp_path):
     assert [value for value, (low, high) in spans.items() if not low <= decoded.get(value, 0) <= high] == []
 
 
+def test_backlog_from_safe_mode_keeps_its_times_and_its_silences(tmp_path):
+    settings = {"mapping": f"[{ROW.replace('never', '0.3s')}]", "safe_mode.crashes": 1}
+    with Broker(tmp_path / "data", settings) as broker:
+        with collector(broker) as wire:
+            wire.subscribe("spBv1.0/#", qos=1)
+        broker.kill9()
+        broker.start()
+        with Wire.connect(broker.port) as plc:
+            before = utc_ms()
+            plc.publish_done("line/a/data", b"1")
+            after = utc_ms()
+            time.sleep(0.7)  # the silence
+            plc.publish_done("line/a/data", b"2")
+        assert wait_status(broker, lambda status: status["state"] == "paused")["queued"] == 2
+        control(broker, "safe_mode_leave")
+        with collector(broker) as wire:
+            packets = wire.take(6)
+    kinds = [packet["topic"].split("/")[2] for packet in packets]
+    assert kinds == ["NBIRTH", "DBIRTH", "DDEATH", "NDEATH", "NBIRTH", "DBIRTH"]
+    _, first, death, _, _, second = (decode(packet["payload"]) for packet in packets)
+    assert before - 50 <= first.metrics[0].timestamp <= after + 50
+    assert first.metrics[0].timestamp + 250 <= death.timestamp < second.metrics[0].timestamp
+
+
 def test_real_node_keeps_its_id_whether_it_comes_first_or_later(tmp_path):
     row = '{name="m", topic="line/+/data", group="g", node="{2}"}'
     with Broker(tmp_path / "data", {"mapping": f"[{row}]"}) as broker:
