@@ -8,7 +8,7 @@ from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.topics import matches as filter_matches
 from gateway.core.base.topics import split_share
-from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
+from gateway.core.base.uplink_config import MAPPING_ID, SESSION_PREFIX, STREAM_PREFIX
 from gateway.doctor.products import Product, is_generated, product_of, stem
 from gateway.doctor.snapshot import Ask, Client, Route, Session, Snapshot
 from gateway.settings.groups.collector import CollectorRule
@@ -174,7 +174,7 @@ class Case:
             return True
         if any(self.rule(member) is not None for member in session.members):
             return True
-        if session.client_id.startswith(SESSION_PREFIX):
+        if session.client_id.startswith(SESSION_PREFIX) or session.client_id == MAPPING_ID:
             return bool(session.subscriptions)
         if self.gateway.collectors and (not session.persistent or session.client_id.startswith(STREAM_PREFIX)):
             return False

@@ -67,7 +67,12 @@ def test_commands_manage_a_mapping_whose_dead_letters_can_be_requeued(tmp_path, 
         after = utc_ms()
         assert "max_metrics = 1" in forebay("mapping", "list", *at).out
         assert "1 dead letters" in forebay("status", *at).out
-        assert "mapping_dead_letters" in forebay("doctor", "--json", *at).out
+        assert forebay("collector", "add", "ignition", "scada", "-t", "spBv1.0/other/#", *at).code == 0
+        report = json.loads(forebay("doctor", "--json", *at).out)
+        assert "$sparkplug/mapping" in [flow["collector"] for flow in report["flows"]]
+        assert "mapping_dead_letters" in [one["code"] for one in report["findings"]]
+        about_the_queue = [one["code"] for one in report["findings"] if one["collector"] == "$sparkplug/mapping"]
+        assert about_the_queue == ["messages_dropped"]
         assert control(broker, "status")["drops"]["refused"] == 1
         plc.publish("spBv1.0/g/NCMD/n", rebirth_request())
         assert read(wire, 2) == [("NBIRTH/n", {"bdSeq": 0}), ("DBIRTH/n/a", {"x": 1})]
