@@ -1,22 +1,61 @@
 """``--gateway``: run one command line on each of several gateways."""
 
 import contextlib
+import fnmatch
 import io
 import json
+import os
+import socket
 from collections.abc import Callable
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Any, Final, NamedTuple
 
 import typer
 
 from gateway.cli.common import logins
+from gateway.cli.common.remote import Remote
+from gateway.cli.common.target import Local, gateway_at
 from gateway.cli.common.terminal import json_text
 from gateway.manage.errors import UsageError
 
-OPTION = "--gateway"
-PLACEHOLDER = "{gateway}"
+OPTION: Final = "--gateway"
+PLACEHOLDER: Final = "{gateway}"
+TOGETHER: Final = {"config apply": "", "status": "--summary", "update install": "--rolling"}
+"""The commands that run once for all gateways, if they have this option. They call ``members``."""
+OWN_FILES: Final = {
+    "backup": "file", "support-bundle": "file", "queue export": "file", "collect": "into", "cert ca": "file",
+    "cert issue": "out", "cert renew": "out", "cert download": "out", "sparkplug probe": "out",
+    "sparkplug republish": "state", "config export": "out", "config import": "file",
+}  # fmt: skip
+"""The parameter of each command that must name another file for each gateway."""
+_WITH_DEFAULT_FILE: Final = ("support-bundle", "cert download", "sparkplug probe")
+
+_names: ContextVar[tuple[str, ...]] = ContextVar("fleet", default=())
+
+
+class Member(NamedTuple):
+    """A gateway that a command addresses, with the name of its login or else its host name."""
+
+    name: str
+    target: Local | Remote
+
+    def fill(self, text: str) -> str:
+        return text.replace(PLACEHOLDER, self.name)
+
+
+def members(config: Path | None, data_dir: str | None) -> list[Member]:
+    """Return all gateways of a command in ``TOGETHER``, or the one gateway of any other."""
+    if len(_names.get()) > 1:
+        return [Member(name, logins.load(name)) for name in _names.get()]
+    target = gateway_at(config, data_dir)
+    return [Member(target.name or target.host if isinstance(target, Remote) else socket.gethostname(), target)]
 
 
 def split(words: list[str]) -> tuple[list[str], list[str]]:
-    """Separate the gateway names from the other arguments. The option may stand before or after the command."""
+    """Separate the gateway names and patterns from the other arguments. The option may stand before or after the
+    command.
+    """
     names: list[str] = []
     rest: list[str] = []
     remaining = iter(words)
@@ -33,15 +72,26 @@ def split(words: list[str]) -> tuple[list[str], list[str]]:
     return list(dict.fromkeys(names)), rest
 
 
-def run_on(names: list[str], words: list[str], run: Callable[[list[str]], int]) -> int:
+def run_on(given: list[str], words: list[str], run: Callable[[list[str]], int]) -> int:
     """Run the command on each gateway in turn, even after a failure, and return the highest exit code.
 
-    With --json, several gateways yield one object with each one's exit code and result.
+    With --json, several gateways or a pattern yield one object with each one's exit code and result.
     """
+    names = list(dict.fromkeys(name for one in given for name in _matching(one)))
     for name in names:
         logins.load(name)  # a typing error must not leave half of the fleet changed
+    if "--help" in words:
+        return run([OPTION, names[0], *words])
+    if (command := _command(words, TOGETHER)) and TOGETHER[command] in ("", *words):
+        token = _names.set(tuple(names))
+        try:
+            return run([OPTION, names[0], *words])
+        finally:
+            _names.reset(token)
     lines = {name: [OPTION, name, *(word.replace(PLACEHOLDER, name) for word in words)] for name in names}
-    if len(names) == 1:
+    if len(names) > 1:
+        _require_own_files(words, names)
+    elif names == given:
         return run(lines[names[0]])
     codes, results = [], {}
     for name, line in lines.items():
@@ -55,6 +105,36 @@ def run_on(names: list[str], words: list[str], run: Callable[[list[str]], int]) 
     if results:
         typer.echo(json_text(results, indent=2))
     return max(codes)
+
+
+def _matching(pattern: str) -> list[str]:
+    if not set(pattern) & set("*?["):
+        return [pattern]
+    if found := [name for name in logins.names() if fnmatch.fnmatchcase(name, pattern)]:
+        return found
+    raise UsageError(f"{OPTION} {pattern}: matches no saved login (saved: {', '.join(logins.names()) or 'none'})")
+
+
+def _command(words: list[str], table: dict[str, str]) -> str:
+    return next((command for command in table if words[: command.count(" ") + 1] == command.split()), "")
+
+
+def _require_own_files(words: list[str], names: list[str]) -> None:
+    """Raise UsageError if two gateways would share a file."""
+    from gateway.cli.tree import load
+
+    if not (path := _command(words, OWN_FILES)):
+        return
+    first, *inner = path.split()
+    command: Any = load(first).commands[inner[0]] if inner else load(first)
+    given = command.make_context(path, words[1 + len(inner) :], resilient_parsing=True).params
+    file = given.get(OWN_FILES[path])
+    if given.get("verify") or (file is None and path not in _WITH_DEFAULT_FILE):
+        return
+    if len({os.path.realpath(str(file).replace(PLACEHOLDER, name)) for name in names}) < len(names):
+        raise UsageError(
+            f"{file or path}: {len(names)} gateways cannot share one file: expected a path with {PLACEHOLDER} in it"
+        )
 
 
 def _parsed(text: str) -> object:

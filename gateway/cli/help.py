@@ -22,10 +22,11 @@ GROUPS: Final = {
     "Appliance": ("image", "update", "network", "time", "reboot", "restart", "board", "appliance"),
 }
 EXAMPLES: Final = {
-    "init": "--user plc1 --host gateway.example",
+    "init": "--user plc1 --role device --host gateway.example",
     "run": "-c forebay.toml --listen 0.0.0.0:1883",
     "login": "line-4.local --setup-code ABCD-EFGH-JKMN",
     "config set": "store.max_bytes=4GiB -c forebay.toml",
+    "config apply": "plant.toml --prune",
     "status": "--watch 2",
     "doctor": "--outage 3d",
     "sessions show": "historian",

@@ -1,6 +1,7 @@
 """``forebay init``: make this machine a gateway that the network can reach."""
 
 import json
+import shlex
 import socket
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -9,6 +10,7 @@ import typer
 
 from gateway.auth import renewal
 from gateway.auth.passwords import check_user
+from gateway.auth.policy import Access
 from gateway.cli.common.discovery import FILE
 from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, read_password
 from gateway.cli.common.target import Local, gateway_at
@@ -19,10 +21,21 @@ from gateway.manage.operations import config as configuration
 from gateway.system.addresses import addresses
 
 SERVER_NAME: Final = "gateway"
+PERMISSIONS: Final = {
+    "device": "publish anything but Sparkplug commands and STATE, and read those and its own topics",
+    "application": "read everything, and publish nothing",
+    "sparkplug-host": "read Sparkplug topics, and publish commands and STATE",
+    "operator": "publish and read everything, and change the settings",
+    "admin": "publish and read everything, and manage the gateway",
+}
+_UNRESTRICTED: Final = "publish and read everything, including commands to devices; restrict it with: forebay user role"
 
 
 def init(
     user: Annotated[str, typer.Option(metavar="NAME", help="Name of the first user, for a device.")] = "plc",
+    role: Annotated[
+        str, typer.Option("--role", metavar="ROLE", help=f"Its role: {', '.join(PERMISSIONS)} (default: unrestricted).")
+    ] = "none",
     password_file: PasswordFileOption = None,
     hosts: Annotated[
         list[str] | None,
@@ -43,6 +56,8 @@ def init(
     """
     if port == tls_port:
         raise UsageError("--port and --tls-port: expected different ports")
+    if role not in (*PERMISSIONS, "none"):
+        raise UsageError(f"--role {role}: expected one of {', '.join(PERMISSIONS)}, none")
     given = read_password(password_file, "")
     check_user(user, b"generated" if given is None else given)
     password = "" if given is None else given.decode(errors="surrogateescape")
@@ -53,7 +68,7 @@ def init(
     if is_new:
         path.write_text("# Forebay settings. forebay config show lists all of them.\n")
     try:
-        told = _set_up(path, data_dir, listeners, user, password, hosts or [], rsa)
+        told = _set_up(path, data_dir, listeners, user, role, password, hosts or [], rsa)
     except BaseException:
         if is_new:
             path.unlink()
@@ -66,6 +81,7 @@ def _set_up(
     data_dir: str | None,
     listeners: dict[str, list[str]],
     user: str,
+    role: str,
     password: str,
     hosts: list[str],
     rsa: bool,
@@ -88,18 +104,27 @@ def _set_up(
     else:
         names = renewal.machine_names(socket.gethostname(), [*(one.ip for one in addresses()), *hosts])
         issued = local.call(certificates.issue, SERVER_NAME, True, names, rsa=rsa)
-    added = local.call(users.add, user, password, generate=not password)
+    added = local.call(users.add, user, password, None if role == "none" else role, generate=not password)
+    acl = Access(settings.access_file).acl(settings.acl)
+    is_restricted = acl is not None and acl.of(user, "") is not None
     files = {"tls.cert": str(Path(issued["certificate"]).absolute()), "tls.key": str(Path(issued["key"]).absolute())}
     saved = local.call(configuration.change, changes | files | listeners)
     return {
         "file": str(path), "data_dir": changes["data_dir"], "listen": listeners["listen"],
         "listen_tls": listeners["listeners.tls"], "ca": str(folder / "ca.crt"), "user": user,
         "password": added.get("password"), "running": saved["running"],
+        "role": None if role == "none" else role, "restricted": is_restricted,
     }  # fmt: skip
 
 
 def _summary(told: dict[str, Any], config: Path | None) -> str:
-    option = "" if config is None else f" --config {config}"
+    option = "" if config is None else f" --config {shlex.quote(str(config))}"
+    if told["role"]:
+        permissions = f"{told['role']}: it may {PERMISSIONS[told['role']]}"
+    elif told["restricted"]:
+        permissions = "none: it may do what the ACL rules allow"
+    else:
+        permissions = f"none: it may {_UNRESTRICTED} {shlex.quote(told['user'])} device{option}"
     password = f", password {told['password']} (shown only once)" if told["password"] else ""
     restart = "Restart the gateway to open the listeners; for a service: forebay service install"
     start = restart if told["running"] else f"Start it: forebay run{option}"
@@ -109,6 +134,7 @@ def _summary(told: dict[str, Any], config: Path | None) -> str:
         f"MQTT      {told['listen'][0]}, and with TLS {told['listen_tls'][0]}",
         f"CA        {told['ca']} (copy it to the clients that use TLS)",
         f"User      {told['user']}{password}",
+        f"Role      {permissions}",
         "",
         f"Add a collector: forebay collector add telegraf historian --topic '#' --timestamp{option}",
         start,

@@ -45,8 +45,8 @@ def _options(
         str,
         typer.Option(
             metavar="NAME",
-            help="Run the command on a gateway from forebay login. Separate several names with commas; {gateway} in "
-            "an argument stands for each name.",
+            help="Run the command on a gateway from forebay login. Separate several names or patterns (line-*) with "
+            "commas; {gateway} in an argument stands for each name.",
             autocompletion=logins.names,
         ),
     ] = "",

@@ -51,7 +51,7 @@ class _LazyCommands(Mapping[str, Any]):
 
     def __getitem__(self, name: str) -> Any:
         if name not in self._loaded:
-            self._loaded[name] = _load(name)
+            self._loaded[name] = load(name)
         return self._loaded[name]
 
 
@@ -78,7 +78,7 @@ class Commands(TyperGroup):
         return super().resolve_command(ctx, args)
 
 
-def _load(name: str) -> Any:
+def load(name: str) -> Any:
     """Import and return a command. Raises KeyError for an unknown one."""
     module, _, function = SOURCES[name].partition(":")
     command: Any

@@ -148,18 +148,7 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
     given = list(_given(sources, environ, settings.notes))
     board = board_of(given)
     for where, name, value in [*defaults_of(board), *given]:
-        entry = TABLE[name]
-        try:
-            setattr(settings, entry.field, entry.kind.parse(value))
-        except EntryError as error:
-            wrong = f"{name}.{quoted(error.key)} = {shown(error.value)}"
-            raise SettingsError(f"{where}: {wrong}: expected {entry.kind.allowed}") from None
-        except AmbiguousError as error:
-            raise SettingsError(f"{where}: {name} = {shown(value)}: {error}") from None
-        except RowError as error:
-            raise SettingsError(f"{where}: {name}{error}") from None
-        except ValueError:
-            raise SettingsError(f"{where}: {name} = {shown(value)}: expected {entry.kind.allowed}") from None
+        setattr(settings, TABLE[name].field, parsed(where, name, value))
     if sources.folder is not None:
         _resolve_paths(settings, sources.folder)
     settings.on_board = board
@@ -182,6 +171,22 @@ def _fit_memory(settings: Settings, given: set[str]) -> None:
             setattr(settings, TABLE[name].field, min(getattr(settings, TABLE[name].field), most))
 
 
+def parsed(where: str, name: str, value: object) -> object:
+    """Parse the TOML value of a setting from the source ``where``. Raises SettingsError."""
+    entry = TABLE[name]
+    try:
+        return entry.kind.parse(value)
+    except EntryError as error:
+        wrong = f"{name}.{quoted(error.key)} = {shown(error.value)}"
+        raise SettingsError(f"{where}: {wrong}: expected {entry.kind.allowed}") from None
+    except AmbiguousError as error:
+        raise SettingsError(f"{where}: {name} = {shown(value)}: {error}") from None
+    except RowError as error:
+        raise SettingsError(f"{where}: {name}{error}") from None
+    except ValueError:
+        raise SettingsError(f"{where}: {name} = {shown(value)}: expected {entry.kind.allowed}") from None
+
+
 def _resolve_paths(settings: Settings, folder: Path) -> None:
     """Make relative paths start in ``folder``, also in the rows of tables."""
 
@@ -198,7 +203,7 @@ def _resolve_paths(settings: Settings, folder: Path) -> None:
 def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> Iterator[tuple[str, str, object]]:
     """Yield (source, dotted name, TOML value), lowest precedence first."""
     if sources.config is not None:
-        for name, value in _flat(read(sources.config), str(sources.config)):
+        for name, value in flat(read(sources.config), str(sources.config)):
             yield str(sources.config), name, value
     for entry in TABLE.values():
         if entry.foreign_env in environ:
@@ -225,12 +230,12 @@ def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> It
         yield "--" + name.replace("_", "-"), name, value
 
 
-def _flat(table: dict[str, Any], where: str, above: str = "") -> Iterator[tuple[str, object]]:
+def flat(table: dict[str, Any], where: str, above: str = "") -> Iterator[tuple[str, object]]:
     """Flatten nested tables to dotted names and values."""
     for key, value in table.items():
         name = above + key
         if isinstance(value, dict) and any(known.startswith(name + ".") for known in TABLE):
-            yield from _flat(value, where, name + ".")
+            yield from flat(value, where, name + ".")
         else:
             _known(name, value, where)
             yield name, value

@@ -12,7 +12,7 @@ from gateway.cli.common.discovery import FILE
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, UsageError, settings_from
 from gateway.cli.common.target import gateway_at, is_remote
 from gateway.cli.common.terminal import print_error
-from gateway.cli.config import edit
+from gateway.cli.config import as_code, edit
 from gateway.cli.config.import_broker import import_settings
 from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.operations import config as operations
@@ -20,12 +20,14 @@ from gateway.provisioning import card_check
 from gateway.settings.file import create
 from gateway.settings.table import TABLE, as_toml
 
-app = typer.Typer(help="Validate, show, edit and import settings.", no_args_is_help=True)
+app = typer.Typer(help="Validate, show, edit, export, apply and import settings.", no_args_is_help=True)
 app.command("import")(import_settings)
 app.command()(edit.get)
 app.command("set")(edit.set_)
 app.command()(edit.unset)
-app.command()(edit.diff)
+app.command()(as_code.export)
+app.command()(as_code.diff)
+app.command()(as_code.apply)
 app.command("history")(edit.show_history)
 app.command()(edit.rollback)
 app.command()(edit.dismiss)

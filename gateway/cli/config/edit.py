@@ -1,5 +1,6 @@
-"""``forebay config set``, ``unset``, ``get``, ``diff``, ``history`` and ``rollback``."""
+"""``forebay config set``, ``unset``, ``get``, ``history`` and ``rollback``."""
 
+import contextlib
 import dataclasses
 import json
 import tomllib
@@ -17,6 +18,7 @@ from gateway.manage.errors import RefusedError
 from gateway.manage.operations import config as operations
 from gateway.manage.operations import login
 from gateway.manage.operations.config import entry_of
+from gateway.settings.kinds import Kind
 from gateway.settings.table import as_toml
 
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the changes without saving them.")]
@@ -62,8 +64,24 @@ def set_(
         name = name.strip()
         if not equals:
             raise UsageError(f'"{text}": expected KEY=VALUE')
-        changes[name] = entry_of(name).kind.from_text(value.strip())
+        changes[name] = _from_text(entry_of(name).kind, value.strip())
     _change(config, changes, dry_run, as_json)
+
+
+def _from_text(kind: Kind, text: str) -> object:
+    """Read a value as ``config get`` prints it, or in the setting's short form."""
+    readings = []
+    for read in (from_toml, json.loads) if text.startswith(('"', "[", "{")) else ():
+        with contextlib.suppress(ValueError, RecursionError):
+            readings.append(json.loads(json.dumps(read(text), default=str)))
+    if readings and isinstance(readings[0], str):
+        return readings[0]
+    readings.append(kind.from_text(text))
+    for value in readings:
+        with contextlib.suppress(ValueError):
+            kind.parse(value)
+            return value
+    return readings[0]
 
 
 def unset(
@@ -74,16 +92,6 @@ def unset(
 ) -> None:
     """Reset settings to their defaults by removing them from the file."""
     _change(config, dict.fromkeys(names), dry_run, as_json)
-
-
-def diff(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
-    """Show where the running gateway differs from its settings file; exit code 1 when it does."""
-    found = gateway_at(config, data_dir).call(operations.diff)
-    if as_json:
-        typer.echo(json.dumps(found, indent=2))
-    for name, values in () if as_json else found.items():
-        typer.echo(f"- {name} = {values['running']}\n+ {name} = {values['file']}")
-    raise typer.Exit(1 if found else 0)
 
 
 def show_history(config: ConfigOption = None, as_json: JsonOption = False) -> None:
@@ -111,10 +119,10 @@ def _change(config: Path | None, changes: dict[str, object], dry_run: bool, as_j
     _report(gateway_at(config, None).call(operations.change, changes, dry_run), dry_run, as_json)
 
 
-def _confirm(remote: Remote, result: dict[str, Any]) -> None:
+def confirm_listener(remote: Remote, result: dict[str, Any]) -> Remote:
     """Confirm a change to the management listener by connecting to it, so that it is not reverted.
 
-    Raises RefusedError.
+    Returns the gateway at its new address. Raises RefusedError.
     """
     ports = dict.fromkeys([remote.port, *(port for _, port in result["listen_tls"])])
     candidates = [dataclasses.replace(remote, port=port) for port in ports]
@@ -129,11 +137,12 @@ def _confirm(remote: Remote, result: dict[str, Any]) -> None:
         logins.save(reached)
     if reached != remote:
         typer.echo(f"forebay: the gateway is now at {reached.url}", err=True)
+    return reached
 
 
 def _report(result: dict[str, Any], dry_run: bool, as_json: bool) -> None:
     if "confirm_within_s" in result and (remote := chosen_remote()) is not None:
-        _confirm(remote, result)
+        confirm_listener(remote, result)
     if as_json:
         typer.echo(json.dumps(result, indent=2, ensure_ascii=False))
         raise typer.Exit(1 if result["fault"] else 0)

@@ -1,8 +1,15 @@
 """``forebay status``."""
 
+from collections.abc import Callable
+from typing import Annotated, Any, Final
+
+import typer
 from rich.table import Table
 
+from gateway.cli import fleet
 from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.rollout import UPLINK_UP, faults
+from gateway.cli.common.summary import summarize
 from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import JsonOption as JsonOption
 from gateway.cli.common.terminal import say as say
@@ -22,11 +29,43 @@ from gateway.util.units import span as span
 
 
 def status(
-    config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False, watch: WatchOption = 0
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+    watch: WatchOption = 0,
+    summary: Annotated[bool, typer.Option("--summary", help="Print one row per gateway.")] = False,
 ) -> None:
     """Show the running broker's sessions, queues, storage and dropped messages."""
+    if summary:
+        members = fleet.members(config, data_dir)
+        summarize(members, lambda member: _summary(member.target.call(broker.status)), _COLUMNS, as_json, watch)
     gateway = gateway_at(config, data_dir)
     show(lambda: gateway.call(broker.status), _table, as_json, watch)
+
+
+def _summary(answer: Status) -> dict[str, Any]:
+    uplinks, pending = answer["uplinks"], answer.get("restart_pending")
+    problems = faults(answer) + [row["text"] for row in answer.get("settings_faults", ())]
+    problems += [f"uplink {row['name']}: {row['state']}" for row in uplinks if row["state"] not in UPLINK_UP]
+    return {
+        "version": answer["version"], "uptime_s": answer["uptime_s"], "connections": answer["connections"],
+        "queued": answer["queue"]["messages"], "oldest_ms": answer["queue"]["oldest_ms"],
+        "used_bytes": answer["store"]["used_bytes"], "max_bytes": answer["store"]["max_bytes"],
+        "dropped": sum(answer["drops"].values()),
+        "problems": problems + ([f"restart needed for {', '.join(pending)}"] if pending else []),
+    }  # fmt: skip
+
+
+_COLUMNS: Final[dict[str, Callable[[dict[str, Any]], str]]] = {
+    "version": lambda row: row["version"],
+    "up": lambda row: span(row["uptime_s"] * 1000),
+    "clients": lambda row: str(row["connections"]),
+    "queued": lambda row: str(row["queued"]),
+    "oldest": lambda row: span(row["oldest_ms"]),
+    "store": lambda row: f"{100 * row['used_bytes'] / (row['max_bytes'] or 1):.0f} %",
+    "dropped": lambda row: str(row["dropped"]),
+    "state": lambda row: "; ".join(row["problems"]) or "ok",
+}
 
 
 def _table(answer: Status) -> Table:

@@ -2,26 +2,32 @@
 
 import json
 import sys
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, NoReturn
 
 import typer
 
+from gateway.appliance.update_history import CONFIRMED
+from gateway.cli import fleet
+from gateway.cli.common import rollout
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import bar, shown
 from gateway.cli.common.transfer import open_upload
 from gateway.cli.monitor.status import JsonOption, say
-from gateway.manage.errors import RefusedError, UsageError
-from gateway.manage.operations import machine, updates
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.operations import broker, machine, updates
 
 if TYPE_CHECKING:
     from gateway.appliance.updater import Updater
 
 ROOT = Path("/")
+TRIAL_S = 2400.0  # an unconfirmed version reboots after 30 minutes
+POLL_S = 2.0
 
 app = typer.Typer(help="Install and roll back appliance updates.", no_args_is_help=True)
 
@@ -63,6 +69,10 @@ def install(
     source: SourceArgument = "",
     no_rollback: NoRollbackOption = False,
     reboot: RebootOption = False,
+    rolling: Annotated[
+        bool, typer.Option("--rolling", help="Update and reboot one gateway at a time; stop if one is not healthy.")
+    ] = False,
+    wait: rollout.WaitOption = 120,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
@@ -73,6 +83,8 @@ def install(
     The signature, payload and board are verified before anything is written. The update is kept if the gateway is
     healthy after the boot (forebay update confirm); otherwise it is rolled back automatically.
     """
+    if rolling:
+        _roll(source, no_rollback, wait, as_json)
     if (remote := chosen_remote()) is not None:
         version = _send(remote, source, updates.install, updates.install_upload, no_rollback=no_rollback)["boots_next"]
     else:
@@ -184,6 +196,39 @@ def _send(remote: Remote, source: str, fetching: Any, uploading: Any, **options:
         return dict(remote.call(fetching, source, **options))
     with open_upload(Path(source)) as file:
         return dict(remote.call(uploading, file, **options))
+
+
+def _roll(source: str, no_rollback: bool, wait_s: float, as_json: bool) -> NoReturn:
+    def update(member: fleet.Member) -> dict[str, Any]:
+        remote = member.target
+        assert isinstance(remote, Remote)
+        before, file = remote.call(broker.status), member.fill(source)
+        version = _send(remote, file, updates.install, updates.install_upload, no_rollback=no_rollback)["boots_next"]
+        typer.echo(shown(f"{member.name}: version {version} is installed; rebooting"), err=as_json)
+        remote.call(machine.reboot)
+        ended = _end_of_trial(remote)
+        if ended["outcome"] != CONFIRMED:
+            raise RefusedError(f"version {ended['version']}: {ended['outcome']}: {ended['reason']}")
+        rollout.require_healthy(remote, before, wait_s)
+        typer.echo(shown(f"{member.name}: version {version} is confirmed and healthy"), err=as_json)
+        return {"version": version}
+
+    if chosen_remote() is None:
+        raise UsageError("--rolling: expected --gateway as well")
+    members = fleet.members(None, None)
+    rollout.check_all(members, lambda one: (one.target.call(broker.status), one.target.call(updates.status)), as_json)
+    rollout.roll_out(members, update, as_json)
+
+
+def _end_of_trial(remote: Remote) -> dict[str, Any]:
+    """Wait until the pending update is confirmed or rolled back, and return its entry in the history."""
+    end = time.monotonic() + TRIAL_S
+    while time.monotonic() < end:
+        with suppress(NoBrokerError, RefusedError):  # while it boots
+            if (found := remote.call(updates.status))["pending"] is None and found["ended"]:
+                return dict(found["ended"][-1])
+        time.sleep(POLL_S)
+    raise NoBrokerError(f"the update was neither confirmed nor rolled back within {TRIAL_S / 60:g} minutes")
 
 
 def _reboot(root: Path) -> None:

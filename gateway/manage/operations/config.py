@@ -7,6 +7,7 @@ from typing import Any
 from gateway.appliance.facts import CARD_ERRORS
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.doctor import start_check
+from gateway.manage import masked
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -27,14 +28,22 @@ def running(gateway: Gateway) -> Any:
 
 @operation("POST", "/settings", OPERATOR, control="config")
 def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> dict[str, Any]:
-    """Change settings in the file and apply them. Keys are dotted names; null restores the default."""
+    """Change settings in the file and apply them. Keys are dotted names; null restores the default.
+
+    A secret that is given as `***` stays as it is.
+    """
     if not isinstance(set, dict) or not set:
         raise RefusedError("expected settings to change")
     path = gateway.settings_file
     for name, value in set.items():
         if name not in TABLE and (value is not None or file.planned(path, {name: None}) == file.read(path)):
             entry_of(name)  # an unknown key can only be removed from the file
-    return save(gateway, file.planned(path, set), dry_run)
+    missing: list[str] = []
+    masks = [name for name, value in set.items() if masked.has_mask(value)]
+    values = set | {name: masked.unmasked(gateway, name, set[name], missing) for name in masks}
+    if missing:
+        raise UsageError(masked.complaint(missing))
+    return save(gateway, file.planned(path, values), dry_run)
 
 
 @operation("GET", "/settings/check", READ_ONLY)

@@ -31,7 +31,7 @@ def test_init_opens_network_listeners_only_to_the_user_that_it_creates(tmp_path:
 
 def test_a_failed_init_leaves_no_files_behind(tmp_path: Path) -> None:
     gateway = Installed(tmp_path / "gateway")
-    for wrong in (("--bind", "no such host!"), ("--user", "a:b"), ("--port", "8883")):
+    for wrong in (("--bind", "no such host!"), ("--user", "a:b"), ("--port", "8883"), ("--role", "king")):
         assert gateway.call("init", *wrong).returncode == 2, wrong
         assert [path.name for path in gateway.folder.rglob("*") if path.is_file() and "audit" not in path.name] == []
 

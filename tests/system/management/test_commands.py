@@ -44,6 +44,8 @@ WALK = [
     ("config rollback", "0", "+max_inflight = 77"),
     ("config check", "0", "etc/forebay/forebay.toml"),
     ("config diff --json", "0", "{}"),
+    ("config export --out plant.toml", "0", "written"),
+    ("config apply plant.toml", "0", "no differences"),
     ("config import mosquitto mosquitto.conf --dry-run", "0", "would import 0 users"),
     ("user add plc --role device --password-file password", "0", "plc: added"),
     ("user role plc operator", "0", "plc: operator"),

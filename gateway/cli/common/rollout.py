@@ -1,0 +1,91 @@
+"""Change gateways one at a time, and stop at the first that is not healthy afterwards."""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Annotated, Any, Final, NoReturn
+
+import typer
+
+from gateway.cli.common.summary import ask_all, outcome
+from gateway.cli.common.target import Target
+from gateway.cli.common.terminal import json_text, print_error
+from gateway.cli.fleet import Member
+from gateway.manage.errors import NoBrokerError, RefusedError
+from gateway.manage.operations import broker
+from gateway.status.broker import Status
+
+WaitOption = Annotated[
+    float, typer.Option("--wait", min=0, metavar="SECONDS", help="Time for each gateway to become healthy.")
+]
+UPLINK_UP: Final = ("connected", "forwarding")
+_POLL_S: Final = 1.0
+
+
+def faults(status: Status) -> list[str]:
+    """List the reasons why a broker cannot store and forward messages."""
+    store = status["store"]
+    reasons = {
+        "it is in safe mode": status["safe_mode"],
+        f"its disk is read-only: {status['read_only']}": status["read_only"],
+        f"disk writes are failing: {store['error']}": store["error"],
+        "its store is full": store["full"],
+    }
+    return [reason for reason, applies in reasons.items() if applies]
+
+
+def regressions(before: Status, now: Status) -> list[str]:
+    """List what worked before a change and does not work now."""
+    connected = {row["name"] for row in before["uplinks"] if row["state"] in UPLINK_UP}
+    lost = [row for row in now["uplinks"] if row["name"] in connected and row["state"] not in UPLINK_UP]
+    found = [f"uplink {row['name']} is no longer connected: {row['error'] or row['state']}" for row in lost]
+    return found + [
+        one["text"] for one in now.get("settings_faults", ()) if one not in before.get("settings_faults", ())
+    ]
+
+
+def require_healthy(gateway: Target, before: Status | None, wait_s: float) -> None:
+    """Wait until the gateway is healthy. Raises RefusedError."""
+    end = time.monotonic() + wait_s
+    if before is not None and before["uplinks"]:
+        time.sleep(_POLL_S)  # a changed uplink may still report its old connection
+    while True:
+        try:
+            status = gateway.call(broker.status)
+            found = faults(status) + regressions(before or status, status)
+        except NoBrokerError as error:
+            found = [str(error)]
+        if not found:
+            return
+        if time.monotonic() >= end:
+            raise RefusedError(f"not healthy afterwards: {'; '.join(found)}")
+        time.sleep(_POLL_S)
+
+
+def check_all(members: Sequence[Member], check: Callable[[Member], object], as_json: bool) -> dict[str, Any]:
+    """Return each gateway's result of a check. If any fails, report it and exit, before anything has changed."""
+    outcomes = ask_all(members, check)
+    if any(one["exit_code"] for one in outcomes.values()):
+        _finish(members, {name: one for name, one in outcomes.items() if one["exit_code"]}, as_json)
+    return {name: one["result"] for name, one in outcomes.items()}
+
+
+def roll_out(members: Sequence[Member], change: Callable[[Member], object], as_json: bool) -> NoReturn:
+    """Change each gateway in turn until one fails, and exit."""
+    outcomes = {}
+    for member in members:
+        outcomes[member.name] = outcome(lambda: change(member))  # noqa: B023 # it runs at once
+        if outcomes[member.name]["exit_code"]:
+            break
+    _finish(members, outcomes, as_json)
+
+
+def _finish(members: Sequence[Member], outcomes: Mapping[str, dict[str, Any]], as_json: bool) -> NoReturn:
+    for name, one in outcomes.items():
+        if "error" in one:
+            print_error(f"{name}: {one['error'].removeprefix(f'{name}: ')}")
+    if left := [member.name for member in members if member.name not in outcomes]:
+        print_error(f"stopped; not changed: {', '.join(left)}")
+    if as_json:
+        skipped = {"exit_code": None, "result": None}
+        typer.echo(json_text({member.name: outcomes.get(member.name, skipped) for member in members}, indent=2))
+    raise typer.Exit(max(one["exit_code"] for one in outcomes.values()))

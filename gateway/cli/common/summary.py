@@ -1,0 +1,65 @@
+"""A table with one row per gateway."""
+
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final, TypeVar
+
+import typer
+from rich.table import Table
+
+from gateway.cli.common.terminal import shown
+from gateway.cli.common.watch import show
+from gateway.cli.fleet import Member
+from gateway.manage.errors import failure_of
+
+T = TypeVar("T")
+_AT_ONCE: Final = 16
+
+
+def outcome(action: Callable[[], object]) -> dict[str, Any]:
+    """Run one gateway's part of a command. Return its ``exit_code`` and ``result``, and the ``error`` if it failed."""
+    try:
+        return {"exit_code": 0, "result": action()}
+    except Exception as error:
+        if (failure := failure_of(error)) is None:
+            raise
+        return {"exit_code": failure.exit_code, "result": None, "error": failure.message}
+
+
+def ask_all(members: Sequence[Member], ask: Callable[[Member], object]) -> dict[str, dict[str, Any]]:
+    """Return each gateway's outcome by name. They are asked in parallel, so that timeouts do not add up."""
+    if len(members) == 1:
+        return {members[0].name: outcome(lambda: ask(members[0]))}
+    with ThreadPoolExecutor(_AT_ONCE) as pool:
+        return dict(pool.map(lambda member: (member.name, outcome(lambda: ask(member))), members))
+
+
+def summarize(
+    members: Sequence[Member], ask: Callable[[Member], T], columns: Mapping[str, Callable[[T], str]], as_json: bool,
+    every_s: float = 0, exit_code: Callable[[T], int] = lambda result: 0,
+) -> None:  # fmt: skip
+    """Print a row for each gateway, and exit with the highest exit code. ``columns`` make the cells from the result of
+    ``ask``. A gateway that fails has its error in the last column.
+    """
+    outcomes: dict[str, dict[str, Any]] = {}
+
+    def refresh() -> object:
+        outcomes.update(ask_all(members, ask))
+        for one in outcomes.values():
+            one["exit_code"] = one["exit_code"] or exit_code(one["result"])
+        return outcomes
+
+    def draw(_: object) -> Table:
+        table = Table(box=None, pad_edge=False)
+        for title in ("gateway", *columns):
+            table.add_column(title, overflow="fold")
+        for name, one in outcomes.items():
+            if "error" in one:
+                cells = [*"-" * (len(columns) - 1), f"failed: {one['error']}"]
+            else:
+                cells = [cell(one["result"]) for cell in columns.values()]
+            table.add_row(*map(shown, (name, *cells)))
+        return table
+
+    show(refresh, draw, as_json, every_s)
+    raise typer.Exit(max(one["exit_code"] for one in outcomes.values()))

@@ -1,0 +1,155 @@
+"""``forebay config export``, ``diff`` and ``apply``."""
+
+import contextlib
+import io
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from gateway.cli import fleet
+from gateway.cli.common import rollout
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.remote import Remote
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import JsonOption, YesOption, confirm, json_text, print_error, say, shown
+from gateway.cli.common.transfer import create
+from gateway.cli.config import edit
+from gateway.cli.fleet import PLACEHOLDER, Member
+from gateway.manage.desired import difference_lines
+from gateway.manage.errors import NoBrokerError, RefusedError
+from gateway.manage.operations import broker, desired_state, login
+from gateway.manage.operations import config as operations
+from gateway.util import typed_toml
+from gateway.util.text import TextError
+
+PruneOption = Annotated[
+    bool, typer.Option("--prune", help="Also reset the settings that FILE does not have, except secrets.")
+]
+
+
+def export(
+    out: Annotated[Path | None, typer.Option("--out", "-o", help="File to create (default: stdout).")] = None,
+    with_machine: Annotated[
+        bool, typer.Option("--all", help="Include this machine's files and addresses, which are otherwise comments.")
+    ] = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Print the settings, ACL rules and roles without secrets, for config diff and config apply."""
+    text = gateway_at(config, data_dir).call(desired_state.export, with_machine)
+    if out is not None:
+        create(out, [text.encode()], 0o666)
+        say(as_json, f"{out}: written", file=out)
+    elif as_json:
+        typer.echo(json_text(typed_toml.load(text.encode()), indent=2))
+    else:
+        typer.echo(text.encode(), nl=False)  # UTF-8 in any locale
+
+
+def diff(
+    file: Annotated[Path | None, typer.Argument(help="Compare the keys in this file instead.")] = None,
+    prune: PruneOption = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Show where the running gateway differs from its settings file, or from FILE; exit code 1 when it does."""
+    if file is None and prune:
+        raise UsageError("--prune: expected FILE as well")
+    (member,) = fleet.members(config, data_dir)
+    if file is None:
+        found = member.target.call(operations.diff)
+        lines = [f"- {name} = {one['running']}\n+ {name} = {one['file']}" for name, one in found.items()]
+    else:
+        found = member.target.call(desired_state.compare, io.BytesIO(_read(file, member)), str(file), prune)
+        lines = [shown(line) for line in difference_lines(found)]
+        with contextlib.suppress(NoBrokerError):
+            if pending := member.target.call(broker.status).get("restart_pending"):
+                print_error(f"saved, but not active until a restart: {', '.join(pending)}")
+    for line in [json.dumps(found, indent=2)] if as_json else lines:
+        typer.echo(line)
+    raise typer.Exit(1 if found else 0)
+
+
+def apply(
+    file: Annotated[Path, typer.Argument(help="Settings as config export prints them; {gateway} stands for the name.")],
+    prune: PruneOption = False,
+    yes: YesOption = False,
+    dry_run: edit.DryRunOption = False,
+    wait: rollout.WaitOption = 60,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Show how the gateway differs from FILE, ask, and apply all of it or nothing.
+
+    Several gateways are all checked first. They then change one at a time, until one is not healthy afterwards.
+    """
+    members = fleet.members(config, data_dir)
+    contents = {member.name: _read(Path(member.fill(str(file))), member) for member in members}
+
+    def send(member: Member, dry_run: bool, digest: str = "") -> dict[str, Any]:
+        upload = io.BytesIO(contents[member.name])
+        return member.target.call(desired_state.apply, upload, member.fill(str(file)), prune, dry_run, digest)
+
+    def change(member: Member) -> dict[str, Any]:
+        plan, gateway, before = plans[member.name], member.target, None
+        if dry_run:
+            return dict(plan)
+        with contextlib.suppress(NoBrokerError):
+            before = gateway.call(broker.status)
+        result: dict[str, Any] = send(member, False, plan["digest"]) if plan["differences"] else plan
+        if "confirm_within_s" in result and isinstance(gateway, Remote):
+            gateway = edit.confirm_listener(gateway, result)
+        if result["fault"]:
+            raise RefusedError(f"saved, but the running gateway refused it: {result['fault']}")
+        if plan["differences"] and not as_json:
+            edit.print_outcome(result | {"file": member.name, "running": result.get("running", before is not None)})
+        if before is not None or isinstance(gateway, Remote):
+            rollout.require_healthy(gateway, before, wait)
+        return result
+
+    plans = rollout.check_all(members, lambda member: send(member, True), as_json)
+    _require_own_client_ids(plans, file)
+    changing = [name for name, plan in plans.items() if plan["differences"]]
+    for name, plan in plans.items():
+        lines = [*difference_lines(plan["differences"]), *(f"warning: {line}" for line in plan["grants"])]
+        for line in [f"== {name} =="] * (len(plans) > 1) + (lines or ["no differences"]):
+            typer.echo(shown(line), err=as_json)
+    if changing and not yes and not dry_run:
+        confirm(f"Apply this to {', '.join(changing)}?")
+    rollout.roll_out(members, change, as_json)
+
+
+def _read(file: Path, member: Member) -> bytes:
+    """Return the file as TOML in UTF-8, with the gateway's name filled in. Raises UsageError."""
+    try:
+        with file.open("rb") as source:
+            data = source.read(desired_state.BYTES_MAX + 1)
+        if len(data) > desired_state.BYTES_MAX:
+            raise UsageError(f"{file}: expected at most {desired_state.BYTES_MAX} bytes")
+        typed_toml.load(data)
+        text = typed_toml.repaired(data)
+    except OSError as error:
+        raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
+    except TextError as error:
+        raise UsageError(f"{file}: {error}") from None
+    if PLACEHOLDER in text and isinstance(member.target, Remote) and not member.target.name:
+        member = member._replace(name=member.target.call(login.whoami)["hostname"])
+    return member.fill(text).encode()
+
+
+def _require_own_client_ids(plans: Mapping[str, dict[str, Any]], file: Path) -> None:
+    """Raise UsageError if two gateways would take over each other's session on a remote broker."""
+    owners: dict[tuple[str, str], str] = {}
+    for name, plan in plans.items():
+        for address, client_id in plan["remote_clients"]:
+            if (other := owners.setdefault((address, client_id), name)) != name:
+                raise UsageError(
+                    f"{file}: {other} and {name} would both have the client id {client_id} at {address}: "
+                    f"put {PLACEHOLDER} in client_id, or leave it out; nothing was changed"
+                )

@@ -1,0 +1,72 @@
+"""Put a gateway's secrets back into values that it printed with ``***`` in their place."""
+
+import json
+from typing import Any, Final
+
+from gateway.manage.errors import ForbiddenError
+from gateway.manage.gateway import Gateway
+from gateway.settings.groups.uplink import FIELDS, UplinkRow
+from gateway.settings.table import TABLE
+from gateway.util.masking import MASK, mask_urls
+
+_PEER: Final = ("addresses", "proxy", "insecure", "verify_name", "ca", "server_name")  # who receives a password
+_QUERY: Final = f"?{MASK}"
+
+
+def has_mask(value: object) -> bool:
+    return MASK in json.dumps(value, default=str)
+
+
+def unmasked(gateway: Gateway, name: str, value: Any, missing: list[str]) -> Any:
+    """Return a setting's TOML value with the gateway's secrets. An uplink that names no password keeps its own.
+
+    Each secret that the gateway lacks is named in ``missing`` and gets a valid stand-in, which must not be saved.
+    """
+    own = getattr(gateway.settings, TABLE[name].field)
+    if name != "uplink" or not isinstance(value, list):
+        return _url(value, [own] if isinstance(own, str) else [], name, missing)
+    rows = {row.name: row for row in own}
+    return [
+        _uplink(gateway, row, rows.get(str(row.get("name"))), missing) if isinstance(row, dict) else row
+        for row in value
+    ]
+
+
+def _url(value: Any, own: list[str], name: str, missing: list[str]) -> Any:
+    if not isinstance(value, str) or not value.endswith(_QUERY) or "://" not in value:
+        return value
+    for url in own:
+        if mask_urls(url) == value:
+            return url
+    missing.append(name)
+    return value.replace(_QUERY, "?missing")
+
+
+def _uplink(gateway: Gateway, row: dict[str, Any], own: UplinkRow | None, missing: list[str]) -> dict[str, Any]:
+    at, row = f"uplink.{row.get('name')}", dict(row)
+    if isinstance(row.get("addresses"), list):
+        urls = [] if own is None else [str(address) for address in own.addresses]
+        row["addresses"] = [_url(one, urls, f"{at}.addresses", missing) for one in row["addresses"]]
+    if row.get("password", MASK) != MASK:
+        return row
+    if own is not None and own.password and row.get("user") == own.user and not row.get("password_file"):
+        if not gateway.caller.is_admin and not _is_same_peer(row, own):
+            raise ForbiddenError(f"{at}: sending its stored password to another broker requires the admin role")
+        row["password"] = own.password
+    elif "password" in row:
+        missing.append(f"{at}.password")
+    return row
+
+
+def _is_same_peer(row: dict[str, Any], own: UplinkRow) -> bool:
+    try:
+        return all(FIELDS[key].kind.parse(row.get(key, FIELDS[key].default)) == getattr(own, key) for key in _PEER)
+    except ValueError:
+        return False
+
+
+def complaint(missing: list[str]) -> str:
+    return (
+        f"{', '.join(missing)}: {MASK} stands for the gateway's own secret, but it has none for this: give the value, "
+        "or name a file that has it; nothing was changed"
+    )

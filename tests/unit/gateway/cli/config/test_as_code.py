@@ -1,0 +1,109 @@
+"""``config export``, ``diff FILE`` and ``apply`` on a local gateway, and ``config set`` with printed values."""
+
+import json
+import socket
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from gateway.auth.tokens import OPERATOR
+from gateway.cli.config.edit import _from_text, from_toml
+from gateway.manage.errors import ForbiddenError
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations import config
+from gateway.settings.table import TABLE, Sources, as_toml, load
+from tests.support.process.command import Forebay
+
+SETTINGS = """data_dir = "data"
+listen = ["127.0.0.1:0"]
+mqtt.max_inflight = 7
+alarms.webhook = "https://hooks.example/in?token=hush"
+acl = [{ allow = "write", topic = "a,b/#", username = "plc" }]
+client_type = [{ client_id = "h*", type = "application" }]
+min_session_expiry = [{ client_id = "h*", seconds = "7d" }]
+[[uplink]]
+name = "cloud"
+addresses = ["wss://broker.example/mqtt?key=hush"]
+user = "plant"
+password = "hush"
+rules = [{ direction = "out", filter = "line/#" }]
+"""
+
+
+@pytest.fixture(autouse=True)
+def settings(forebay: Forebay, tmp_path: Path) -> Path:
+    (tmp_path / "data").mkdir()
+    (tmp_path / "forebay.toml").write_text(SETTINGS)
+    return tmp_path / "forebay.toml"
+
+
+def test_every_printed_value_is_read_back(settings: Path) -> None:
+    for sources in (Sources(), Sources(settings)):
+        for line in as_toml(load(sources, {})):
+            name, _, text = line.partition(" = ")
+            kind, value = TABLE[name].kind, from_toml(text)
+            for printed in (text, json.dumps(value)):
+                read = _from_text(kind, printed)
+                assert read == value or kind.parse(read) == kind.parse(value), line
+
+
+@pytest.mark.parametrize("name", ["uplink", "alarms.webhook", "acl"])
+def test_set_keeps_the_secrets_of_a_printed_value(forebay: Forebay, settings: Path, name: str) -> None:
+    before, printed = load(Sources(settings), {}), forebay("config", "get", name).out
+    assert "hush" not in printed and forebay("config", "set", f"{name}={printed}").code == 0
+    assert load(Sources(settings), {}) == before
+    assert forebay("config", "unset", name).code == 0
+    assert forebay("config", "set", f"{name}={printed}").code == (0 if name == "acl" else 2)
+    assert "***" not in settings.read_text()
+
+
+def test_operator_cannot_send_a_stored_password_elsewhere(settings: Path) -> None:
+    row = tomllib.loads(SETTINGS)["uplink"][0] | {"password": "***"}
+    gateway = Gateway(Sources(settings), Caller("an operator", OPERATOR), print)
+    config.change.run(gateway, {"set": {"uplink": [row | {"keep_alive": 9}]}})
+    with pytest.raises(ForbiddenError):
+        config.change.run(gateway, {"set": {"uplink": [row | {"addresses": ["mqtt://other.example"]}]}})
+
+
+def test_prune_keeps_secrets_and_the_machine(forebay: Forebay, settings: Path, tmp_path: Path) -> None:
+    text = forebay("config", "export").out
+    assert "hush" not in text and "data_dir" not in tomllib.loads(text)
+    assert "data_dir" in tomllib.loads(forebay("config", "export", "--all").out)
+    lines = [line for line in text.splitlines() if not line.startswith(("mqtt.", "alarms."))]
+    (tmp_path / "plant.toml").write_text("\n".join(lines).replace('password = "***"', 'client_id = "{gateway}"'))
+    assert forebay("config", "apply", "plant.toml").code == 2, "it cannot ask"
+    assert forebay("config", "apply", "plant.toml", "--yes").code == 0
+    assert forebay("config", "diff", "plant.toml")[:2] == (0, "")
+    assert forebay("config", "diff", "plant.toml", "--prune")[:2] == (1, "- mqtt.max_inflight = 7\n")
+    assert forebay("config", "apply", "plant.toml", "--yes", "--prune").code == 0
+    left = tomllib.loads(settings.read_text())
+    assert "max_inflight" not in left.get("mqtt", {}) and left["data_dir"] == "data"
+    assert settings.read_text().count("hush") == 3 and left["uplink"][0]["client_id"] == socket.gethostname()
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    ["log.level = 'loud'", "access.roles.plc = 'king'", "access.rule = []", "access.rules = [{ deny = 'read' }]",
+     "listeners.tls = ['127.0.0.1:0']", "sys_interval = 2027-01-01", "uplink = [1]", "= 1"],
+)  # fmt: skip
+def test_bad_file_changes_nothing(forebay: Forebay, settings: Path, tmp_path: Path, wrong: str) -> None:
+    (tmp_path / "plant.toml").write_text(f"mqtt.max_inflight = 8\naccess.roles.new = 'device'\n{wrong}\n")
+    assert forebay("config", "apply", "plant.toml", "--yes").code == 2
+    assert settings.read_text() == SETTINGS and not (tmp_path / "data/access.toml").exists()
+
+
+def test_settings_are_restored_if_the_roles_cannot_be_written(forebay: Forebay, settings: Path, tmp_path: Path) -> None:
+    (tmp_path / "data/access.toml.new").mkdir()
+    (tmp_path / "plant.toml").write_text("mqtt.max_inflight = 8\naccess.roles.new = 'device'\n")
+    code, _, err = forebay("config", "apply", "plant.toml", "--yes")
+    assert code == 1 and "cannot be written" in err and settings.read_text() == SETTINGS
+
+
+def test_secret_file_is_neither_exported_nor_overwritten(forebay: Forebay, tmp_path: Path, monkeypatch) -> None:
+    (tmp_path / "secret").write_text("https://hooks.example/hush")
+    monkeypatch.setenv("FOREBAY_ALARMS_WEBHOOK_FILE", "secret")  # a setting of its own
+    monkeypatch.setenv("FOREBAY_ALARMS_TOPIC_FILE", "secret")
+    assert "hush" not in forebay("config", "export").out
+    (tmp_path / "plant.toml").write_text("alarms.topic = 'alarms'")
+    assert "alarms.topic: set by the gateway's environment" in forebay("config", "apply", "plant.toml", "--yes").err

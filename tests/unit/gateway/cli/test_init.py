@@ -1,0 +1,22 @@
+"""``forebay init`` gives its user a role, and says what the user may do."""
+
+import pytest
+
+from gateway.cli.init import PERMISSIONS
+from gateway.core.base.acl import ROLES
+from tests.support.process.command import Forebay
+from tests.support.process.harness import free_port
+
+
+@pytest.mark.parametrize(
+    ("options", "said", "denied"),
+    [((), "none: it may publish and read everything", 0), (("--role", "device"), "device: ", 1)],
+)
+def test_summary_matches_the_permissions(forebay: Forebay, options: tuple[str, ...], said: str, denied: int) -> None:
+    ports = ("--port", str(free_port()), "--tls-port", str(free_port()))
+    assert f"Role      {said}" in forebay("init", "--bind", "127.0.0.1", *ports, *options).out
+    assert forebay("acl", "check", "write", "spBv1.0/G/DCMD/N/D", "--user", "plc").code == denied
+
+
+def test_every_built_in_role_is_described() -> None:
+    assert PERMISSIONS.keys() == {*ROLES, "admin"}
