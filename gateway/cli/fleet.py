@@ -91,6 +91,7 @@ def run_on(given: list[str], words: list[str], run: Callable[[list[str]], int]) 
     lines = {name: [OPTION, name, *(word.replace(PLACEHOLDER, name) for word in words)] for name in names}
     if len(names) > 1:
         _require_own_files(words, names)
+        _require_own_client_ids(words)
     elif names == given:
         return run(lines[names[0]])
     codes, results = [], {}
@@ -119,15 +120,28 @@ def _command(words: list[str], table: dict[str, str]) -> str:
     return next((command for command in table if words[: command.count(" ") + 1] == command.split()), "")
 
 
-def _require_own_files(words: list[str], names: list[str]) -> None:
-    """Raise UsageError if two gateways would share a file."""
+def _parameters(path: str, words: list[str]) -> dict[str, Any]:
+    """Parse the command line of the command ``path`` without running it."""
     from gateway.cli.tree import load
 
-    if not (path := _command(words, OWN_FILES)):
-        return
     first, *inner = path.split()
     command: Any = load(first).commands[inner[0]] if inner else load(first)
-    given = command.make_context(path, words[1 + len(inner) :], resilient_parsing=True).params
+    return dict(command.make_context(path, words[1 + len(inner) :], resilient_parsing=True).params)
+
+
+def _require_own_client_ids(words: list[str]) -> None:
+    """Raise UsageError if a new uplink would make the gateways take over each other's remote session."""
+    if words[:2] == ["uplink", "add"]:
+        given = _parameters("uplink add", words)
+        if (client_id := given.get("client_id")) and PLACEHOLDER not in f"{client_id} {given.get('addresses')}":
+            raise UsageError(f"--client-id {client_id}: gateways cannot share one: expected {PLACEHOLDER} in it")
+
+
+def _require_own_files(words: list[str], names: list[str]) -> None:
+    """Raise UsageError if two gateways would share a file."""
+    if not (path := _command(words, OWN_FILES)):
+        return
+    given = _parameters(path, words)
     file = given.get(OWN_FILES[path])
     if given.get("verify") or (file is None and path not in _WITH_DEFAULT_FILE):
         return

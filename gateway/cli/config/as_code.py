@@ -138,6 +138,8 @@ def _read(file: Path, member: Member) -> bytes:
         raise UsageError(f"{file}: cannot be read: {error.strerror}") from None
     except TextError as error:
         raise UsageError(f"{file}: {error}") from None
+    if not text.strip():
+        raise UsageError(f"{file}: is empty, as after a failed export: expected settings")
     if PLACEHOLDER in text and isinstance(member.target, Remote) and not member.target.name:
         member = member._replace(name=member.target.call(login.whoami)["hostname"])
     return member.fill(text).encode()

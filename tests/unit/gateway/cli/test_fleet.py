@@ -49,3 +49,10 @@ def test_default_files_are_not_shared_but_stdout_and_input_are() -> None:
         addressed("line-*", "support-bundle")
     for line in ("cert ca", "backup --verify same", "restore same"):
         assert len(addressed("line-*", line)) == 2
+
+
+def test_gateways_cannot_share_the_client_id_of_a_new_uplink() -> None:
+    line = "uplink add cloud mqtt://broker.example --out #"
+    with pytest.raises(UsageError, match="cannot share one"):
+        addressed("line-*", f"{line} --client-id plant")
+    assert addressed("line-*", line) == addressed("line-*", line + " --client-id {gateway}") == ["line-1", "line-2"]

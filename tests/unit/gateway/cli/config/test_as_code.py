@@ -107,3 +107,8 @@ def test_secret_file_is_neither_exported_nor_overwritten(forebay: Forebay, tmp_p
     assert "hush" not in forebay("config", "export").out
     (tmp_path / "plant.toml").write_text("alarms.topic = 'alarms'")
     assert "alarms.topic: set by the gateway's environment" in forebay("config", "apply", "plant.toml", "--yes").err
+
+
+def test_empty_file_prunes_nothing(forebay: Forebay, settings: Path, tmp_path: Path) -> None:
+    (tmp_path / "plant.toml").write_text("\n")
+    assert forebay("config", "apply", "plant.toml", "--yes", "--prune").code == 2 and settings.read_text() == SETTINGS
