@@ -8,6 +8,7 @@ GROUPS: Final = {
     "Monitor and troubleshoot": (
         "status",
         "doctor",
+        "report",
         "alarms",
         "sessions",
         "queue",
@@ -29,6 +30,7 @@ EXAMPLES: Final = {
     "config apply": "plant.toml --prune",
     "status": "--watch 2",
     "doctor": "--outage 3d",
+    "report": "--since 3d --destination historian",
     "sessions show": "historian",
     "queue export": "historian backlog.jsonl",
     "pub": "line/1/temperature 21.5",

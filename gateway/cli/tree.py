@@ -17,7 +17,7 @@ from gateway.manage.errors import UsageError
 SOURCES: Final = {
     "init": "init:init", "run": "run:run", "config": "config.commands", "service": "system.service", "web": "web:web",
     "login": "login:login", "logout": "login:logout", "gateways": "login:gateways",
-    "status": "monitor.status:status", "doctor": "monitor.doctor:doctor",
+    "status": "monitor.status:status", "doctor": "monitor.doctor:doctor", "report": "monitor.report:report",
     "sessions": "delivery.sessions", "queue": "delivery.queue", "alarms": "monitor.alarms:alarms",
     "safe-mode": "safe_mode", "logs": "monitor.logs:logs", "audit": "monitor.logs:audit",
     "support-bundle": "monitor.logs:support_bundle",

@@ -4,9 +4,11 @@ from typing import final
 
 from mypy_extensions import i64
 
+from gateway.core.log import outcomes
 from gateway.core.log.deferred_write import commit_for_session
 from gateway.core.model.broker_state import Core
 from gateway.core.model.engine_state import ENGINE_ID, Arrived, EngineEvent
+from gateway.core.model.outcomes import SENT as SENT_TOTAL
 from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.client_policy import apply
 from gateway.core.outbound.scheduler import pump
@@ -151,12 +153,12 @@ class EnginePort:
             if on:
                 commit_for_session(self._core, s.sid)
 
-    def dropped(self, reason: str) -> None:
+    def dropped(self, reason: str, topic: str = "") -> None:
         """Count a QoS 0 message that the engine rejected."""
         s = self._core.engine.writer
         if s is not None:
             s.settled -= 1  # counted when it was sent
-            self._core.ledger.drop(s.sid, reason, 1)
+            outcomes.drop_taken(self._core, s, reason, topic.encode(), 0, False, SENT_TOTAL)
 
     def backlog(self) -> int:
         """Count the messages that are queued locally for the engine."""

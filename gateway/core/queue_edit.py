@@ -13,6 +13,7 @@ from gateway.core.base.commands import is_command
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import matches
 from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, source_of
+from gateway.core.log import outcomes
 from gateway.core.log.arrival import inherit
 from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import drop_entry, forget_inflight, is_queued, settle, take, take_entry
@@ -120,9 +121,11 @@ class QueueEditor:
         edit = self.edit
         if edit is None or edit.reading or not all(is_durable(copy) for _, _, copy in edit.moving):
             return
-        for b, m, _ in edit.moving:
+        for b, m, copy in edit.moving:
             if take_entry(core, b, m, now):
                 edit.session.settled += 1
+            if edit.source is not None and edit.session.client_id.startswith(DEAD_PREFIX):
+                outcomes.requeued(core, edit.source, copy)
             edit.count += 1
         edit.moving = []
         core.dirty_session(edit.session)
@@ -183,7 +186,7 @@ def apply(core: Core, edit: Edit, b: Backlog, m: Message, now: i64) -> None:
         original = Message(m.topic, m.payload, m.qos, m.retain, m.forwarded(), m.deadline)
     if original is not None and is_command(original.topic):
         if take_entry(core, b, m, now):
-            core.ledger.drop(b.sid, EXPIRED, 1)
+            outcomes.drop_message(core, b.sid, EXPIRED, m)
             edit.expired += 1
     elif original is not None:
         edit.moving.append((b, m, enqueue(core, source, inherit(core, original, m))))
@@ -214,7 +217,7 @@ def drop_inflight(core: Core, edit: Edit, now: i64) -> None:
         b = d.backlog
         if b is None or b.ended:
             continue
-        core.ledger.drop(b.sid, DISCARDED, 1)
+        outcomes.drop_message(core, b.sid, DISCARDED, d.message)
         if not d.held and d.message.seq not in b.restored:
             take(b, d)
         if s.inflight.by_id.get(d.packet_id) is d:

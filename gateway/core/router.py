@@ -37,6 +37,7 @@ from gateway.core.sparkplug import births
 from gateway.core.sparkplug.port import BridgePort
 from gateway.core.status import report
 from gateway.core.status.diagnostics import facts
+from gateway.core.status.outcome_port import OutcomePort
 from gateway.core.stream_port import StreamPort
 from gateway.core.uplink import dead_letter, handshake
 from gateway.core.uplink.port import UplinkPort
@@ -91,10 +92,13 @@ class Router:
         utc_ms: int = 0,
         utc_exact: bool = False,
         era: str = "",
+        outcomes: bool = False,
     ) -> None:
         self.core = Core(limits, now, seed)
         self.bridge = BridgePort(self.core)
         self.arrivals = arrival.ArrivalPort(self.core)
+        self.core.outcomes.on = outcomes
+        self.outcomes = OutcomePort(self.core)
         self.uplinks = UplinkPort(self.core)
         self.engine = EnginePort(self.core)
         self.streams = StreamPort(self.core)
@@ -234,10 +238,10 @@ class Router:
         c.closing = True
         c.set_quick()
         c.unwritten = None
-        c.routes = {}
         s = c.session
         if s is not None:
             lifecycle.detach(core, c, s, False, now)
+        c.routes = {}
         c.acks.clear()
         c.recs.clear()
         if c.watch is not None:

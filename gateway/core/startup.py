@@ -8,7 +8,7 @@ from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import ReadRow, Snapshot
 from gateway.core.base.topics import Subscription, split_share
 from gateway.core.inbound.delayed import load_delayed
-from gateway.core.log import arrival, gaps, priority_queues, replay
+from gateway.core.log import arrival, gaps, outcomes, priority_queues, replay
 from gateway.core.log.durable_queue import (
     add_pending,
     all_backlogs,
@@ -16,6 +16,7 @@ from gateway.core.log.durable_queue import (
     by_sid,
     delivery,
     open_restored,
+    placeholder,
     restore_cursor,
     restore_released,
 )
@@ -233,7 +234,7 @@ def count_lost_gaps(core: Core, stored: dict[int, dict[int, Gap]]) -> None:
         for sid, gap in by_queue.items():
             gap.corrupt = gap.corrupt or id not in gap.rows
             if not gap.rows and gap.count:
-                core.ledger.drop(sid if by_sid(core, sid) is not None else 0, DAMAGED, gap.count)
+                outcomes.drop_unread(core, by_sid(core, sid) or placeholder(None), DAMAGED, [], gap.count)
                 core.alarms.append(f"{gap.count} messages are lost: an unreadable range of the log is damaged or gone")
                 gap.count = 0
     if stored:
@@ -349,7 +350,7 @@ def count_partial_row(core: Core, b: Backlog, id: int, part: Part, total: int) -
         replay.rewind_to_cursor(b)
         gaps.add_row(core, b, gaps.begin(b, segment, missing), id, segment)
     elif part.damaged and missing > 0:
-        core.ledger.drop(b.sid, DAMAGED, missing)
+        outcomes.drop_unread(core, b, DAMAGED, [segment], missing)
 
 
 def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, read: dict[int, Part]) -> None:

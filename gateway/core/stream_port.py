@@ -9,12 +9,14 @@ from typing import final
 from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import is_late
-from gateway.core.base.uplink_config import DEAD_PREFIX, MAPPING_ID, STREAM_PREFIX
+from gateway.core.base.uplink_config import DEAD_PREFIX, MAPPING_ID, STREAM_PREFIX, is_replay
+from gateway.core.log import outcomes
 from gateway.core.log.durable_queue import release_segment
 from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment, target_of
 from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import STREAM_READ, Core, Reading
 from gateway.core.model.message import Message, Segment
+from gateway.core.model.outcomes import ACKNOWLEDGED, SENT
 from gateway.core.model.session import Backlog, Channel
 from gateway.core.model.sparkplug_nodes import COMMAND
 from gateway.core.outbound.client_policy import apply
@@ -140,6 +142,7 @@ class StreamPort:
         b = self._backlog(name)
         if b is None:
             return None
+        core.outcomes.read_to[b.sid] = after
         segments: list[Segment] = []
         size: i64 = 0
         more = False
@@ -193,13 +196,15 @@ class StreamPort:
             done.append(segment)
         for segment in done:
             b.session.settled += b.owed[segment.id]
+            outcomes.released(core, b.session, segment, b.owed[segment.id], not is_replay(b.session.client_id))
             release_segment(core, b, segment, now)
 
-    def refused(self, name: str) -> None:
+    def refused(self, name: str, topic: str = "", utc_ms: int = 0, kept: bool = False) -> None:
         """Count a message that the service could not forward. It is released together with the forwarded messages."""
         s = self._core.sessions.get(STREAM_PREFIX + name)
         if s is not None:
-            self._core.ledger.drop(s.sid, REFUSED, 1)
+            total = SENT if is_replay(s.client_id) else ACKNOWLEDGED
+            outcomes.drop_taken(self._core, s, REFUSED, topic.encode(), utc_ms, kept, total)
             self._refused[s.sid] = self._refused.get(s.sid, 0) + 1
             s.settled -= 1
 

@@ -38,6 +38,8 @@ from gateway.server.web_process import StatusPage
 from gateway.services.base import Context
 from gateway.services.nodes.bridge import Bridge
 from gateway.services.registry import Services
+from gateway.services.report.recorder import Recorder
+from gateway.services.report.state import Previous
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.status.process import ProcessStatus
 from gateway.store.db.connection import DATABASE, StoreError
@@ -274,15 +276,22 @@ class Broker:
             clocks.wall_ms,
             clocks.synced,
             era,
+            outcomes=True,
         )
         self._format_gate = FormatGate(snapshot.meta, now)
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
         self._router.bridge.begin_era(snapshot.meta, era, now)
         alive = snapshot.meta.get(ALIVE_KEY)
-        self._bridge = Bridge(self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0)
+        previous = Previous(snapshot.meta, snapshot.counters, bool(snapshot.damage))
+        self._recorder = Recorder(self._router.outcomes, self.now, snapshot.bridge, previous, era)
+        self._driver.before_stamp = self._recorder.save
+        self._bridge = Bridge(
+            self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0, self._recorder
+        )
         self._turn = Turn(self._router, self.now, self._loop.call_soon, self._after_turn, self._on_fault)
         held = self._safe_mode.safe or bool(self._read_only)
-        self._services = Services(Context(self._turn, self._log, self._bridge.want_birth, held=held), snapshot.bridge)
+        context = Context(self._turn, self._log, self._bridge.want_birth, held=held, recorder=self._recorder)
+        self._services = Services(context, snapshot.bridge)
         for note in self._bridge.notes:
             self._log.warning(note)
 
@@ -354,7 +363,10 @@ class Broker:
         synchronised = ntp_synchronised()  # first: a clock is stepped before it is marked as synchronised
         before, utc_ms = self.now(), time.time_ns() // 1_000_000
         if self.now() - before <= CLOCK_READING_MS:
+            self._recorder.collect()
             self._router.bridge.set_utc(utc_ms + now - before, synchronised, now)
+            if self._recorder.tick():
+                self._driver.stamp_now()
             self._clock_at = now + 1000
 
     def _recover(self, now: int) -> None:
@@ -425,7 +437,7 @@ class Broker:
                 self._log.warning(f"reload: restart required to apply {entry.name}")
                 setattr(new, name, getattr(old, name))
                 later.append(entry.name)
-        self._router.reload(self._access.limits(new), self.now())
+        self._reload_limits(new)
         self._access.apply(new, contexts)
         self._apply(new)
         self._safe_mode.reloaded(new)
@@ -437,12 +449,17 @@ class Broker:
         self._page.configure(new)
         return later
 
+    def _reload_limits(self, settings: Settings) -> None:
+        self._recorder.collect()
+        self._router.reload(self._access.limits(settings), self.now())
+        self._recorder.reloaded()
+
     def _reload_users(self) -> None:
         try:
             self._access.reread()
         except (AuthError, AccessError) as e:
             raise CommandError(f"{e}; the running configuration is unchanged") from e
-        self._router.reload(self._access.limits(self._settings), self.now())
+        self._reload_limits(self._settings)
         self._access.apply_users(self._settings)
 
     def _on_stop(self) -> None:

@@ -41,6 +41,7 @@ class Commands:
         self._table: dict[str, Callable[[Request], Any]] = {
             "status": lambda _: reporter.status(turn.now()),
             "report": self._report,
+            "completeness": lambda _: None if context.recorder is None else context.recorder.snapshot(),
             "doctor": self._doctor,
             "uplinks": lambda _: reporter.uplinks(),
             "settings": lambda _: dict(line.split(" = ", 1) for line in as_toml(self.settings)),

@@ -7,7 +7,7 @@ from typing import Final, final
 from gateway.appliance import facts
 from gateway.appliance.slots import may_switch
 from gateway.store.db.migrations import JOURNALED, KEY_MIN_READER
-from gateway.store.driver import KEY_RUNNING
+from gateway.store.db.totals import KEY_RUNNING
 
 AUTO: Final = "auto"
 COMPATIBLE: Final = "compatible"

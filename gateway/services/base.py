@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, final
 
 from gateway.net.connection import Turn
+from gateway.services.report.recorder import Recorder
 from gateway.settings.table import Settings
 from gateway.status.broker import Status
 from gateway.util.log import Log
@@ -23,6 +24,7 @@ class Context:
     rows: dict[str, bytes] = field(default_factory=dict)  # stored by the last run, until their service takes them
     held: bool = False  # in safe mode or on a read-only disk: messages queue, but no service sends any
     renamed_uplink: tuple[str, str] | None = None  # old and new name, while the settings that rename it are applied
+    recorder: Recorder | None = None  # of the completeness report
 
     def utc(self) -> int:
         return self.turn.router.bridge.utc_ms(self.turn.now())

@@ -137,12 +137,14 @@ class Stream:
         """Count a message as refused. With ``keep``, store a dead-letter copy, which is on disk before or when the
         original is released.
         """
-        self._port.refused(self.name)
+        self._port.refused(self.name, record.topic, record.arrived or record.received, keep)
         copies = []
         if keep:
             message = Message(record.topic.encode(), record.payload, 1, False)
             if record.clock:
                 set_time(message, record.arrived, record.clock)
+            elif record.received:
+                set_time(message, record.received, "estimated")
             copies.append(self._turn.router.dead_letters.add(self.client_id, message, why, self._turn.now()))
         self._turn.touch()
         return [Confirmation(copy) for copy in copies]

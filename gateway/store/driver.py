@@ -9,10 +9,11 @@ from typing import Final, final
 from gateway.core.base.store_batch import Batch, ReadRow
 from gateway.core.router import Router
 from gateway.store.db.migrations import JOURNALED
+from gateway.store.db.totals import FROM_BACKUP, KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
 from gateway.store.failure import Failure, Fatal
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
-from gateway.system.clock import offset_at_start, read_clocks, stamp
+from gateway.system.clock import KEY_WALL_MS, offset_at_start, read_clocks, stamp
 from gateway.system.commit_pacer import CommitPacer
 from gateway.util.log import Log
 
@@ -21,7 +22,6 @@ STAMP_ALONE: Final = 0  # number of a batch with only a clock stamp; the router'
 RETRY_MS: Final = 5_000
 USAGE_MS: Final = 1_000
 
-KEY_RUNNING: Final = "broker.running"  # 1 from the first commit to the last: still 1 at a start means a crash
 KEY_EXACT: Final = "broker.exact"  # 0 once a crash may have lost counts
 
 
@@ -42,6 +42,7 @@ class StoreDriver:
         self.exact = True  # the counters miss nothing
         self.pacer = CommitPacer()
         self.fatal = ""  # the database is damaged or gone: no commit will work before the next start
+        self.before_stamp: Callable[[], None] | None = None  # saves the report's records
         self._now = now
         self._rows = rows
         self._log = log
@@ -86,14 +87,20 @@ class StoreDriver:
                 assert self._loop is not None
                 self._waits = self._loop.call_later((self._next_at - now) / 1000, self._waited)
             return
+        if now >= self._stamp_at and self.before_stamp is not None:
+            self.before_stamp()
         batch = self._router.take_batch(now)
         if now >= self._stamp_at or (batch is not None and self.pacer.must_save()):
-            self._stamp_at = now + STAMP_MS
+            if now >= self._stamp_at:
+                self._stamp_at = now + STAMP_MS
             if batch is None:
                 batch = Batch(STAMP_ALONE)
             batch.meta.update(stamp(read_clocks(), self.offset_ms))
             batch.meta.update(self._rows(now))
             batch.meta.update(self.pacer.rows(now))
+            if self.before_stamp is not None:
+                unsaved_ms = now + STAMP_MS - self._stamp_at
+                batch.meta.update({KEY_RECORDED: batch.meta[KEY_WALL_MS], KEY_UNSAVED_MS: unsaved_ms, FROM_BACKUP: 0})
             batch.meta[KEY_RUNNING] = self._running
             batch.meta[KEY_EXACT] = int(self.exact)
         if batch is None:
@@ -104,6 +111,10 @@ class StoreDriver:
             self.pacer.delayed(self._router.awaiting_commit() if waited else (), now)
         self._next_at = self.pacer.started(now, batch.outage, batch.awaited and bool(batch.retained))
         self._store.submit(batch)
+
+    def stamp_now(self) -> None:
+        """Store the clock with the next commit, because it was stepped."""
+        self._stamp_at = 0
 
     def finish(self) -> None:
         """Make the next commit record a clean shutdown."""

@@ -68,6 +68,7 @@ class NodeReplay:
         self.needs_birth = False
         self.host_missed = False
         self.unrepeated = 0
+        self.rewound = 0  # how often
         self.next_server = False
         self.keep_timestamps = False
         self.pinned: int | None = None
@@ -336,6 +337,7 @@ class NodeReplay:
         If only the link was lost, earlier confirmations still count, so that short sessions make progress.
         """
         self.end()
+        self.rewound += 1
         self.position = self._confirmed = self.safe
         self._asked = None
         self._sent_before = self.sent_live + self.sent_history

@@ -59,6 +59,9 @@ class World:
     online.
     """
 
+    recorder = None
+    stream_bytes = 0  # the limit of each replay's queue
+
     def __init__(self, seed, ordinary=False):
         self.ordinary = ordinary
         self.random = random.Random(seed)
@@ -66,6 +69,7 @@ class World:
         template, self.settings = _templates()
         self.broker = copy.copy(template)  # loading the settings takes longer than a seed
         self.broker.store, self.broker.links = DictStore(), {}
+        self.broker.started = getattr(self, "broker_started", None)
         self.broker.crash()
         self.crashes = 0
         self.truth = {}  # by value
@@ -94,14 +98,16 @@ class World:
         broker = self.broker
         rows = dict(broker.store.bridge)
         turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
-        self.bridge = Bridge(broker.router.bridge, rows.items(), broker.store.meta.get(ALIVE_KEY, 0))
+        self.bridge = Bridge(broker.router.bridge, rows.items(), broker.store.meta.get(ALIVE_KEY, 0), self.recorder)
         self.bridge.configure(self.settings, broker.now)
         self.bridge.run(broker.now)  # as after the gateway's first turn
-        context = Context(turn, Log(), self.bridge.want_birth)
+        context = Context(turn, Log(), self.bridge.want_birth, recorder=self.recorder)
         self.pumps = {}
         for name, live_first in self.live_first.items():
             own = {key: data for key, data in rows.items() if key.startswith(prefix_of(name))}
-            options = Options(live_first, WINDOW_MS, default_rate=True, relayed=name == "uplink")
+            options = Options(
+                live_first, WINDOW_MS, max_bytes=self.stream_bytes, default_rate=True, relayed=name == "uplink"
+            )
             self.pumps[name] = Pump(context, name, options, own)
         self.central.pump = self.pumps["uplink"]
         self.central.pump.destination = self.central

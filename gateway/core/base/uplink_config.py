@@ -33,6 +33,11 @@ UNWELCOME: Final = "unwelcome"  # the remote disconnects for ``text``: STATUS or
 DENIED: Final = "denied"  # SUBACK: the remote does not grant the filter in ``text``, with ``code``
 
 
+def is_replay(client_id: str) -> bool:
+    """Tell whether a session holds the Sparkplug messages for a host, which gets them at QoS 0."""
+    return client_id == STREAM_PREFIX + "host" or client_id.startswith(REPLAY_PREFIX)
+
+
 @final
 class Rule(NamedTuple):
     """A forwarding rule: maps ``local`` + ``filter`` to ``remote`` + ``filter``.

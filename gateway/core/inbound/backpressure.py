@@ -11,11 +11,12 @@ from mypy_extensions import i64
 
 from gateway.core.base.fifo import Fifo
 from gateway.core.inbound import publish, rate_limit
+from gateway.core.log import outcomes
 from gateway.core.model.broker_state import Core
 from gateway.core.model.read_gate import PUBLISHES_PAUSED
 from gateway.core.model.session import COMMIT, FULL, RATE, Channel, Paused, Session
 from gateway.mqtt.errors import PacketError
-from gateway.mqtt.packets import PUBLISH, Packet, Publish
+from gateway.mqtt.packets import Packet, Publish
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
 from gateway.status.drop_reasons import BACKPRESSURE
 
@@ -38,7 +39,7 @@ def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None
         paused.moved_at = now
     elif paused.broken or (paused.shedding and not _has_room(core, s, paused)):
         paused.broken = paused.broken or p.qos > 0 or (p.alias != 0 and len(p.topic) > 0)
-        _discard(core, c, 1)
+        _discard(core, c, p)
         return
     paused.packets.append(p)
     paused.duplicates = paused.duplicates or (p.qos == 2 and p.dup)
@@ -62,8 +63,8 @@ def _count(core: Core, paused: Paused, size: i64) -> None:
     core.memory.paused += size
 
 
-def _discard(core: Core, c: Channel, n: int) -> None:
-    core.ledger.drop(0, BACKPRESSURE, n)
+def _discard(core: Core, c: Channel, p: Publish) -> None:
+    outcomes.drop_incoming(core, BACKPRESSURE, p.topic if c.remote is None else b"", p.qos > 0)
     name = c.connect.client_id if c.connect is not None else c.peer
     core.alarm_once(BACKPRESSURE, f"unacknowledged messages of {name} were discarded under backpressure")
 
@@ -161,18 +162,18 @@ def connection_ended(core: Core, c: Channel, s: Session, paused: Paused, now: i6
     c.cut_off = True
     del core.paused_clients[c]
     _count(core, paused, -paused.bytes)
-    left = len(paused.packets)
+    left = dict.fromkeys(paused.packets)
     try:
         for p in paused.packets:
             if p.qos == 0:
                 publish.on_publish(core, c, s, p, now)
-                left -= 1
+                del left[p]
             elif p.alias:
                 publish.by_alias(core, c, p)
     except PacketError:
         pass  # what follows an invalid packet is not taken
-    if left:
-        _discard(core, c, left)
+    for p in left:
+        _discard(core, c, p)
     count_unread(core, c)
 
 
@@ -180,7 +181,7 @@ def count_unread(core: Core, c: Channel) -> None:
     """Count the PUBLISHes that arrived on a connection after it ended under backpressure."""
     try:
         while (p := c.decoder.next()) is not None:
-            if p.type == PUBLISH:
-                _discard(core, c, 1)
+            if isinstance(p, Publish):
+                _discard(core, c, p)
     except PacketError:
         pass  # the rest cannot be told apart

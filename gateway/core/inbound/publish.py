@@ -8,6 +8,7 @@ from gateway.core.base.identity import quoted
 from gateway.core.base.limits import PUSH_BACK
 from gateway.core.inbound import delayed, uplink_filter
 from gateway.core.inbound.publisher_acks import acknowledge, release_acks, repeat_pubrec
+from gateway.core.log import outcomes
 from gateway.core.log.arrival import adopt_time
 from gateway.core.log.deferred_write import commit_all, may_defer
 from gateway.core.log.quota_shares import admits_retained
@@ -138,6 +139,8 @@ def forward_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, s
                     k.in_sends = True
                     core.sends.append(k)
             sent += 1
+            if o.backlog is not None and core.outcomes.on:
+                outcomes.sent_at(core, o.sid, now + core.arrivals.offset_ms)
         elif o is not s or not t.no_local:
             if m is None:
                 m = message_of(core, c, route, p, now)
@@ -239,13 +242,14 @@ def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late:
     if not route.durable:
         return
     if overdrawn(core) or (not m.promised and disk_behind(core)):
-        lose(core, route, s)
+        lose(core, route, m, s)
         return
     upgraded = for_collectors(core, m, late, now)
     upgraded.promised = m.promised
     defer = False
     if not m.promised:
         upgraded.due = core.qos0_due(now)
+        outcomes.expose_targets(core, route.durable)
         if _may_precede_commit(core, route):
             # Also when the write is not deferred: a message that waits keeps all later ones from being deferred.
             upgraded.waits = core.log.next_seq >= core.nodes.ids_end
@@ -274,10 +278,10 @@ def bypasses_store(core: Core, route: Route, p: Publish) -> bool:
     return core.health.error_since != 0 and p.qos == 1 and not p.retain and may_defer(core, route.durable)
 
 
-def refuse_store_failure(core: Core, c: Channel, s: Session, p: Publish) -> None:
+def refuse_store_failure(core: Core, c: Channel, s: Session, route: Route, p: Publish) -> None:
     """Refuse a PUBLISH because the disk has failed for too long."""
     if c.version == V5:
-        core.ledger.drop(0, DISK, 1)
+        outcomes.drop_incoming(core, DISK, source_of(route), True)
     refuse(core, c, s, p, "the message cannot be written to disk")
 
 
@@ -317,7 +321,7 @@ def refuses_retained(core: Core, c: Channel, s: Session, route: Route, p: Publis
     """
     if len(p.frame) == p.body or c.remote is not None or admits_retained(core, route.name, size_of(route, p)):
         return False
-    core.ledger.drop(0, RETAINED_FULL, 1)
+    outcomes.drop_incoming(core, RETAINED_FULL, route.topic, c.version != V5)
     refuse(core, c, s, p, "retained messages are at their limit")
     return True
 
@@ -384,7 +388,7 @@ def admit(core: Core, c: Channel, s: Session, route: Route, p: Publish, now: i64
         return False
     if (route.durable or p.retain) and not bypasses_store(core, route, p):
         if core.store_timed_out(now):
-            refuse_store_failure(core, c, s, p)
+            refuse_store_failure(core, c, s, route, p)
             return False
         if must_wait(core) and not needs_no_room(core, route, p):
             wait_for_store(core, c)
@@ -393,6 +397,11 @@ def admit(core: Core, c: Channel, s: Session, route: Route, p: Publish, now: i64
         core.pause(c, FULL)
         return False
     return True
+
+
+def source_of(route: Route) -> bytes:
+    """Return the topic on which a message would have been published."""
+    return route.onward.encode() if route.onward else route.topic
 
 
 def denial(route: Route) -> str:
@@ -404,11 +413,11 @@ def reserved_topic_qos0(core: Core, s: Session, route: Route, p: Publish, now: i
     """Handle QoS 0 on a forbidden or $delayed topic."""
     reason = delayed.refusal(core, route, p)
     if reason == NOT_AUTHORIZED:
-        core.ledger.drop(0, denial(route), 1)
+        outcomes.drop_incoming(core, denial(route), source_of(route))
     elif reason:
-        core.ledger.drop(0, DELAYED, 1)
+        outcomes.drop_incoming(core, DELAYED, source_of(route))
     elif must_wait(core):
-        core.ledger.drop(0, DISK, 1)
+        outcomes.drop_incoming(core, DISK, source_of(route))
     else:
         delayed.schedule(core, s, route, p, now)
 
@@ -420,7 +429,7 @@ def reserved_topic(core: Core, c: Channel, s: Session, route: Route, p: Publish,
     reason = delayed.refusal(core, route, p)
     if not reason:
         if core.store_timed_out(now):
-            refuse_store_failure(core, c, s, p)
+            refuse_store_failure(core, c, s, route, p)
             return
         if must_wait(core):
             wait_for_store(core, c)
@@ -429,8 +438,9 @@ def reserved_topic(core: Core, c: Channel, s: Session, route: Route, p: Publish,
         delayed.schedule(core, s, route, p, now)
         acknowledge(core, c, s, p, True, 0)
         return
-    core.ledger.drop(0, denial(route) if reason == NOT_AUTHORIZED else DELAYED, 1)
-    if reason == QUOTA_EXCEEDED and c.version != V5:
+    repeats = reason == QUOTA_EXCEEDED and c.version != V5
+    outcomes.drop_incoming(core, denial(route) if reason == NOT_AUTHORIZED else DELAYED, source_of(route), repeats)
+    if repeats:
         raise PacketError(QUOTA_EXCEEDED, "the limit for delayed messages is reached")
     acknowledge(core, c, s, p, False, reason if c.version == V5 else 0)
 

@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core.log import gaps
+from gateway.core.log import gaps, outcomes
 from gateway.core.log.group_commit import prune_ahead, skip_write
 from gateway.core.log.segments import retire as settle_segment
 from gateway.core.log.segments import unpin
@@ -68,7 +68,7 @@ def add_direct(b: Backlog, m: Message) -> None:
 def drop_newest(core: Core, b: Backlog, m: Message, now: i64) -> None:
     """Drop a new message for a full queue; it stays in the log for other queues."""
     add_direct(b, m)
-    core.ledger.drop(b.sid, QUEUE_FULL, 1)
+    outcomes.drop_message(core, b.sid, QUEUE_FULL, m)
     m.dropped = True
     settle_offset(core, b, m, False, now)
 
@@ -223,7 +223,7 @@ def requeue(core: Core, b: Backlog, d: Delivery) -> None:
     """Return an inflight delivery to its original position in the queue."""
     recall(b, d)
     if d.message.abandoned:  # the window may hold only messages that can be read again
-        core.ledger.drop(b.sid, DISK, 1)
+        outcomes.drop_message(core, b.sid, DISK, d.message)
         settle_offset(core, b, d.message, False, 0)
         return
     if d.message.seq > b.loaded:
@@ -307,7 +307,7 @@ def lost(core: Core, b: Backlog, segment: Segment, readable: set[int], now: i64)
     segment.damaged = True
     n = unreachable(core, b, segment, readable)
     if n > 0:
-        core.ledger.drop(b.sid, DAMAGED, n)
+        outcomes.drop_unread(core, b, DAMAGED, [segment], n)
         core.alarms.append(f"{n} messages of {owner_name(b)} are lost: segment {segment.id} of the log is damaged")
         write_off(core, b, segment, n, now)
 
@@ -379,14 +379,17 @@ def drop_entry(core: Core, b: Backlog, m: Message, reason: str, now: i64) -> Non
     if reason == "expired" and (m.deadline == 0 or m.deadline > now):
         return
     if take_entry(core, b, m, now):
-        core.ledger.drop(b.sid, reason, 1)
+        outcomes.drop_message(core, b.sid, reason, m)
 
 
 def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     """End the queue; drop its pending messages and return their number."""
     n: int = b.count
-    if n:
-        core.ledger.drop(b.sid, reason, n)
+    left = n
+    for id, owed in b.owed.items():
+        segment = core.log.segments.get(id)
+        outcomes.drop_unread(core, b, reason, [] if segment is None else [segment], owed)
+        left -= owed
     n += gaps.drop_all(core, b, reason, now)
     core.read_errors.retries.pop(b, None)
     for id, owed in list(b.owed.items()):
@@ -408,6 +411,11 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
             if m.missing and b.sid not in (m.gone or ()) and any(t.backlog is b for t in m.targets):
                 m.dropped = True
                 skip_write(core, m, b.sid)
+                if left > 0:
+                    left -= 1
+                    outcomes.drop_message(core, b.sid, reason, m)
+    if left > 0:
+        outcomes.drop_unread(core, b, reason, [], left)
     b.owed = {}
     b.held.clear()
     b.restored = {}

@@ -8,6 +8,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.log import outcomes
 from gateway.core.log.segments import unpin
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Segment
@@ -52,8 +53,9 @@ def drop_all(core: Core, b: Backlog, reason: str, now: i64) -> int:
     if not b.gaps:
         return 0
     n = b.unreadable()
-    if n:
-        core.ledger.drop(b.sid, reason, n)
+    for gap in of(b):
+        if gap.count:
+            outcomes.drop_unread(core, b, reason, list(gap.rows.values()), gap.count)
     for id in list(b.gaps):
         remove_row(core, b, id, now)
     save(core, now)

@@ -5,12 +5,13 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
-from gateway.core.log import awaiting_content
+from gateway.core.log import awaiting_content, outcomes
 from gateway.core.log.outage import in_outage
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import Commit
 from gateway.core.model.inflight import RELEASING, SENT
 from gateway.core.model.message import Message, Segment
+from gateway.core.model.outcomes import LATE_MS
 from gateway.core.model.record_format import (
     SessionState,
     TargetSet,
@@ -269,11 +270,14 @@ def close(core: Core, open: Commit, now: i64) -> None:
     last: i64 = segment.first
     expires: i64 = 0
     timed = core.arrivals.stored
+    utc_ms: i64 = now + core.arrivals.offset_ms
     narrowed: dict[tuple[bytes, tuple[int, ...]], Message] = {}
     for m in messages:
         if m.gone is not None or m.missing == 0:
             narrow(m, narrowed)
         add_record(open.sets, open.records, m, last, pack_message(m, timed))
+        if not utc_ms - LATE_MS <= m.arrived <= utc_ms + LATE_MS and core.outcomes.on:
+            outcomes.note_backdated(core, m)
         last = m.seq
         m.segment = segment
         if m.deadline == 0:

@@ -83,6 +83,9 @@ def take_batch(core: Core, now: i64) -> Batch | None:
             open.acks.clear()
             return None
         fresh = Commit(open.number + 1)
+    record = core.outcomes.before_commit
+    if core.outcomes.urgent and record is not None:
+        record()
     open.measure = core.quota.used_bytes + open.bytes > core.limits.store_bytes_max // 2
     core.committing = open
     core.commit = fresh

@@ -19,6 +19,7 @@ from gateway.core.model.message import (
     UNDATED,
     UNSYNCHRONISED,
     Message,
+    Segment,
 )
 
 META_KEY: Final = "arrival.clock"
@@ -96,6 +97,12 @@ class ArrivalClock:
         if m.since:
             return m.since + self.offset_ms, self.state
         return m.arrived, m.clock
+
+    def range_of(self, segment: Segment) -> tuple[i64, i64]:
+        """Return the UTC times of a segment's first and last commit."""
+        first: i64 = segment.since + self._offset_at(segment.first)
+        last: i64 = segment.time + self._offset_at(segment.last)
+        return min(first, last), max(first, last)
 
     def _offset_at(self, seq: int) -> i64:
         for end, offset_ms in self.boots:

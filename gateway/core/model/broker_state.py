@@ -22,6 +22,7 @@ from gateway.core.model.engine_state import EngineState
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.message_log import MessageLog
+from gateway.core.model.outcomes import Outcomes
 from gateway.core.model.probe_capture import Watch
 from gateway.core.model.quota import Quota, row_cost
 from gateway.core.model.retained import Retained
@@ -180,6 +181,7 @@ class Core:
         self.tables: list[int] = []  # log offsets at which the priorities changed
         self.retained = Retained()
         self.ledger = Ledger()
+        self.outcomes = Outcomes()
         self.sessions: dict[str, Session] = {}
         self.by_sid: dict[int, Session] = {}
         self.groups: dict[str, Group] = {}

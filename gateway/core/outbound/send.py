@@ -5,6 +5,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.loop_prevention import add_hop
+from gateway.core.log import outcomes
 from gateway.core.log.arrival import reveal
 from gateway.core.log.durable_queue import add_direct, forget_inflight, push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
@@ -112,6 +113,7 @@ def expire_inflight(core: Core, s: Session, d: Delivery, now: i64) -> None:
 def send_qos0(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> None:
     if write(core, c, d, False, now):
         s.settled += 1
+        outcomes.sent(core, s, d)
         if d.backlog is not None:
             settle(core, d.backlog, d, now)
     else:
@@ -202,9 +204,9 @@ def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
         if not reason:
             return
     if g is not None:
-        core.ledger.drop(g.sid, reason, 1)
+        outcomes.drop_message(core, g.sid, reason, d.message)
     else:
-        core.ledger.drop(s.sid if s.ranks is None else drop_sid(core, s, d), reason, 1)
+        outcomes.drop_message(core, s.sid if s.ranks is None else drop_sid(core, s, d), reason, d.message)
     if b is not None:
         d.message.dropped = True
         settle(core, b, d, now)

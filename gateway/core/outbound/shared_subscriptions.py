@@ -7,6 +7,7 @@ remains available to the others.
 from mypy_extensions import i64
 
 from gateway.core.base.limits import HASH_TOPIC
+from gateway.core.log import outcomes
 from gateway.core.log.durable_queue import add, delivery, online, pop, put_back, requeue, settle, take, unload
 from gateway.core.log.priority_queues import in_memory
 from gateway.core.log.readahead import refill
@@ -44,7 +45,7 @@ def dispatch(core: Core, g: Group, m: Message, t: Target, now: i64) -> None:
     if s is None:
         s = pick(core, g, m, False)
     if s is None:
-        core.ledger.drop(g.sid, QOS0_OFFLINE if m.qos == 0 else QUEUE_FULL, 1)
+        outcomes.drop_message(core, g.sid, QOS0_OFFLINE if m.qos == 0 else QUEUE_FULL, m)
         return
     d = delivery(core, m, 2, False, None, None)
     d.group = g
@@ -64,7 +65,7 @@ def pump_group(core: Core, g: Group, now: i64) -> None:
             d = b.ram.head()
             if d.message.deadline and has_expired(core, d, now):
                 pop(b)
-                core.ledger.drop(g.sid, EXPIRED, 1)
+                outcomes.drop_message(core, g.sid, EXPIRED, d.message)
                 d.message.dropped = True
                 settle(core, b, d, now)
                 continue
@@ -132,7 +133,7 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
             d.state = 0
             other = pick(core, g, d.message, False) if g.members else None
             if other is None:
-                core.ledger.drop(g.sid, QUEUE_FULL, 1)
+                outcomes.drop_message(core, g.sid, QUEUE_FULL, d.message)
             else:
                 adapt(core, g, other, d)
                 offer(core, other, d, now)

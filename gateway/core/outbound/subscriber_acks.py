@@ -3,6 +3,7 @@
 from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
+from gateway.core.log import outcomes
 from gateway.core.log.deferred_write import record_ack
 from gateway.core.log.durable_queue import settle
 from gateway.core.model.broker_state import Core
@@ -46,9 +47,10 @@ def free_slot(core: Core, s: Session, d: Delivery, now: i64) -> None:
         pump_retained(core, s, now)
 
 
-def settled(core: Core, d: Delivery, now: i64) -> None:
+def settled(core: Core, s: Session, d: Delivery, now: i64) -> None:
     b = d.backlog
     if b is not None:
+        outcomes.acknowledged(core, s, d)
         settle(core, b, d, now)
 
 
@@ -83,7 +85,7 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
         return
     if d.backlog is not None:
         record_ack(core, s, d, now)
-    settled(core, d, now)
+    settled(core, s, d, now)
     if s.uplink is None:
         complete(core, s, d, now)
     else:
@@ -122,7 +124,7 @@ def on_pubrec(core: Core, c: Channel, s: Session, p: Ack, now: i64) -> None:
             on_refusal(core, s, d, p.reason, now)
             return
         if s.uplink is None:
-            settled(core, d, now)
+            settled(core, s, d, now)
         elif not d.held and d.backlog is not None and not d.backlog.ended:
             return  # restored, and about to be retransmitted
         note_accepted(core, s, d)
@@ -170,7 +172,7 @@ def on_uplink_pubcomp(core: Core, s: Session, d: Delivery, reason: int, now: i64
     """
     b = d.backlog
     if b is not None and d.held and not (reason >= 0x80 and d.counted):
-        settle(core, b, d, now)
+        settled(core, s, d, now)
         complete_on_uplink(core, s, d, now)
         return
     c = s.client

@@ -2,6 +2,7 @@
 
 from mypy_extensions import i64
 
+from gateway.core.log import outcomes
 from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
@@ -97,7 +98,7 @@ def too_large(core: Core, remote: Remote, p: Publish) -> None:
     """Drop an oversized message from a remote MQTT 3.1.1 broker, which would retransmit it forever if it
     were refused.
     """
-    core.ledger.drop(0, TOO_LARGE, 1)
+    outcomes.drop_incoming(core, TOO_LARGE, remote.local(p.topic.decode(errors="replace")).encode())
     name = remote.login.uplink
     count = core.uplinks.too_large.get(name, 0) + 1
     core.uplinks.too_large[name] = count

@@ -12,7 +12,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.name_patterns import any_of, matches
 from gateway.core.base.uplink_config import DEAD_PREFIX
-from gateway.core.log import gaps
+from gateway.core.log import gaps, outcomes
 from gateway.core.log.durable_queue import (
     forget_inflight,
     in_ram,
@@ -26,6 +26,7 @@ from gateway.core.log.durable_queue import (
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Segment
+from gateway.core.model.outcomes import UNCONFIRMED
 from gateway.core.model.session import Backlog, Delivery, Gap, Group, Session
 from gateway.core.outbound.client_policy import is_internal, of_session
 from gateway.status.drop_reasons import EVICTED
@@ -178,7 +179,7 @@ def drop_head(core: Core, h: Holder, size: i64, now: i64) -> None:
 
 
 def _drop_inflight(core: Core, s: Session, b: Backlog, d: Delivery, now: i64) -> None:
-    core.ledger.drop(b.sid, EVICTED, 1)
+    outcomes.drop_message(core, b.sid, EVICTED, d.message, UNCONFIRMED)
     if d.group is not None:
         s.matched -= 1
     if not d.held and d.message.seq not in b.restored:
@@ -201,5 +202,5 @@ def drop_unread(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
     if segment.id in b.owed and not in_ram(b, segment):
         core.log.seal(segment)
         n = unreachable(core, b, segment, set())
-        core.ledger.drop(b.sid, EVICTED, n)
+        outcomes.drop_unread(core, b, EVICTED, [segment], n)
         write_off(core, b, segment, n, now)

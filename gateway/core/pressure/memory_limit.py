@@ -131,6 +131,8 @@ def _release_inflight(core: Core, s: Session) -> None:
             d.message = Message(m.topic, b"", m.qos, m.retain)
             d.message.size = m.size
             d.message.seq = m.seq
+            d.message.arrived = m.arrived
+            d.message.clock = m.clock
             d.message.segment = m.segment
             if m.seq <= b.loaded:
                 put_back(b, d)

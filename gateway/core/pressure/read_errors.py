@@ -10,7 +10,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.store_batch import ReadRow
-from gateway.core.log import gaps, replay
+from gateway.core.log import gaps, outcomes, replay
 from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import online, owner_name, skip
 from gateway.core.log.readahead import RETRY_MS_MAX, owed_target, request, rows_by_segment
@@ -150,12 +150,13 @@ def _copies_stored(gap: Gap) -> bool:
 def _close(core: Core, b: Backlog, gap: Gap, now: i64) -> None:
     if gap.copies:
         core.alarms.append(f"{len(gap.copies)} messages of {owner_name(b)} could be read again and are queued")
+    segments = list(gap.rows.values())
     for id in gap.recovered:
         gaps.remove_row(core, b, id, now)
     gap.recovered = []
     gap.copies = []
     if not gap.rows and gap.count and gap.corrupt:
-        core.ledger.drop(b.sid, DAMAGED, gap.count)
+        outcomes.drop_unread(core, b, DAMAGED, segments, gap.count)
         core.alarms.append(f"{gap.count} messages of {owner_name(b)} are lost: an unreadable range was damaged")
     elif not gap.rows and b.session is not None:
         b.session.matched -= gap.count  # the count of a gap found at start-up is an estimate

@@ -3,6 +3,7 @@
 from mypy_extensions import i64
 
 from gateway.core.base.uplink_config import MAPPING_ID
+from gateway.core.log import outcomes
 from gateway.core.log.deferred_write import append_copy, defer_write
 from gateway.core.log.durable_queue import add, delivery, drop_newest
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets, sid_of
@@ -60,6 +61,7 @@ def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: boo
         assign_offset(core, m, route.durable, route.key)
     if m.qos == 0 and not m.promised:
         m.due = core.qos0_due(now)
+        outcomes.expose_targets(core, route.durable)
     if defer and (not m.waits or m.seq < core.nodes.ids_end):
         m.waits = False
         defer_write(core, m, now)
@@ -113,7 +115,7 @@ def deliver_rest(core: Core, route: Route, m: Message, s: Session | None, now: i
             dispatch(core, g, m, t, now)
 
 
-def lose(core: Core, route: Route, s: Session | None) -> None:
+def lose(core: Core, route: Route, m: Message, s: Session | None) -> None:
     """Count a drop for each durable target of a message that the store cannot take."""
     for t in route.durable:
         o = t.owner
@@ -121,13 +123,13 @@ def lose(core: Core, route: Route, s: Session | None) -> None:
             if t.no_local and o is s:
                 continue
             o.matched += 1
-        core.ledger.drop(sid_of(t), DISK, 1)
+        outcomes.drop_message(core, sid_of(t), DISK, m)
 
 
 def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i64) -> None:
     """Deliver a message that has no publisher to pause. Once the store is over its quota, durable queues lose it."""
     if m.qos and overdrawn(core):
-        lose(core, route, s)
+        lose(core, route, m, s)
         deliver_rest(core, route, m, s, now)
     else:
         deliver_all(core, route, m, s, False, now)
@@ -160,6 +162,8 @@ def deliver_unlogged(core: Core, o: Session, t: Target, m: Message, now: i64) ->
                 return
             zero = Target(o, None, t.qos, False, t.retain_as_published, t.identifiers)
             zero.backlog = backlog_for(core, o, m.topic, True)
+            if core.outcomes.on:
+                outcomes.expose(core, o.sid)
             append_copy(core, zero, m, 0, 0 if m.promised else core.qos0_due(now))
             keep_qos0_order(o)
         else:

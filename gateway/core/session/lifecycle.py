@@ -11,7 +11,7 @@ from gateway.core.base.topics import check_name_levels
 from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.inbound import backpressure, rate_limit
 from gateway.core.inbound.delayed import OFFERS_DELAYED
-from gateway.core.log import quota_shares
+from gateway.core.log import outcomes, quota_shares
 from gateway.core.log.deferred_write import commit_for_session
 from gateway.core.log.durable_queue import end, unload
 from gateway.core.log.priority_queues import enable, has_queued_qos0, in_memory, set_live_first, sids
@@ -359,6 +359,7 @@ def send_connack(core: Core, c: Channel, data: bytes, now: i64) -> None:
     if c.closed or c.closing or s is None or s.client is not c:
         return
     core.ledger.connections += 1
+    outcomes.reconnected(core, s.client_id, now)
     if core.limits.log_connections:
         note = " (not verified)" if s.user and s.proof == UNVERIFIED else ""
         core.log_lines.append(f"connected {describe(c.peer, s.client_id, s.user)}{note}")
@@ -438,6 +439,7 @@ def detach(core: Core, c: Channel, s: Session, clean: bool, now: i64, why: str =
         oldest = s.inflight.oldest_sent()
         if oldest is not None and oldest.counted:
             c.seen.left_unacknowledged(oldest.message.seq)
+    outcomes.disconnected(core, c, s, clean)
     if c.nodes:
         nodes_left(core, c, clean, now)
     if c.remote is not None:
@@ -499,6 +501,7 @@ def end_session(core: Core, s: Session, now: i64) -> None:
     if b is not None:
         for queue in s.backlogs():
             end(core, queue, SESSION_END, now)
+        outcomes.ended(core, s.sid, s.client_id, list(s.subscriptions), now)
         core.commit.remove_session(s.sid, sids(s))
         core.commit_lazily(now)
     else:
@@ -507,7 +510,7 @@ def end_session(core: Core, s: Session, now: i64) -> None:
             if d.group is None or d.qos:
                 n += 1
             else:
-                core.ledger.drop(d.group.sid, QOS0_OFFLINE, 1)
+                outcomes.drop_message(core, d.group.sid, QOS0_OFFLINE, d.message)
         if n:
             core.ledger.drop(s.sid, SESSION_END, n)
     for sid in [s.sid, *sids(s)]:

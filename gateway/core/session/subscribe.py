@@ -6,6 +6,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.acl import Rights
 from gateway.core.base.topics import SHARE, Subscription, check_filter, split_share
+from gateway.core.log import outcomes
 from gateway.core.log.durable_queue import end
 from gateway.core.log.quota_shares import admits_subscription
 from gateway.core.log.replay import begin
@@ -108,6 +109,7 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
             if s.durable and qos:
                 sub.flagged = core.retained.peek(core.retained.scan(f.filter)) is not None
     if s.durable:
+        outcomes.subscribed(core, core.groups[f.filter].sid if share else s.sid)
         core.commit.put_subscription(
             s.sid,
             f.filter,
@@ -171,6 +173,7 @@ def end_group(core: Core, g: Group, now: i64) -> None:
     b = g.backlog
     if b is not None:
         end(core, b, SESSION_END, now)
+        outcomes.ended(core, g.sid, g.share, [g.filter], now)
         core.commit.remove_session(g.sid, [])
         core.commit_lazily(now)
     core.ledger.forget(g.sid)
@@ -198,6 +201,7 @@ def unsubscribe(core: Core, s: Session, filter: str, now: i64) -> bool:
     if sub in s.fresh:
         s.fresh.remove(sub)
     if s.durable:
+        outcomes.subscribed(core, s.sid)
         core.commit.remove_subscription(s.sid, filter)
         core.commit.hurry()
     if s.external is not None:
@@ -236,6 +240,8 @@ def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
             core.alarms.append(f"{s.client_id}: subscription suspended by the ACL: {filter}; the group keeps its queue")
         elif unsubscribe(core, s, filter, now):
             ended.append(filter)
+            if s.durable:
+                outcomes.withdrawn(core, s.sid if g is None else g.sid, plain)
     if ended:
         more = f" and {len(ended) - TOLD_MAX} more" if len(ended) > TOLD_MAX else ""
         told = ", ".join(ended[:TOLD_MAX])

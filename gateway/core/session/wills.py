@@ -4,6 +4,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.identity import Identity
 from gateway.core.inbound.publish import ingest
+from gateway.core.log import outcomes
 from gateway.core.model.broker_state import WILL, Core
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_will
@@ -67,7 +68,7 @@ def publish_will(
     exempt = is_bridge_state(core, client_id, w.topic, w.payload, w.props)
     if route.closed or not (exempt or may_publish_now(core, client_id, publisher, route.name)):
         core.log_lines.append(f"{client_id}: its will may no longer be published on {route.name}")
-        core.ledger.drop(0, ACL, 1)
+        outcomes.drop_incoming(core, ACL, w.topic)
         core.will_row(client_id, None)
         return
     deadline: i64 = now + w.expiry * 1000 if w.expiry >= 0 else 0

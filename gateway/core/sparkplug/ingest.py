@@ -117,7 +117,8 @@ def publish_mapped(core: Core, c: Channel | None, topic: str, payload: bytes, at
     offset = core.log.next_seq
     if route.durable:
         upgraded = for_collectors(core, m, LIVE, now)
-        upgraded.received = at
+        upgraded.received = upgraded.arrived = at
+        upgraded.since = 0
         upgraded.due = core.qos0_due(now)
         deliver_durable(core, route, upgraded, None, False, now)
     deliver_rest(core, route, m, None, now)

@@ -10,6 +10,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
 from gateway.core.base.uplink_config import Uplink, dead_queue_of
+from gateway.core.log import outcomes
 from gateway.core.log.arrival import inherit
 from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import settle
@@ -17,6 +18,7 @@ from gateway.core.log.write_stall import disk_behind
 from gateway.core.model.broker_state import Core
 from gateway.core.model.inflight import SENT
 from gateway.core.model.message import NO_TIME, Message
+from gateway.core.model.outcomes import DEAD, LOST
 from gateway.core.model.session import Session, Target
 from gateway.core.model.uplink.state import DeadLetter
 from gateway.core.outbound.scheduler import pump
@@ -149,7 +151,7 @@ def end(core: Core, one: DeadLetter, now: i64) -> None:
     b = d.backlog
     if b is None or b.ended or not d.held:
         return  # its session has ended
-    core.ledger.drop(b.sid, one.reason, 1)
+    outcomes.drop_message(core, b.sid, one.reason, d.message, LOST if one.copy is None else DEAD)
     d.message.dropped = True
     settle(core, b, d, now)
     pump(core, s, now)

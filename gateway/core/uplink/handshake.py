@@ -25,6 +25,7 @@ from gateway.core.base.uplink_config import (
 )
 from gateway.core.inbound import remote_commands
 from gateway.core.inbound.delayed import OFFERS_DELAYED
+from gateway.core.log import outcomes
 from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import APPLICATION, Channel, Session
@@ -239,6 +240,7 @@ def attach(core: Core, c: Channel, s: Session, remote: Remote, present: bool, no
     stored_state.connecting(core, s, c.version)
     c.session = s
     apply_timestamps(core, s, c)
+    outcomes.reconnected(core, s.client_id, now)
     if remote.progress.isolating:
         c.window = 0
     remote.accepted_before = remote.progress.accepted

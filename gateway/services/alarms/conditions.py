@@ -13,6 +13,7 @@ from gateway.status.drop_reasons import (
     drop_reason,
 )
 from gateway.system.commit_pacer import life_text
+from gateway.util.safe_csv import utc_text
 from gateway.util.units import size, span
 
 BUFFER: Final = "buffer_filling"
@@ -52,6 +53,7 @@ class Key(NamedTuple):
 class Observed(NamedTuple):
     status: Status
     collectors: Mapping[str, Sequence[CollectorSession]]  # the sessions of each declared one
+    dropped: tuple[int, int] | None = None  # the arrival times, in UTC ms, of the messages dropped since the last check
 
 
 @final
@@ -65,11 +67,12 @@ class Conditions:
         self.dropped = dropped
         self._true_at = dict.fromkeys(active, now)
         self._offline_since: dict[Key, int] = {}
+        self._range: tuple[int, int] | None = None  # of all drops since the alarm was raised
         self._started: int | None = now  # until the first update
 
     def update(self, seen: Observed, settings: AlarmSettings, now: int) -> list[tuple[Key, bool, str]]:
         """Return each change: the alarm, whether it is active, and a readable text."""
-        true = dict([*self._buffers(seen, settings), *self._faults(seen.status), *self._offline(seen, settings, now)])
+        true = dict([*self._buffers(seen, settings), *self._faults(seen), *self._offline(seen, settings, now)])
         true |= dict(self._uplinks(seen.status, settings))
         changes = [(key, True, text) for key, text in true.items() if key not in self.active]
         self.active |= true
@@ -99,11 +102,15 @@ class Conditions:
                     f"the buffer of {subject} is {min(100 * used // most, 100)}% full (its limit is {size(most)})",
                 )
 
-    def _faults(self, status: Status) -> Iterator[tuple[Key, str]]:
-        known = self.dropped
+    def _faults(self, seen: Observed) -> Iterator[tuple[Key, str]]:
+        status, known = seen.status, self.dropped
         self.dropped = {reason: count for reason, count in status["drops"].items() if drop_reason(reason).alarm}
         new = {} if known is None else {why: count - known.get(why, 0) for why, count in self.dropped.items()}
         if told := ", ".join(f"{count} {why}" for why, count in sorted(new.items()) if count > 0):
+            if seen.dropped is not None:
+                early = self._range if Key(DROPS, "") in self.active and self._range else seen.dropped
+                first, last = self._range = min(early[0], seen.dropped[0]), max(early[1], seen.dropped[1])
+                told += f"; the gaps are between {utc_text(first)} and {utc_text(last)} (see forebay report)"
             yield Key(DROPS, ""), f"messages were dropped: {told}"
         store = status["store"]
         if error := status["read_only"] or store["error"] or ("read errors" if store["read_errors"] else ""):

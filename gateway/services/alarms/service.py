@@ -105,7 +105,8 @@ class Alarms(Service):
             self._changed.set()
         declared = [(rule.name, rule.client_id) for rule in settings.collector]
         collectors = sessions_by_collector(declared, self._turn.router.all_sessions())
-        seen = Observed(self.context.broker_status(), collectors)
+        recorder = self.context.recorder
+        seen = Observed(self.context.broker_status(), collectors, recorder and recorder.take_dropped_range())
         for key, active, text in self._conditions.update(seen, settings, now):
             self._tell(key, "alarm" if active else "recovered", text)
 

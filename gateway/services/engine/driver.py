@@ -314,7 +314,7 @@ class Driver:
         what = f"engine {self._engine.name}: a message on {record.topic[:200]!r}"
         self._turn.touch()
         if not packet_id:
-            self._port.dropped(reason)
+            self._port.dropped(reason, record.topic)
             self._log.noise("engine", f"{what} with QoS 0 was dropped: {cause}", "warning")
             return
         if not self._turn.router.dead_letters.reject(ENGINE_ID, packet_id, cause, reason):
@@ -437,6 +437,10 @@ class Driver:
 
     async def _measure(self) -> None:
         self._stats = await self._engine.stats()
+
+    def fallen_off(self) -> int:
+        """Count the messages that the engine has deleted unread since the start."""
+        return int(self._stats.get("fallen_off", 0))
 
     def view(self, now: int) -> ExternalEngine:
         """Return the engine's part of ``forebay status``."""

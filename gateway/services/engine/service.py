@@ -2,13 +2,16 @@
 
 from typing import Final, final
 
+from gateway.core.model.engine_state import ENGINE_ID
 from gateway.services.base import Context, Service
 from gateway.services.engine.base.protocol import EngineRefused
 from gateway.services.engine.driver import Driver
 from gateway.settings.table import Settings
 from gateway.status.engine import EngineStatus
+from gateway.status.report import ENGINE
 
 LOCAL: Final = "sqlite"
+LOSS_CHECK_MS: Final = 1000
 
 
 @final
@@ -18,6 +21,8 @@ class EngineService(Service):
         self._name = settings.application_log_engine
         self._driver: Driver | None = None
         self._refused = ""
+        self._fallen_off = 0
+        self._check_at = 0
         context.turn.router.engine.configure(self._name != LOCAL, settings.application_log_capture, context.turn.now())
 
     def configure(self, settings: Settings) -> None:
@@ -34,6 +39,15 @@ class EngineService(Service):
     def run(self) -> None:
         if self._driver is not None:
             self._driver.run()
+            if (now := self.context.turn.now()) >= self._check_at:
+                self._check_at = now + LOSS_CHECK_MS
+                self._record_losses(self._driver.fallen_off())
+
+    def _record_losses(self, fallen_off: int) -> None:
+        """Record a gap when the engine has deleted unread messages. It does not tell which."""
+        if fallen_off > self._fallen_off and self.context.recorder is not None:
+            self.context.recorder.may_have_missed(ENGINE_ID, "", ENGINE, 0)
+        self._fallen_off = fallen_off
 
     async def finish(self) -> None:
         if self._driver is not None:

@@ -11,6 +11,7 @@ from gateway.services.nodes.host_state import KEY as HOST_KEY
 from gateway.services.nodes.host_state import HostState
 from gateway.services.nodes.observer import KEY, Observer
 from gateway.services.nodes.rebirths import RebirthScheduler, can_rebirth
+from gateway.services.report.recorder import Recorder
 from gateway.settings.table import Settings
 from gateway.status.sparkplug import NodeRow, NodeTotals
 
@@ -31,10 +32,18 @@ class Bridge:
     All methods run on the event loop; ``now`` is monotonic time in ms.
     """
 
-    def __init__(self, port: BridgePort, rows: Iterable[tuple[str, bytes]], alive_ms: int) -> None:
+    def __init__(
+        self, port: BridgePort, rows: Iterable[tuple[str, bytes]], alive_ms: int, recorder: Recorder | None = None
+    ) -> None:
         found = [(key, data) for key, data in rows if key.startswith((KEY, HOST_KEY))]
         self.observer = Observer(port.retained)
+        self._recorder = recorder
+        if recorder is not None:
+            self.observer.on_gap, recorder.on_node_loss = recorder.sequence_gap, self.observer.dropped
         self.notes = self.observer.load(found, alive_ms)
+        for key, seen in self.observer.nodes.items():
+            if recorder is not None and seen.away is not None:
+                recorder.node_away(key, seen.away[0])
         self._port = port
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
         self._rebirths = RebirthScheduler(port, self.observer)
@@ -54,6 +63,8 @@ class Bridge:
                 self.observer.forget(event.node.key)
                 self._port.keep(KEY + event.node.key, None, now)
             self.observer.event(event)
+            if self._recorder is not None:
+                self._recorder.node_event(event)
             self._rebirths.event(event, now)
         if self.observer.changed:
             self._store(now)
@@ -90,7 +101,7 @@ class Bridge:
                 self.observer.changed.add(node.key)
 
     def _store(self, now: int) -> None:
-        for key in self.observer.changed:
+        for key in list(self.observer.changed):
             node = self._port.node(key)
             if node is None:  # known from before, and silent since
                 self._port.keep(KEY + key, self.observer.of(key).as_row(), now)
@@ -100,6 +111,8 @@ class Bridge:
 
     def nodes(self) -> Iterator[NodeRow]:
         """Yield the report of each node, by name. The iteration may span many event-loop iterations."""
+        if self._recorder is not None:
+            self._recorder.collect()
         found = {node.key: node for node in self._port.nodes() if node.sources}
         silent = [key for key in self.observer.nodes if key not in found]
         for key in silent:

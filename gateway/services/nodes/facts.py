@@ -15,7 +15,7 @@ class LossWindow:
     from_ms: int
     to_ms: int
     why: str  # "seq_gap"; "connection": from its last message on a link that ended; "restart": of the gateway
-    # "host_offline": it stopped because its primary host was offline
+    # "host_offline": it stopped because its primary host was offline; or a drop reason, with the drops of all queues
     messages: int | None = None  # lost for certain (from seq); None = not known
 
 

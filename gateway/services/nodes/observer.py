@@ -8,6 +8,7 @@ import json
 from collections.abc import Callable, Iterable
 from typing import Final, cast, final
 
+from gateway.core.model.outcomes import JOIN_MS
 from gateway.core.model.session import Channel
 from gateway.core.model.sparkplug_nodes import BORN, COMMAND, DIED, LEFT, NBIRTH, TYPES, Event, Node, Source
 from gateway.services.nodes.compressed_payloads import inflated
@@ -22,6 +23,7 @@ KEY: Final = "node "  # a row is "node GROUP/EDGE"
 RESTART_MARGIN_MS: Final = 1000  # what came right before the last commit may have been on its way
 HOST_OFFLINE: Final = "host_offline"
 _STATE_PREFIXES: Final = ("spBv1.0/STATE/", "STATE/")
+_JOINED_WINDOWS: Final = 4  # the latest, one of which a drop may extend
 _CLIENT_IDS_MAX: Final = 100
 _PROPERTIES: Final = {
     "Properties/Hardware Make": "make",
@@ -73,6 +75,7 @@ class Observer:
         self._retained = retained
         self.nodes: dict[str, Observed] = {}
         self.changed: set[str] = set()
+        self.on_gap: Callable[[str, int, int, int], None] = lambda node, from_ms, to_ms, missing: None
         self._scan = Scan()
 
     def load(self, rows: Iterable[tuple[str, bytes]], alive_ms: int) -> list[str]:
@@ -91,7 +94,7 @@ class Observer:
                 found.away = None if row["away"] is None else (int(row["away"][0]), str(row["away"][1]))
                 if row.get("gap") is not None:  # nothing fills it any more
                     start, end, missing = (int(each) for each in row["gap"])
-                    _lost_in(found.facts, start, end, missing)
+                    self._lost_in(found.facts, start, end, missing)
                     self.changed.add(found.facts.node)
                 if row["connected"] and alive_ms:
                     found.away = (max(0, alive_ms - RESTART_MARGIN_MS), "restart")
@@ -207,9 +210,28 @@ class Observer:
 
     def hole(self, node: Node, from_ms: int, to_ms: int, missing: int) -> None:
         """Record a sequence gap that was not filled: ``missing`` messages, or that plus a multiple of 256."""
-        _lost_in(self.of(node.key).facts, from_ms, to_ms, missing)
+        self._lost_in(self.of(node.key).facts, from_ms, to_ms, missing)
         self.gap(node, None)
         self.changed.add(node.key)
+
+    def _lost_in(self, facts: NodeFacts, from_ms: int, to_ms: int, missing: int) -> None:
+        facts.seq_gaps += 1
+        facts.lost(LossWindow(from_ms, to_ms, "seq_gap", missing))
+        self.on_gap(facts.node, from_ms, to_ms, missing)
+
+    def dropped(self, key: str, from_ms: int, to_ms: int, reason: str, messages: int) -> None:
+        """Record that a queue has dropped messages of a node. A window that only grows is stored with the counters."""
+        seen = self.nodes.get(key)
+        if seen is None:
+            return
+        for window in seen.facts.loss_windows[-_JOINED_WINDOWS:]:
+            if window.why == reason and window.from_ms - JOIN_MS <= to_ms and from_ms <= window.to_ms + JOIN_MS:
+                window.from_ms, window.to_ms = min(window.from_ms, from_ms), max(window.to_ms, to_ms)
+                window.messages = (window.messages or 0) + messages
+                seen.total = -1
+                return
+        seen.facts.lost(LossWindow(from_ms, to_ms, reason, messages))
+        self.changed.add(key)
 
     def asked(self, key: str) -> None:
         """Record that the node was asked for a rebirth."""
@@ -286,11 +308,6 @@ def _says_offline(payload: bytes) -> bool:
     except state.StateError:
         return False
     return said is not None and not said.online
-
-
-def _lost_in(facts: NodeFacts, from_ms: int, to_ms: int, missing: int) -> None:
-    facts.seq_gaps += 1
-    facts.lost(LossWindow(from_ms, to_ms, "seq_gap", missing))
 
 
 def _counted(seen: Observed, sources: Iterable[Source]) -> list[tuple[str, str, list[int]]]:

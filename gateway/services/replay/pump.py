@@ -13,8 +13,10 @@ from gateway.services.nodes.filters import node_filters
 from gateway.services.replay.checkpoint import INTERVAL_MS, Checkpoints
 from gateway.services.replay.forecast import Forecast
 from gateway.services.replay.missed_births import MissedBirths, birth_at
+from gateway.services.replay.progress import Progress
 from gateway.services.replay.rate_limit import Pace
 from gateway.services.stream import Batch, Stream, StreamError
+from gateway.status.report import UNREPEATED
 from gateway.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.node_replay import NodeReplay
@@ -105,6 +107,8 @@ class Pump:
         self._lost = self._port.lost(name)
         self._dead_lettered = 0
         self._unrepeated = 0
+        self._oldest_sent = context.utc()  # arrival time
+        self._progress = Progress(self.replay, self._available, lambda: self._current)
         for warning in self.checkpoints.load(rows):
             context.log.warning(warning)
         self.configure(options)
@@ -119,6 +123,13 @@ class Pump:
         missed = [node for node in nodes if not self._port.takes(name, f"spBv1.0/{node.group}/NBIRTH/{node.edge}")]
         self.stream.open(node_filters(options.nodes), options.max_bytes, options.max_age_s)
         self._seed(missed)
+        self._progress.length_ms = options.window_ms
+        if (recorder := self.context.recorder) is not None:
+            recorder.replays = {name: one for name, one in recorder.replays.items() if one is not self._progress}
+            recorder.replays[self.stream.client_id] = self._progress
+
+    def _available(self) -> bool:
+        return self.destination is not None and self.destination.available
 
     def start(self) -> None:
         if self._task is None:
@@ -129,6 +140,7 @@ class Pump:
         if self.destination is not None:
             self.destination.close()
             self.destination = None
+        self._current = False
         if self._task is not None:
             self._task.cancel()
             self._task = None
@@ -262,6 +274,7 @@ class Pump:
         if used:
             last = batch.records[used - 1]
             self._history_at = last.received
+            self._oldest_sent = min(self._oldest_sent, batch.records[0].received)
             if used < len(batch.records):
                 self._history = Batch(batch.records[used:], last.offset, batch.upto, False)
 
@@ -314,6 +327,8 @@ class Pump:
             f"it may have missed up to {node.unrepeated} messages, which are not repeated"
         )
         self.context.log.noise(f"unrepeated {self.stream.name}", text, "warning")
+        if self.context.recorder is not None:
+            self.context.recorder.may_have_missed(self.stream.client_id, str(node.id), UNREPEATED, self._oldest_sent)
         self._unrepeated += node.unrepeated
         node.unrepeated = 0
 

@@ -21,6 +21,7 @@ from gateway.store.db.connection import DATABASE, beside, connect_read_only, fil
 from gateway.store.db.damage.read_errors import reading, retrying
 from gateway.store.db.journal import JournalContent, Position, apply_replay, read_position
 from gateway.store.db.migrations import SCHEMA, versions
+from gateway.store.db.totals import FROM_BACKUP
 from gateway.store.space import NoRoomError, Room
 from gateway.util.files import lock_now, sync_folder
 
@@ -184,6 +185,7 @@ def _complete(copy: Path, journal: JournalContent) -> tuple[int, int, list[str]]
         replay = journal.replay(position)
         if position.id:  # the copy has no journal, and must never take the original's
             apply_replay(connection, replay._replace(position=Position()))
+        connection.execute("INSERT OR REPLACE INTO meta (key, value) VALUES (?, 1)", (FROM_BACKUP,))
         return *versions(connection), replay.damage
 
 

@@ -4,7 +4,7 @@ The store is a few dictionaries. A commit completes at once, on request, or fail
 the committed data.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar, final
 
 from gateway.core.base.store_batch import Batch, SessionRow, Snapshot
@@ -187,6 +187,7 @@ class MemoryBroker:
         self.utc_offset_ms = UTC_OFFSET_MS
         self.era = ""  # the same text after a crash means the same boot
         self.stores_times = False  # the store has format 5
+        self.started: Callable[[Snapshot | None], None] | None = None  # attaches a recorder to each new router
         self.seed = 0
         self.holding = False
         self.doubting = False  # logins are left to the test
@@ -200,9 +201,13 @@ class MemoryBroker:
     def _start(self, snapshot: Snapshot | None) -> None:
         self.seed += 1
         utc_ms = self.now + self.utc_offset_ms
-        self.router = Router(self.limits, snapshot, self.now, self.seed, utc_ms=utc_ms, era=self.era)
+        self.router = Router(
+            self.limits, snapshot, self.now, self.seed, utc_ms=utc_ms, era=self.era, outcomes=self.started is not None
+        )
         self.router.arrivals.set_stored(self.stores_times)
         self.router.finish_load(self.store.read_now(self.router.needed_segments()), self.now)
+        if self.started is not None:
+            self.started(snapshot)
         self.router.on_tick(self.now)
         self.pump()
 

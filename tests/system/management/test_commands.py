@@ -80,6 +80,7 @@ WALK = [
     (f"sub line/# --id reader --persistent --count 1 {AS_ADMIN}", "0", "retained value"),
     (f"pub line/1 hello --qos 1 {AS_ADMIN}", "0", ""),
     ("sessions list", "0", "reader"),
+    ("report --destination reader --csv", "01", "destination,reader"),
     ("sessions show reader", "0", "line/#"),
     ("queue peek reader", "0", "hello"),
     ("queue export reader queue.jsonl", "0", "1 messages"),

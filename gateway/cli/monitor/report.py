@@ -1,0 +1,118 @@
+"""``forebay report``."""
+
+from collections.abc import Iterable, Sequence
+from typing import Annotated, Final
+
+import typer
+from rich.table import Table
+
+from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.target import gateway_at
+from gateway.cli.common.terminal import JsonOption, json_text, shown, stdout, time_of
+from gateway.manage.operations import report as operations
+from gateway.status.report import COMPLETE, INCOMPLETE, PENDING, SENT, UNKNOWN, Report, describe
+from gateway.util.times import is_relative, parse_time
+
+ROWS_MAX: Final = 200  # of one table; JSON and CSV have all
+_MEANINGS: Final = {
+    INCOMPLETE: "messages are missing",
+    UNKNOWN: "the records cannot show that the data is complete",
+    PENDING: "a backlog waits to be delivered",
+    SENT: "everything was sent, but some of it at QoS 0, which nothing confirms",
+    COMPLETE: "every message was acknowledged",
+}
+_TOTALS: Final = ("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped")
+
+
+def time_argument(text: str) -> str:
+    """Convert a time in this computer's zone to UTC ms. A duration stays, since it counts by the gateway's clock."""
+    try:
+        return text if not text or is_relative(text) else f"{parse_time(text, 0, local=True):011d}"
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+
+
+def report(
+    since: Annotated[
+        str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
+    ] = "7d",
+    until: Annotated[str, typer.Option(metavar="TIME", help="End, in the same forms; the default is now.")] = "",
+    destination: Annotated[str, typer.Option(metavar="NAME", help="Only this session, uplink or Sparkplug host.")] = "",
+    source: Annotated[str, typer.Option(metavar="NAME", help="Only gaps of this GROUP/NODE, topic or prefix.")] = "",
+    strict: Annotated[bool, typer.Option("--strict", help="Count interruptions of sources as missing data.")] = False,
+    hours: Annotated[bool, typer.Option("--hours", help="Add the totals of each hour.")] = False,
+    as_csv: Annotated[bool, typer.Option("--csv", help="Print the result as CSV.")] = False,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Tell whether the data is complete, and what is missing. Exit code 1 unless all was sent or acknowledged."""
+    if as_csv and (as_json or hours):
+        raise UsageError("--csv: expected neither --json nor --hours")
+    times = time_argument(since), time_argument(until)
+    found = gateway_at(config, data_dir).call(operations.report, *times, destination, source, strict, hours)
+    if as_json:
+        typer.echo(json_text(found, indent=2))
+    elif as_csv:
+        typer.echo(b"".join(operations.csv_lines(found)), nl=False)
+    else:
+        _print(found)
+    if found["verdict"] not in (SENT, COMPLETE):
+        raise typer.Exit(1)
+
+
+def _print(found: Report) -> None:
+    state = "" if found["running"] else "; the broker is not running"
+    typer.echo(f"{found['verdict']}: {_MEANINGS[found['verdict']]}")
+    typer.echo(f"from {_time(found['from'])} to {_time(found['to'])}{state}")
+    if not found["destinations"]:
+        typer.echo("There was no persistent session, uplink or Sparkplug host in this period.")
+    headings = [name.replace("_", "-") for name in _TOTALS]
+    destinations = [dict(row) for row in found["destinations"]]
+    _table(
+        "",
+        ("destination", "verdict", *headings),
+        ([row[key] for key in ("name", "verdict", *_TOTALS)] for row in destinations),
+    )
+    for row in found["destinations"]:
+        cells = ([_time(hour["from"]), *(dict(hour)[key] for key in _TOTALS)] for hour in row["hours"])
+        _table(shown(row["name"]), ("hour", *headings), cells)
+    gaps = (
+        [
+            gap["destination"] or "any", gap["source"], _time(gap["from"]), _time(gap["to"] + 999),
+            gap["cause"] + " (dead letters)" * gap["dead_lettered"] + " (merged)" * gap["merged"],
+            "unknown" if gap["messages"] is None else gap["messages"],
+        ]
+        for gap in found["gaps"]
+    )  # fmt: skip
+    _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), gaps)
+    interruptions = (
+        [one["source"], _time(one["from"]), "now" if one["ongoing"] else _time(one["to"] + 999), one["cause"]]
+        for one in found["interruptions"]
+    )
+    _table("Interruptions", ("source", "from", "to", "cause"), interruptions)
+    typer.echo()
+    for cause in dict.fromkeys(gap["cause"] for gap in found["gaps"]):
+        typer.echo(f"{shown(cause)}: {describe(cause)}")
+    if found["merged_before"] is not None:
+        typer.echo(f"Records before {_time(found['merged_before'])} were merged to save room: their ranges are wider.")
+    typer.echo("An acknowledgement does not prove that the historian has stored the value.")
+
+
+def _time(ms: int) -> str:
+    text = time_of(ms)
+    return text[:-5] + "Z" if text.endswith("Z") else text
+
+
+def _table(title: str, headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+    listed = list(rows)
+    if not listed:
+        return
+    table = Table(box=None, pad_edge=False)
+    for heading in headings:
+        table.add_column(heading, overflow="fold")
+    for row in listed[-ROWS_MAX:]:
+        table.add_row(*(shown(str(cell)) for cell in row))
+    more = f" (the last {ROWS_MAX} of {len(listed)}; --json has all)" if len(listed) > ROWS_MAX else ""
+    typer.echo(f"\n{title}{more}".rstrip() if title or more else "")
+    stdout().print(table)

@@ -1,0 +1,225 @@
+"""Count a drop, and note for the completeness report which messages were delivered and which were lost."""
+
+from mypy_extensions import i64
+
+from gateway.core.model.broker_state import Core
+from gateway.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message, Segment
+from gateway.core.model.outcomes import (
+    ACKNOWLEDGED,
+    CONFIRMED,
+    CUT_OFF_MAX,
+    DEAD,
+    DEAD_LETTERED,
+    DELIVERED,
+    DROPPED,
+    HOUR_MS,
+    LATE_MS,
+    LOST,
+    NOW,
+    REQUEUED,
+    SENT,
+    UNCERTAIN,
+    Ended,
+)
+from gateway.core.model.session import LANE, Backlog, Channel, Delivery, Session, Target
+from gateway.status.drop_reasons import EVICTED, SESSION_END
+
+
+def is_destination(core: Core, sid: int) -> bool:
+    s = core.by_sid.get(sid)
+    if s is not None:
+        return s.backlog is not None
+    g = core.group_by_sid.get(sid)
+    return g is not None and g.backlog is not None
+
+
+def arrival_of(core: Core, m: Message, sid: int) -> i64:
+    """Return the time under which a message is counted: its arrival, or the present if that is unknown."""
+    if m.clock == SYNCHRONISED:
+        return m.arrived
+    utc_ms, clock = core.arrivals.time_of(m, sid)
+    return core.checked_at + core.arrivals.offset_ms if clock == UNDATED else utc_ms
+
+
+def acknowledged(core: Core, s: Session, d: Delivery) -> None:
+    outcomes = core.outcomes
+    b = d.backlog
+    if not outcomes.on or b is None:
+        return
+    if b.sid:
+        outcomes.tally(b.sid if b.sid < LANE else b.sid % LANE).acknowledge(arrival_of(core, d.message, 0))
+    elif s.backlog is not None:  # evicted while inflight
+        utc_ms = arrival_of(core, d.message, 0)
+        outcomes.tally(s.sid).add(utc_ms, DROPPED, -1)
+        outcomes.tally(s.sid).acknowledge(utc_ms)
+        outcomes.add_loss(s.sid, EVICTED, CONFIRMED, d.message.topic, utc_ms, utc_ms, 1)
+        outcomes.urgent = True
+
+
+def sent(core: Core, s: Session, d: Delivery) -> None:
+    """Note a delivery at QoS 0."""
+    owner = s.backlog if d.group is None else d.group.backlog
+    if core.outcomes.on and owner is not None:
+        sent_at(core, owner.sid, arrival_of(core, d.message, 0))
+
+
+def sent_at(core: Core, sid: int, utc_ms: i64) -> None:
+    core.outcomes.tally(sid).add(utc_ms, SENT, 1)
+    expose(core, sid)
+
+
+def expose(core: Core, sid: int) -> None:
+    """Store that a crash can lose messages of this destination without a trace; with 0, of any."""
+    outcomes = core.outcomes
+    if sid not in outcomes.exposed:
+        outcomes.exposed[sid] = True
+        outcomes.urgent = True
+        core.commit.schedule(core.started)  # at once
+
+
+def expose_targets(core: Core, targets: list[Target]) -> None:
+    """Note that a QoS 0 message, which no publisher repeats, waits for its commit."""
+    if core.outcomes.on and targets is not core.outcomes.exposed_targets:
+        core.outcomes.exposed_targets = targets
+        for t in targets:
+            if t.backlog is not None:
+                expose(core, t.backlog.sid % LANE)
+
+
+def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST) -> None:
+    """Count and note the drop of one message by the queue, session or group ``sid``."""
+    core.ledger.drop(sid, reason, 1)
+    outcomes = core.outcomes
+    owner = sid % LANE
+    if not outcomes.on or not (reason == SESSION_END or is_destination(core, owner)):
+        return
+    utc_ms = arrival_of(core, m, 0)
+    judge = outcomes.judge
+    if m.abandoned:
+        kind = UNCERTAIN  # its publisher was refused, and may repeat it
+    elif judge is not None and m.seq and owner in outcomes.read_to:
+        kind = judge(owner, m.topic, m.seq, utc_ms, reason)
+    if m.seq:
+        outcomes.urgent = True
+    else:
+        expose(core, owner)
+    if kind == DELIVERED:
+        return
+    if kind != UNCERTAIN:
+        outcomes.tally(owner).add(utc_ms, DEAD_LETTERED if kind == DEAD else DROPPED, 1)
+    if m.clock == NO_TIME or m.clock == UNDATED:
+        outcomes.add_loss(owner, reason, kind, m.topic, 0 if m.seq else NOW, NOW, 1)
+    else:
+        outcomes.add_loss(owner, reason, kind, m.topic, utc_ms, utc_ms, 1)
+
+
+def drop_unread(core: Core, b: Backlog, reason: str, segments: list[Segment], n: int) -> None:
+    """Count and note the drop of messages of which only the segments are known, or not even those."""
+    core.ledger.drop(b.sid, reason, n)
+    outcomes = core.outcomes
+    if not outcomes.on or n == 0:
+        return
+    ranges = [core.arrivals.range_of(segment) for segment in segments if segment.time]
+    first: i64 = 0
+    last: i64 = NOW
+    if ranges and len(ranges) == len(segments):
+        first = min([one[0] for one in ranges]) - LATE_MS
+        last = max([one[1] for one in ranges])
+    outcomes.tally(b.sid % LANE).add(core.checked_at + core.arrivals.offset_ms if last == NOW else last, DROPPED, n)
+    outcomes.add_loss(b.sid % LANE, reason, LOST, b"", first, last, n)
+    outcomes.urgent = True
+
+
+def drop_incoming(core: Core, reason: str, topic: bytes, repeatable: bool = False, n: int = 1) -> None:
+    """Count and note the drop of a message before any queue. ``repeatable``: its publisher may send it again."""
+    core.ledger.drop(0, reason, n)
+    if core.outcomes.on:
+        core.outcomes.add_loss(0, reason, UNCERTAIN if repeatable else LOST, topic, NOW, NOW, n)
+        expose(core, 0)
+
+
+def drop_delayed(core: Core, reason: str, m: Message) -> None:
+    """Count and note the drop of a stored message that was not yet published."""
+    core.ledger.drop(0, reason, 1)
+    if core.outcomes.on:
+        utc_ms = arrival_of(core, m, 0)
+        core.outcomes.add_loss(0, reason, LOST, m.topic, utc_ms, utc_ms, 1)
+        core.outcomes.urgent = True
+
+
+def drop_taken(core: Core, s: Session, reason: str, topic: bytes, utc_ms: int, kept: bool, total: int) -> None:
+    """Count and note a message that a service could not forward, although it counts in the given ``total``."""
+    core.ledger.drop(s.sid, reason, 1)
+    outcomes = core.outcomes
+    if outcomes.on:
+        at: i64 = utc_ms or core.checked_at + core.arrivals.offset_ms
+        outcomes.tally(s.sid).add(at, total, -1)
+        outcomes.tally(s.sid).add(at, DEAD_LETTERED if kept else DROPPED, 1)
+        outcomes.add_loss(s.sid, reason, DEAD if kept else LOST, topic, utc_ms or NOW, utc_ms or NOW, 1)
+        outcomes.urgent = True
+
+
+def released(core: Core, s: Session, segment: Segment, n: int, confirmed: bool) -> None:
+    """Note that a service is done with its messages in a segment."""
+    if core.outcomes.on:
+        core.outcomes.tally(s.sid).add(core.arrivals.range_of(segment)[1], ACKNOWLEDGED if confirmed else SENT, n)
+
+
+def requeued(core: Core, s: Session, m: Message) -> None:
+    """Note that a dead letter is in its queue again."""
+    outcomes = core.outcomes
+    if outcomes.on and m.clock != UNDATED:
+        utc_ms = arrival_of(core, m, 0)
+        outcomes.tally(s.sid).add(utc_ms, DEAD_LETTERED, -1)
+        outcomes.add_loss(s.sid, "", REQUEUED, m.topic, utc_ms, utc_ms, 1)
+        outcomes.urgent = True
+
+
+def note_backdated(core: Core, m: Message) -> None:
+    """Note that the time of its segment does not tell when a queued message has arrived."""
+    outcomes = core.outcomes
+    start: int = m.arrived - m.arrived % HOUR_MS
+    for t in m.targets:
+        if t.backlog is not None:
+            sid = t.backlog.sid % LANE
+            known = outcomes.backdated.get(sid, (start + HOUR_MS, start))
+            if start < known[0] or start >= known[1]:
+                outcomes.backdated[sid] = (min(start, known[0]), max(start + HOUR_MS, known[1]))
+                outcomes.urgent = True
+
+
+def subscribed(core: Core, sid: int) -> None:
+    """Note a change of subscriptions."""
+    if core.outcomes.on:
+        core.outcomes.changed[sid] = True
+        core.outcomes.urgent = True
+
+
+def withdrawn(core: Core, sid: int, filter: str) -> None:
+    if core.outcomes.on:
+        core.outcomes.withdrawn.append((sid, filter))
+        core.outcomes.urgent = True
+
+
+def ended(core: Core, sid: int, name: str, filters: list[str], now: i64) -> None:
+    if core.outcomes.on:
+        core.outcomes.ended.append(Ended(sid, name, filters, now + core.arrivals.offset_ms))
+        core.outcomes.urgent = True
+
+
+def disconnected(core: Core, c: Channel, s: Session, clean: bool) -> None:
+    """Note an interruption if a publisher of plain messages has lost its connection."""
+    outcomes = core.outcomes
+    if not outcomes.on or clean or c.nodes or core.stopping or c.connect is None or not c.connect.client_id:
+        return
+    topics = sorted([route.name for route in c.routes.values() if not route.closed])
+    if topics and s.client_id not in outcomes.cut_off:
+        if len(outcomes.cut_off) >= CUT_OFF_MAX:
+            reconnected(core, next(iter(outcomes.cut_off)), core.checked_at)
+        outcomes.cut_off[s.client_id] = ([topics[0], topics[-1]], int(c.heard + core.arrivals.offset_ms))
+
+
+def reconnected(core: Core, client_id: str, now: i64) -> None:
+    found = core.outcomes.cut_off.pop(client_id, None)
+    if found is not None:
+        core.outcomes.returned.append((found[0], found[1], int(now + core.arrivals.offset_ms)))

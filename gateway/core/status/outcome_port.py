@@ -1,0 +1,173 @@
+"""The core's interface to the recorder of the completeness report."""
+
+from typing import Final, NamedTuple, final
+
+from mypy_extensions import i64
+
+from gateway.core.base.acl import Rights
+from gateway.core.base.name_patterns import matches
+from gateway.core.base.topics import SHARE, overlap
+from gateway.core.log.durable_queue import online
+from gateway.core.model.broker_state import Core
+from gateway.core.model.message import Segment
+from gateway.core.model.outcomes import LATE_MS
+from gateway.core.model.session import Backlog
+from gateway.core.outbound.client_policy import of_session
+
+LIVE_MS: Final = 2000  # a message that has waited longer is backlog
+BATCH_LIVE_MS: Final = 15_000  # likewise, for a collector that acknowledges in batches
+BATCH_WINDOW: Final = 1000  # the inflight window of such a collector
+REVOKED: Final = "revoked"
+
+
+class Subscriber(NamedTuple):
+    """A persistent session or group. ``filters`` has a text that changes with the ACL's restriction of each, or ""."""
+
+    name: str
+    user: str
+    filters: dict[str, str]
+
+
+class Queue(NamedTuple):
+    """The queued messages of a destination, as (first, last, count) with arrival times in UTC ms."""
+
+    connected: bool
+    backlog: bool  # there is more than live traffic in flight
+    waiting: list[tuple[int, int, int]]
+    handled: list[tuple[int, int, int]]  # a stream keeps them, although its service is done with them
+
+
+@final
+class OutcomePort:
+    def __init__(self, core: Core) -> None:
+        self._core = core
+        self.state = core.outcomes
+
+    def sids(self) -> list[int]:
+        core = self._core
+        groups = [g.sid for g in core.group_by_sid.values() if g.backlog is not None]
+        return [s.sid for s in core.by_sid.values() if s.backlog is not None] + groups
+
+    def subscriber(self, sid: int) -> Subscriber | None:
+        s = self._core.by_sid.get(sid)
+        if s is not None and s.backlog is not None:
+            own = [filter for filter in s.subscriptions if not filter.startswith(SHARE)]
+            return Subscriber(s.client_id, s.user, {filter: restriction(s.rights, filter) for filter in own})
+        g = self._core.group_by_sid.get(sid)
+        if g is not None and g.backlog is not None:
+            return Subscriber(g.share, "", {g.filter: REVOKED if g.suspended() else ""})
+        return None
+
+    def lacks_session(self, name: str) -> bool:
+        """Tell whether a client id is that of a declared collector which has no persistent session."""
+        sessions = self._core.sessions
+        for pattern in self._core.limits.collectors:
+            if matches(name, pattern):
+                return not any(s.durable and matches(s.client_id, pattern) for s in sessions.values())
+        return False
+
+    def queue(self, sid: int, handled_to: int, ends_only: bool, now: int) -> Queue:
+        """Describe a queue. ``handled_to`` is an offset, and ``ends_only`` makes each part one range."""
+        core = self._core
+        s = core.by_sid.get(sid)
+        g = core.group_by_sid.get(sid)
+        queues = s.backlogs() if s is not None else [] if g is None or g.backlog is None else [g.backlog]
+        utc_ms: int = now + core.arrivals.offset_ms
+        connected = len(queues) > 0 and online(queues[0])
+        batches = s is not None and s.client is not None and s.uplink is None and s.client.window >= BATCH_WINDOW
+        since: i64 = now - (BATCH_LIVE_MS if batches else LIVE_MS)
+        waiting: list[tuple[int, int, int]] = []
+        handled: list[tuple[int, int, int]] = []
+        backlog = False
+        for b in queues:
+            if ends_only and not handled_to and b.owed:
+                first = self._range(core.log.segments.get(next(iter(b.owed))), utc_ms)[0]
+                waiting.append((first, utc_ms, int(b.count)))
+            else:
+                backlog = self._add_segments(b, handled_to, since, utc_ms, waiting, handled) or backlog
+            if b.gaps:
+                waiting.append((0, utc_ms, max(b.unreadable(), 1)))
+            if sid not in core.outcomes.read_to:
+                backlog = len(b.gaps) > 0 or (b.count > 0 and not (connected and _is_live(b, since))) or backlog
+        if s is not None and core.engine.on and (s.external is not None or of_session(core, s) is not None):
+            if not connected or (s.external is not None and s.external.waiting >= s.inflight.used + 1):
+                waiting.append((0, utc_ms, 0))  # only the engine knows how much waits there
+                backlog = True
+        return Queue(connected, backlog, waiting, handled)
+
+    def _add_segments(
+        self, b: Backlog, handled_to: int, since: i64, utc_ms: int, waiting: list[tuple[int, int, int]],
+        handled: list[tuple[int, int, int]],
+    ) -> bool:  # fmt: skip
+        """Add a queue's messages to the lists. Return whether any that waits was committed before ``since``."""
+        old = False
+        unwritten: int = b.count
+        for id, owed in b.owed.items():
+            segment = self._core.log.segments.get(id)
+            first, last = self._range(segment, utc_ms)
+            unwritten -= owed
+            if segment is not None and segment.last <= handled_to:
+                handled.append((first, last, owed))
+            else:
+                waiting.append((first, last, owed))
+                old = old or segment is None or segment.time < since
+        if unwritten > 0:
+            waiting.append((utc_ms - LATE_MS, utc_ms, unwritten))
+        return old
+
+    def _range(self, segment: Segment | None, utc_ms: int) -> tuple[int, int]:
+        if segment is None or not segment.time:
+            return 0, utc_ms
+        first, last = self._core.arrivals.range_of(segment)
+        return int(first) - LATE_MS, int(last)
+
+    def offset_ms(self) -> int:
+        """Return UTC minus monotonic time, as used for arrival times."""
+        return int(self._core.arrivals.offset_ms)
+
+    def clock_state(self) -> int:
+        return int(self._core.arrivals.state)
+
+    def drops(self) -> dict[str, int]:
+        return self._core.ledger.drops(0)
+
+    def quota_bytes(self) -> int:
+        return self._core.limits.store_bytes_max
+
+    def store_fails(self) -> bool:
+        return self._core.health.error_since != 0
+
+    def put_rows(self, rows: dict[str, bytes | None]) -> None:
+        """Add rows of the ``bridge`` table to the open commit."""
+        for key, data in rows.items():
+            self._core.commit.put_bridge(key, data)
+
+    def commit_now(self, now: int) -> None:
+        self._core.commit.schedule(now)
+
+    def commit_soon(self, now: int) -> None:
+        self._core.commit_lazily(now)
+
+
+def _is_live(b: Backlog, since: i64) -> bool:
+    """Tell whether the oldest message of a queue has entered it after ``since``."""
+    for d in b.held:
+        return _queued_at(d.message.since, d.message.single, d.message.segment) >= since
+    if not b.ram:
+        return False
+    m = b.ram.head().message
+    return _queued_at(m.since, m.single, m.segment) >= since
+
+
+def _queued_at(arrived: i64, copy: bool, segment: Segment | None) -> i64:
+    return arrived if arrived or copy or segment is None else segment.since
+
+
+def restriction(rights: Rights | None, filter: str) -> str:
+    if rights is None or rights.may_read_all(filter):
+        return ""
+    if rights.revoked:
+        return REVOKED
+    allowed = sorted([one for one in rights.readable if overlap(one, filter)])
+    denied = sorted([one for one in rights.unreadable if rights.decoded_prefix or overlap(one, filter)])
+    return "\0".join(["+", *allowed, "-", *denied])

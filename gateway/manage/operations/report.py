@@ -1,0 +1,85 @@
+"""The completeness report: whether each destination has all messages of a period, and which are missing."""
+
+import base64
+from collections.abc import Iterator
+
+from gateway.auth.tokens import READ_ONLY
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import Download, operation
+from gateway.services.report.archive import PREFIX
+from gateway.services.report.state import Previous, Queued
+from gateway.services.report.summary import NO_END, Query, Stored, UnknownDestinationError, summarize
+from gateway.status.report import Report
+from gateway.store.admin.report_reader import read_rows
+from gateway.store.db.connection import DATABASE, StoreError
+from gateway.system.clock import read_clocks
+from gateway.util.safe_csv import csv_line, utc_text
+from gateway.util.times import parse_time
+
+
+@operation("GET", "/report", READ_ONLY)
+def report(
+    gateway: Gateway, since: str = "7d", until: str = "", destination: str = "", source: str = "", strict: bool = False,
+    hours: bool = False,
+) -> Report:  # fmt: skip
+    """Tell whether the data of a period is complete, and list its gaps and interruptions.
+
+    `since` and `until` are durations before now (7d), ISO 8601 times or UTC milliseconds. `hours` adds hourly totals.
+    """
+    stored = _stored(gateway)
+    try:
+        first, last = parse_time(since, stored.now), parse_time(until, stored.now) if until else NO_END
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    if first > last:
+        raise UsageError(f"the period ends ({utc_text(last)}) before it begins ({utc_text(first)})")
+    try:
+        return summarize(stored, Query(first, last, destination, source, strict, hours, gateway.active.primary_host_id))
+    except UnknownDestinationError:
+        raise RefusedError(f"{destination} is not a known destination: forebay report lists them") from None
+
+
+@operation("GET", "/report/csv", READ_ONLY)
+def csv(
+    gateway: Gateway, since: str = "7d", until: str = "", destination: str = "", source: str = "", strict: bool = False
+) -> Download:
+    """Download the report as CSV: one row for the verdict, and one for each destination, gap and interruption."""
+    return Download(
+        "report.csv", iter([b"".join(csv_lines(report.function(gateway, since, until, destination, source, strict)))])
+    )
+
+
+def csv_lines(found: Report) -> Iterator[bytes]:
+    totals = ("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped")
+    columns = ("type", "destination", "source", "from", "to", "cause", "messages", "verdict", *totals)
+    yield csv_line(columns)
+    rows: list[dict[str, object]] = [{"type": "report", **found}]
+    rows += [{"type": "destination", "destination": row["name"], **row} for row in found["destinations"]]
+    rows += [
+        {"type": "gap", **row, "dead_lettered": row["messages"] if row["dead_lettered"] else None}
+        for row in found["gaps"]
+    ]
+    rows += [{"type": "interruption", **row} for row in found["interruptions"]]
+    for row in rows:
+        cells = [(name, cell if isinstance(cell := row.get(name), str | int) else None) for name in columns]
+        yield csv_line(
+            utc_text(cell) if name in ("from", "to") and isinstance(cell, int) else cell for name, cell in cells
+        )
+
+
+def _stored(gateway: Gateway) -> Stored:
+    try:
+        live = gateway.ask("completeness")
+    except NoBrokerError as no_broker:
+        try:
+            found = read_rows(gateway.data_dir / DATABASE, PREFIX)
+        except StoreError as error:
+            if not (gateway.data_dir / DATABASE).exists():
+                raise no_broker from None
+            raise RefusedError(str(error)) from error
+        return Stored(
+            dict(found.bridge), read_clocks().wall_ms, None, Previous(found.meta, found.counters, bool(found.damage))
+        )
+    rows = {key: base64.b64decode(data) for key, data in live["rows"]}
+    return Stored(rows, live["now"], [Queued(*queue) for queue in live["queues"]])

@@ -1,0 +1,48 @@
+"""How far a replay has come, for the completeness report."""
+
+from collections.abc import Callable
+from typing import final
+
+from gateway.core.model.outcomes import DELIVERED, LOST, UNCONFIRMED
+from sparkplug._replay.node_replay import NodeReplay
+from sparkplug._replay.stream_replay import Replay
+from sparkplug.topic import NodeId
+
+
+@final
+class Progress:
+    """Implements ``ReplayProgress``. ``current`` tells whether the live cursor is at the end of the stream."""
+
+    def __init__(self, replay: Replay, available: Callable[[], bool], current: Callable[[], bool]) -> None:
+        self.length_ms = 0  # of the replay window
+        self._available = available
+        self._replay = replay
+        self._current = current
+
+    def available(self) -> bool:
+        return self._available()
+
+    def _node(self, key: str) -> NodeReplay | None:
+        group, _, edge = key.partition("/")
+        return self._replay.nodes.get(NodeId(group, edge))
+
+    def fate(self, node: str, offset: int) -> int:
+        found = self._node(node)
+        if found is None or offset > found.seen:
+            return LOST
+        if offset <= found.safe:
+            return DELIVERED
+        sent = offset <= found.position or (found.live and offset > found.backlog_end)
+        return UNCONFIRMED if sent and self.available() else LOST
+
+    def rewinds(self, node: str) -> int | None:
+        found = self._node(node)
+        return found.rewound if found is not None and self.available() else None
+
+    def window_ms(self) -> int:
+        return self.length_ms
+
+    def unsent(self) -> tuple[int, int | None]:
+        behind = [node for node in self._replay.nodes.values() if node.position < node.backlog_end]
+        offset = min([self._replay.head, *(node.position for node in behind)])
+        return offset, sum(node.backlog for node in behind) if self._current() else None

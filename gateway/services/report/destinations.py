@@ -1,0 +1,178 @@
+"""Track the destinations: their lifetimes, and the periods in which they miss messages without any drop."""
+
+from collections.abc import Callable
+from typing import Final, final
+
+from gateway.core.base.acl import covers
+from gateway.core.base.store_batch import ORPHAN_PREFIX
+from gateway.core.base.topics import SHARE
+from gateway.core.base.uplink_config import DEAD_PREFIX
+from gateway.core.model.outcomes import UNCERTAIN, Ended
+from gateway.core.status.outcome_port import REVOKED, OutcomePort, Subscriber
+from gateway.services.report import sources
+from gateway.services.report.records import Key, Step
+from gateway.services.report.state import Destination, pack
+from gateway.status.drop_reasons import ACL, DAMAGED
+from gateway.status.report import NO_RECORDS, NO_SESSION
+
+TOPICS_MAX: Final = 8  # filters of one destination; more are replaced by their common prefix
+RESTRICTIONS_MAX: Final = 32  # likewise
+
+
+@final
+class Destinations:
+    """``changes`` collects the rows that the owner must write, and ``add_gap`` gets each gap that has ended."""
+
+    def __init__(
+        self, port: OutcomePort, stored: dict[int, Destination], next_id: int, add_gap: Callable[[Key, int, int], None]
+    ) -> None:
+        self.by_id = stored
+        self.by_sid: dict[int, Destination] = {}
+        self.next_id = max(next_id, max(stored, default=0) + 1)
+        self.changes: dict[str, bytes | None] = {}
+        self._port = port
+        self._add_gap = add_gap
+        self._ended = {one.name: one for one in stored.values() if one.end}
+        self._rows = {one.id: pack(one) for one in stored.values()}
+
+    def resume(self, ended: list[Ended], alive: int, since: int, damaged: bool) -> None:
+        """Match the stored destinations with the sessions at start-up. Unknown ones have existed from ``since``."""
+        names = {one.sid: one.name for one in ended}
+        names |= {sid: found.name for sid in self._port.sids() if (found := self._port.subscriber(sid)) is not None}
+        sids = {name: sid for sid, name in names.items()}
+        for one in [one for one in self.by_id.values() if not one.end]:
+            sid = one.sid if names.get(one.sid, "").startswith(ORPHAN_PREFIX) else sids.get(one.name)
+            if sid is None:
+                self._end(one, alive)
+                continue
+            one.sid, self.by_sid[sid] = sid, one
+            found = self._port.subscriber(sid)
+            for filter in () if found is None else one.restrictions.keys() - _restrictions(found).keys():
+                one.missing.setdefault(filter, (DAMAGED if damaged else NO_RECORDS, alive))
+        for sid in names.keys() - self.by_sid.keys():
+            self.check(sid, since)
+
+    def of(self, sid: int, now: int) -> Destination | None:
+        if sid not in self.by_sid:
+            self.check(sid, now, True)
+        return self.by_sid.get(sid)
+
+    def check(self, sid: int, now: int, has_traffic: bool = False) -> None:
+        """Compare a destination with its session, and open or close its gaps."""
+        found = self._port.subscriber(sid)
+        if found is None or found.name.startswith((DEAD_PREFIX, ORPHAN_PREFIX)):
+            return
+        one = self.by_sid.get(sid)
+        if one is None and not found.filters and not has_traffic:
+            return
+        one = one or self._begin(sid, found.name, now)
+        one.name, one.user = found.name, found.user
+        self._add_topics(one, list(found.filters))
+        current = _restrictions(found)
+        reconfigured = bool(current.keys() - one.restrictions.keys() - one.missing.keys())
+        for source in list(one.missing):
+            restored = source in current and current[source] in ("", one.restrictions.get(source))
+            if restored or (reconfigured and source not in current):
+                self._close(one, source, now)
+        for filter, restriction in current.items():
+            accepted = one.restrictions.get(
+                filter, "" if filter in one.missing or restriction == REVOKED else restriction
+            )
+            if restriction not in ("", accepted):
+                one.missing.setdefault(filter, (ACL, now))
+                current[filter] = accepted
+        # A withdrawn subscription keeps its entry, so that it can be recognised as restored.
+        one.restrictions = {source: one.restrictions.get(source, "") for source in one.missing} | current
+        self._save(one)
+
+    def withdrawn(self, sid: int, filter: str, now: int) -> None:
+        """Open a gap for a subscription that the ACL has ended. It lasts until the client subscribes again."""
+        if (one := self.by_sid.get(sid)) is not None:
+            one.missing[filter] = (ACL, one.missing.get(filter, (ACL, now))[1])
+            self._save(one)
+
+    def find_ended(self, ended: Ended) -> None:
+        """Register a session that has ended before it was seen, so that its losses have a destination."""
+        filters = [filter for filter in ended.filters if not filter.startswith(SHARE)]
+        if ended.sid not in self.by_sid and filters and not ended.name.startswith(DEAD_PREFIX):
+            self._add_topics(self._begin(ended.sid, ended.name, ended.utc_ms), filters)
+
+    def end(self, ended: Ended) -> None:
+        if (one := self.by_sid.pop(ended.sid, None)) is not None:
+            self._end(one, ended.utc_ms)
+
+    def check_ended(self, now: int) -> None:
+        """Close the gaps of former collectors that have a session again, or are no longer declared."""
+        for one in self._ended.values():
+            if one.missing and not self._port.lacks_session(one.name):
+                for source in list(one.missing):
+                    self._close(one, source, now)
+                self._save(one)
+
+    def forget(self, before: int, most_bytes: int) -> int:
+        """Delete the destinations that ended before a time, and the oldest beyond a size. Their gaps remain.
+
+        Return the size of the rest.
+        """
+        size = sum(len(self._rows[one.id]) for one in self._ended.values())
+        for one in list(self._ended.values()):
+            if not one.missing and (one.end < before or size > most_bytes):
+                size -= len(self._rows.pop(one.id))
+                del self._ended[one.name], self.by_id[one.id]
+                self.changes[one.key] = None
+        return size
+
+    def step(self, step: Step) -> None:
+        for one in self.by_id.values():
+            one.start = one.start and step.range(one.start, one.start)[0]
+            one.end = one.end and step.range(one.end, one.end)[1]
+            one.missing = {source: (why, step.range(at, at)[0]) for source, (why, at) in one.missing.items()}
+            self._save(one)
+
+    def rows(self) -> dict[str, bytes]:
+        return {self.by_id[id].key: data for id, data in self._rows.items()}
+
+    def _begin(self, sid: int, name: str, now: int) -> Destination:
+        one = self._ended.pop(name, None)
+        if one is None:
+            one = self.by_id[self.next_id] = Destination(self.next_id, name, now)
+            self.next_id += 1
+        else:
+            self._add_gap((one.id, sources.common(one.topics), NO_SESSION, UNCERTAIN), one.end, max(now, one.end))
+            one.end, one.missing = 0, {}
+        one.sid, self.by_sid[sid] = sid, one
+        return one
+
+    def _end(self, one: Destination, now: int) -> None:
+        for source in list(one.missing):
+            self._close(one, source, now)
+        one.end, one.sid, one.restrictions = max(now, 1), 0, {}
+        if self._port.lacks_session(one.name):
+            one.missing[sources.common(one.topics)] = (NO_SESSION, now)
+        former = self._ended.pop(one.name, None)  # a session was renamed to the name of one that had ended
+        if former is not None:
+            del self.by_id[former.id], self._rows[former.id]
+            self.changes[former.key] = None
+        self._ended[one.name] = one
+        self._save(one)
+
+    def _close(self, one: Destination, source: str, now: int) -> None:
+        cause, since = one.missing.pop(source)
+        self._add_gap((one.id, source, cause, UNCERTAIN), since, now)
+
+    def _add_topics(self, one: Destination, filters: list[str]) -> None:
+        new = [filter for filter in filters if not any(covers(known, filter) for known in one.topics)]
+        one.topics = (
+            one.topics + new if len(one.topics) + len(new) <= TOPICS_MAX else [sources.common(one.topics + new)]
+        )
+
+    def _save(self, one: Destination) -> None:
+        data = pack(one)
+        if data != self._rows.get(one.id):
+            self._rows[one.id] = self.changes[one.key] = data
+
+
+def _restrictions(found: Subscriber) -> dict[str, str]:
+    if len(found.filters) <= RESTRICTIONS_MAX:
+        return found.filters
+    return {sources.common(found.filters): "".join(sorted(set(found.filters.values())))}

@@ -1,0 +1,417 @@
+"""Turn the core's outcomes into the stored records of the completeness report.
+
+The drop of a stored message is written in the same commit as its record. Everything else is saved with the clock stamp,
+once a minute.
+"""
+
+import base64
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final, final
+
+from gateway.core.model.message import PROVISIONAL
+from gateway.core.model.outcomes import (
+    ACKNOWLEDGED,
+    DEAD,
+    DELIVERED,
+    HOUR_MS,
+    LOST,
+    NOW,
+    SENT,
+    UNCERTAIN,
+    UNCONFIRMED,
+    Loss,
+)
+from gateway.core.model.sparkplug_nodes import BORN, DIED, FORGOTTEN, LEFT, Event
+from gateway.core.status.outcome_port import OutcomePort
+from gateway.services.report import sources
+from gateway.services.report.archive import PREFIX, Archive, row_of, stored_rows
+from gateway.services.report.destinations import Destinations
+from gateway.services.report.records import ALL, DETAILS, INTERRUPTIONS, Key, Records, Step
+from gateway.services.report.replays import ReplayProgress, Unconfirmed
+from gateway.services.report.state import (
+    CHECKED_REASONS,
+    SPARKPLUG_HOST,
+    STATE_KEY,
+    Destination,
+    Previous,
+    Queued,
+    State,
+    pack,
+    since_last_run,
+    stored_destinations,
+    stored_state,
+)
+from gateway.status.drop_reasons import DROP_REASONS
+from gateway.status.report import CONNECTION, OFFLINE, SEQ_GAP
+
+KEEP_MS: Final = 400 * 24 * HOUR_MS
+QUOTA_SHARE: Final = 64  # the records take one part in so many of the quota,
+BYTES_MAX: Final = 4_194_304  # but no more than this
+APPENDED_MAX: Final = 64  # rows between two folds
+PENDING_MAX: Final = 20_000  # keys that wait for a failing disk, before they lose detail
+QUEUES_MAX: Final = 200  # that the state describes one by one
+STEP_MIN_MS: Final = 500  # smaller steps of the clock add up first
+CHECKS_PER_TICK: Final = 200
+
+
+@final
+class Recorder:
+    """Runs on the event loop. ``now`` returns monotonic ms; ``replays`` is filled by the replays, by client id."""
+
+    def __init__(
+        self, port: OutcomePort, now: Callable[[], int], rows: Iterable[tuple[str, bytes]], previous: Previous, era: str
+    ) -> None:
+        stored = {key: data for key, data in rows if key.startswith(PREFIX)}
+        found = stored_state(stored)
+        self.replays: dict[str, ReplayProgress] = {}
+        self.on_node_loss: Callable[[str, int, int, str, int], None] = lambda node, first, last, cause, messages: None
+        self._port, self._outcomes, self._now = port, port.state, now
+        self._state = state = found or State()
+        self._saved_state = b""
+        self._archive = Archive(stored_rows(stored), state.next_row)
+        self._pending = Records()  # not written yet
+        self._drops = state.drops  # as last written
+        self._destinations = Destinations(port, stored_destinations(stored), state.next_destination, self._add_gap)
+        self._unconfirmed = Unconfirmed()
+        self._unchecked: list[int] = []
+        self._collected = self._utc()
+        self._alarming: tuple[int, int] | None = None
+        self._resume(found, previous, era)
+        self._outcomes.before_commit = self._write_urgent
+        self._outcomes.judge = self._judge
+
+    def _resume(self, found: State | None, previous: Previous, era: str) -> None:
+        state, utc = self._state, self._utc()
+        alive = utc if previous.alive is None else previous.alive
+        same_boot = bool(era) and era == state.era
+        before = self._archive.rows[:]
+        if same_boot and (step := self._step()) is not None:
+            alive = step.time(alive)
+            self._apply(step)
+        if previous.alive is not None:
+            replaced = bool(era and state.era) and era.split()[-1] != state.era.split()[-1]
+            self._pending.update(since_last_run(found, before, previous._replace(replaced=replaced), alive, utc))
+        if not same_boot:
+            state.era, state.unsynchronised, state.earlier = era, None, max(alive, state.earlier)
+        complete = found is not None and not previous.unrecorded and not previous.damaged
+        since = utc if previous.alive is None else alive if complete else 0
+        self._destinations.resume(self._outcomes.ended, alive, since, previous.damaged)
+        for id, first, last in state.backdated:
+            if (one := self._destinations.by_id.get(id)) is not None and one.sid:
+                known = self._outcomes.backdated.get(one.sid, (first, last))
+                self._outcomes.backdated[one.sid] = (min(first, known[0]), max(last, known[1]))
+        self._outcomes.cut_off = {name: (topics, at) for name, (topics, at) in state.cut_off.items()}
+        self._follow_clock()
+        self._collected = min(alive, utc)  # the ACL may have changed, and sessions expired, while the broker was down
+        self.collect()
+        for sid in self._port.sids():
+            self._destinations.check(sid, min(alive, utc))
+        self.save()
+
+    # Collecting
+
+    def _utc(self) -> int:
+        return self._now() + self._port.offset_ms()
+
+    def _add_gap(self, key: Key, first: int, last: int) -> None:
+        self._pending.add(key, first, last)
+        self._outcomes.urgent = True
+
+    def collect(self) -> None:
+        """Take what the core has noted."""
+        outcomes, destinations, utc = self._outcomes, self._destinations, self._utc()
+        ended, outcomes.ended = outcomes.ended, []
+        for one in ended:
+            destinations.find_ended(one)
+        for sid, filter in outcomes.withdrawn:
+            destinations.withdrawn(sid, filter, self._collected)
+        former = {one.sid: destinations.by_sid.get(one.sid) for one in ended}
+        for one in ended:
+            destinations.end(one)
+        for sid in outcomes.changed:
+            destinations.check(sid, utc)
+        outcomes.withdrawn, outcomes.changed = [], {}
+        for sid, tally in outcomes.take_tallies().items():
+            if (destination := former.get(sid) or destinations.of(sid, utc)) is not None:
+                for hour, counts in tally.hours.items():
+                    self._pending.add_totals((destination.id, hour, 1), counts)
+        for loss in outcomes.take_losses():
+            destination = former.get(loss.sid) or destinations.of(loss.sid, utc)
+            if destination is not None or loss.sid == 0:
+                self._add_loss(destination, loss, utc)
+        for sid in former:
+            outcomes.backdated.pop(sid, None)
+            outcomes.exposed.pop(sid, None)
+            outcomes.read_to.pop(sid, None)
+        for topics, first, last in outcomes.returned:
+            self._pending.add((INTERRUPTIONS, sources.common(topics), CONNECTION, UNCERTAIN), first, last)
+        outcomes.returned = []
+        self._collected = utc
+
+    def _add_loss(self, destination: Destination | None, loss: Loss, utc: int) -> None:
+        first, last = self._collected if loss.first == NOW else loss.first, utc if loss.last == NOW else loss.last
+        source = sources.of_topic(loss.topic.decode(errors="replace")) or sources.ANY
+        if destination is not None and not loss.topic:
+            source = sources.common(destination.topics)
+            early, late = self._outcomes.backdated.get(loss.sid, (first, last))
+            first, last = min(first, early), max(last, late)
+        if destination is not None and first == 0:
+            first = destination.start
+        self._pending.add(
+            (ALL if destination is None else destination.id, source, loss.cause, loss.kind), first, last, loss.count
+        )
+        if loss.kind in (LOST, DEAD) and (node := sources.node_of(source)):
+            self.on_node_loss(node, first, last, loss.cause, loss.count)
+        if loss.cause in DROP_REASONS and DROP_REASONS[loss.cause].alarm and loss.kind <= UNCONFIRMED:
+            known = self._alarming or (first, last)
+            self._alarming = (min(first, known[0]), max(last, known[1]))
+
+    def _judge(self, sid: int, topic: bytes, offset: int, utc_ms: int, cause: str) -> int:
+        """Return the kind of loss for a message that is dropped from a stream."""
+        destination = self._destinations.of(sid, self._utc())
+        if destination is None:
+            return LOST
+        replay = self.replays.get(destination.name)
+        if replay is None and destination.kind != SPARKPLUG_HOST:
+            kind, total = DELIVERED if offset <= self._outcomes.read_to[sid] else LOST, ACKNOWLEDGED
+        elif replay is None:
+            return LOST
+        else:
+            node = sources.node_of(sources.of_topic(topic.decode()))
+            kind, total = replay.fate(node, offset), SENT
+            if kind == UNCONFIRMED:
+                self._unconfirmed.add(destination.id, replay, node, cause, utc_ms, self._now())
+        if kind == DELIVERED:
+            self._outcomes.tally(sid).add(utc_ms, total, 1)
+        return kind
+
+    def take_dropped_range(self) -> tuple[int, int] | None:
+        """Return the arrival times of the messages whose drop has raised an alarm since the last call."""
+        self.collect()
+        found, self._alarming = self._alarming, None
+        return found
+
+    # Other sources of gaps
+
+    def node_event(self, event: Event) -> None:
+        source, offline = sources.of_node(event.node.key), self._state.offline
+        if event.kind in (DIED, LEFT):
+            lost = event.kind == LEFT and event.a == 0
+            offline.setdefault(source, (CONNECTION if lost else OFFLINE, event.heard or event.at))
+        elif event.kind in (BORN, FORGOTTEN) and source in offline:
+            cause, since = offline.pop(source)
+            self._pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, event.at or self._utc())
+
+    def node_away(self, node: str, since: int) -> None:
+        """Note a node that was connected when the previous run ended."""
+        self._state.offline.setdefault(sources.of_node(node), (CONNECTION, since))
+
+    def sequence_gap(self, node: str, first: int, last: int, missing: int) -> None:
+        self._pending.add((ALL, sources.of_node(node), SEQ_GAP, LOST if missing else UNCERTAIN), first, last, missing)
+        self._store_soon()
+
+    def may_have_missed(self, client_id: str, node: str, cause: str, since: int) -> None:
+        """Record that a destination may lack messages from ``since`` to now, of one node or, with "", of any source."""
+        for one in self._destinations.by_sid.values():
+            if one.name == client_id:
+                source = sources.of_node(node) if node else sources.common(one.topics)
+                self._pending.add((one.id, source, cause, UNCERTAIN), max(since, 0) or one.start, self._utc())
+                self._store_soon()
+
+    def _store_soon(self) -> None:
+        self._outcomes.urgent = True
+        self._port.commit_soon(self._now())
+
+    def reloaded(self) -> None:
+        """Check all destinations after a change of the settings, the users or the ACL."""
+        self.collect()
+        for sid in self._port.sids():
+            self._destinations.check(sid, self._collected)
+        self._destinations.check_ended(self._collected)
+        if self._destinations.changes:
+            self._store_soon()
+
+    def tick(self) -> bool:
+        """Call once a second: first ``collect``, then pass the wall clock to the core, then this. Return True if the
+        clock was stepped, so that the records should be saved at once.
+        """
+        if (step := self._step()) is not None:
+            self._apply(step)
+        self._follow_clock()
+        self._collected = self._utc()
+        for lost in self._unconfirmed.settle(self._pending, self._now()):
+            self.on_node_loss(lost.node, lost.first, lost.last, lost.cause, lost.messages)
+        self._unchecked = self._unchecked or list(self._destinations.by_sid)
+        for sid in self._unchecked[-CHECKS_PER_TICK:]:  # a rename or another user changes no subscription
+            self._destinations.check(sid, self._collected)
+        del self._unchecked[-CHECKS_PER_TICK:]
+        if self._destinations.changes:
+            self._store_soon()
+        return step is not None
+
+    # The clock
+
+    def _step(self) -> Step | None:
+        state = self._state
+        step_ms = self._port.offset_ms() - state.offset_ms
+        if state.unsynchronised is None or abs(step_ms) < STEP_MIN_MS:
+            return None
+        return Step(step_ms, state.unsynchronised, self._now() + state.offset_ms + 1000, state.earlier)
+
+    def _apply(self, step: Step) -> None:
+        """Move the records with the arrival times."""
+        state, outcomes = self._state, self._outcomes
+        self._archive.fold(self._pending, self._now())
+        self._pending = Records()
+        self._archive.step(step)
+        self._destinations.step(step)
+        state.offline = {source: (cause, step.time(at)) for source, (cause, at) in state.offline.items()}
+        outcomes.cut_off = {name: (topics, step.time(at)) for name, (topics, at) in outcomes.cut_off.items()}
+        outcomes.backdated = {
+            sid: (min(a, a + step.ms), max(b, b + step.ms)) for sid, (a, b) in outcomes.backdated.items()
+        }
+        state.unsynchronised, state.offset_ms = step.first + step.ms, self._port.offset_ms()
+
+    def _follow_clock(self) -> None:
+        state = self._state
+        if self._port.clock_state() != PROVISIONAL:
+            state.unsynchronised, state.offset_ms, state.earlier = None, 0, 0
+        elif state.unsynchronised is None:
+            state.unsynchronised, state.offset_ms = self._utc() - 1000, self._port.offset_ms()
+
+    # Writing
+
+    def _take_pending(self) -> Records:
+        pending, self._pending = self._pending, Records()
+        drops = self._port.drops()
+        pending.drops = {reason: drops.get(reason, 0) for reason in CHECKED_REASONS}
+        return pending
+
+    def _write_urgent(self) -> None:
+        """Add the new records to the commit that is being closed."""
+        if self._port.store_fails():
+            return
+        self.collect()
+        pending = self._take_pending()
+        if self._archive.appended >= APPENDED_MAX:
+            self._fold(pending)
+        elif pending.intervals or pending.drops != self._drops:
+            self._archive.append(pending, self._now())
+        else:
+            self._pending = pending
+        self._drops = pending.drops
+        state = self._state
+        if (self._exposed(), self._backdated()) != (state.exposed, state.backdated):
+            state.exposed, state.backdated = self._exposed(), self._backdated()
+            self._put_state()
+        self._put_rows()
+
+    def save(self) -> None:
+        """Save everything with the next commit, which is due at once if anything has changed."""
+        self.collect()
+        if self._port.store_fails():
+            if len(self._pending.intervals) + len(self._pending.totals) > PENDING_MAX:
+                self._pending = self._pending.coarser(DETAILS[3])
+            return
+        self._outcomes.exposed.pop(ALL, None)
+        self._destinations.check_ended(self._collected)
+        self._fold(self._take_pending())
+        if self._put_rows():
+            self._port.commit_now(self._now())
+
+    def _fold(self, pending: Records) -> None:
+        state, archive, now = self._state, self._archive, self._now()
+        most = min(self._port.quota_bytes() // QUOTA_SHARE or BYTES_MAX, BYTES_MAX)
+        archive.fold(pending, now)
+        state.expired = max(state.expired, archive.expire(now - KEEP_MS))
+        archive.shrink(most - self._destinations.forget(state.expired, most // 4))
+        self._drops = state.drops = pending.drops
+        state.rows = [(row.number, row.first, row.last) for row in archive.rows]
+        state.next_row, state.next_destination = archive.next_number, self._destinations.next_id
+        queues = [queue for queue in self._queues(True) if queue.waiting or queue.handled]
+        state.queues = queues[:QUEUES_MAX] + _lumped(queues[QUEUES_MAX:])
+        busy = {queue.id for queue in queues}
+        for sid, one in self._destinations.by_sid.items():
+            if one.id not in busy:
+                self._outcomes.backdated.pop(sid, None)
+        state.exposed, state.backdated, state.cut_off = self._exposed(), self._backdated(), self._outcomes.cut_off
+        self._put_state()
+
+    def _exposed(self) -> list[int]:
+        known = self._destinations.by_sid
+        found = [known[sid].id if sid else ALL for sid in self._outcomes.exposed if sid in known or not sid]
+        return found if len(found) <= QUEUES_MAX else [ALL]
+
+    def _backdated(self) -> list[tuple[int, int, int]]:
+        known = self._destinations.by_sid
+        return [(known[sid].id, *times) for sid, times in self._outcomes.backdated.items() if sid in known]
+
+    def _put_state(self) -> None:
+        data = pack(self._state)
+        if data != self._saved_state:
+            self._saved_state = self._archive.changes[STATE_KEY] = data
+
+    def _put_rows(self) -> bool:
+        changes = self._archive.changes | self._destinations.changes
+        self._archive.changes, self._destinations.changes = {}, {}
+        self._outcomes.urgent = False
+        self._port.put_rows(changes)
+        return bool(changes)
+
+    # Reading
+
+    def _queues(self, ends_only: bool) -> Iterator[Queued]:
+        for sid, one in list(self._destinations.by_sid.items()):
+            replay = self.replays.get(one.name)
+            handled_to, unsent = 0 if one.kind == SPARKPLUG_HOST else self._outcomes.read_to.get(sid, 0), None
+            if replay is not None:
+                handled_to, unsent = replay.unsent()
+            connected, backlog, waiting, handled = self._port.queue(sid, handled_to, ends_only, self._now())
+            if sid in self._outcomes.read_to:
+                connected = replay is None or replay.available()
+            if unsent is not None:
+                waiting, handled, backlog = *_split(waiting, handled, unsent), unsent > 0
+            if ends_only:
+                waiting, handled = _as_one(waiting), _as_one(handled)
+            if waiting and sid in self._outcomes.backdated:
+                waiting.append((*self._outcomes.backdated[sid], 0))
+            yield Queued(one.id, connected, backlog, waiting, handled)
+
+    def snapshot(self) -> dict[str, Any]:
+        """Return all rows as they would be saved now, and the queues, for the control socket."""
+        self.collect()
+        recent = Records()
+        for records in (self._archive.recent, self._pending, self._unconfirmed.provisional()):
+            recent.update(records)
+        rows = [*self._archive.rows, row_of(self._archive.next_number, recent, self._now())]
+        self._state.cut_off = self._outcomes.cut_off
+        stored = {row.key: row.pack() for row in rows} | self._destinations.rows() | {STATE_KEY: pack(self._state)}
+        return {
+            "now": self._collected,
+            "rows": ([key, base64.b64encode(data).decode()] for key, data in stored.items()),
+            "queues": self._queues(False),
+        }
+
+
+Ranges = list[tuple[int, int, int]]
+
+
+def _as_one(ranges: Ranges) -> Ranges:
+    return [(min(r[0] for r in ranges), max(r[1] for r in ranges), sum(r[2] for r in ranges))] if ranges else []
+
+
+def _lumped(queues: list[Queued]) -> list[Queued]:
+    return [Queued(ALL, False, True, _as_one([one for queue in queues for one in queue.waiting]), [])] if queues else []
+
+
+def _split(waiting: Ranges, handled: Ranges, unsent: int) -> tuple[Ranges, Ranges]:
+    """Leave ``unsent`` messages waiting. Which ones they are is not known, so every range stays, if with none."""
+    if not unsent:
+        return [], handled + waiting
+    left = []
+    for first, last, count in waiting:
+        own = min(count, unsent)
+        unsent -= own
+        left.append((first, last, own))
+        handled.append((first, last, count - own))
+    return left, handled

@@ -1,0 +1,173 @@
+"""The stored state beside the records, and what it shows about the time since it was stored."""
+
+import dataclasses
+import json
+import zlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from gateway.core.base.counters import DROPPED
+from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX, is_replay
+from gateway.core.model.engine_state import ENGINE_ID
+from gateway.core.model.outcomes import JOIN_MS, LATE_MS, LOST, UNCERTAIN
+from gateway.services.report.archive import PREFIX, Row
+from gateway.services.report.records import ALL, INTERRUPTIONS, Records
+from gateway.services.report.sources import ANY
+from gateway.status import drop_reasons
+from gateway.status.report import CLOCK, CRASH, GATEWAY_DOWN, NO_RECORDS, RESTORE
+from gateway.store.db.totals import FROM_BACKUP, KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
+from gateway.system.clock import KEY_WALL_MS
+
+STATE_KEY: Final = PREFIX + "state"
+DESTINATION_PREFIX: Final = PREFIX + "destination "
+SAVE_MS: Final = 65_000  # between two clock stamps, at most
+# Each of these drops is stored with its record, so a higher counter shows that records are missing.
+CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_reasons.DISCARDED, drop_reasons.DAMAGED)
+
+SERVICE: Final = "service"
+ENGINE: Final = "engine"
+SPARKPLUG_HOST: Final = "sparkplug_host"
+
+
+@dataclass
+class Destination:
+    id: int
+    name: str
+    start: int  # UTC ms; 0 = before the records
+    end: int = 0  # 0 = it exists
+    sid: int = 0
+    user: str = ""
+    topics: list[str] = field(default_factory=list)  # filters that cover all it has ever subscribed to
+    restrictions: dict[str, str] = field(default_factory=dict)  # by subscription, as first accepted
+    missing: dict[str, tuple[str, int]] = field(default_factory=dict)  # open gaps by source: cause and start
+
+    @property
+    def key(self) -> str:
+        return f"{DESTINATION_PREFIX}{self.id}"
+
+    @property
+    def kind(self) -> str:
+        if is_replay(self.name):
+            return SPARKPLUG_HOST
+        kinds = {SESSION_PREFIX: "uplink", STREAM_PREFIX: SERVICE, "$share/": "group"}
+        named = (kind for prefix, kind in kinds.items() if self.name.startswith(prefix))
+        return ENGINE if self.name == ENGINE_ID else next(named, "session")
+
+
+class Queued(NamedTuple):
+    """A destination's queue. The ranges are (first, last, count); see ``outcome_port.Queue``."""
+
+    id: int
+    connected: bool
+    backlog: bool
+    waiting: list[tuple[int, int, int]]
+    handled: list[tuple[int, int, int]]
+
+
+@dataclass
+class State:
+    """Times are in UTC ms, and destinations are given by their ids."""
+
+    rows: list[tuple[int, int, int]] = field(default_factory=list)  # the number, first and last time of each
+    next_row: int = 1
+    next_destination: int = 1
+    expired: int = 0  # records up to this time were deleted
+    drops: dict[str, int] = field(default_factory=dict)
+    queues: list[Queued] = field(default_factory=list)
+    exposed: list[int] = field(default_factory=list)
+    backdated: list[tuple[int, int, int]] = field(default_factory=list)
+    offline: dict[str, tuple[str, int]] = field(default_factory=dict)  # nodes' open interruptions: cause and start
+    cut_off: dict[str, tuple[list[str], int]] = field(default_factory=dict)
+    era: str = ""  # the boot and the database file
+    offset_ms: int = 0  # UTC minus monotonic time, while the clock is not synchronised
+    unsynchronised: int | None = None  # since when
+    earlier: int = 0  # the last time that was in use before then
+
+
+def pack(value: State | Destination) -> bytes:
+    data = json.dumps(vars(value), separators=(",", ":")).encode()
+    return zlib.compress(data, 3) if isinstance(value, State) else data
+
+
+def _known(cls: type[State] | type[Destination], data: bytes) -> dict[str, Any]:
+    names = {one.name for one in dataclasses.fields(cls)}
+    return {name: value for name, value in json.loads(data).items() if name in names}
+
+
+def stored_state(rows: Mapping[str, bytes]) -> State | None:
+    try:
+        state = State(**_known(State, zlib.decompress(rows[STATE_KEY])))
+    except (KeyError, ValueError, zlib.error):
+        return None
+    state.queues = [Queued(*one) for one in state.queues]
+    return state
+
+
+def stored_destinations(rows: Mapping[str, bytes]) -> dict[int, Destination]:
+    found = (
+        Destination(**_known(Destination, data)) for key, data in rows.items() if key.startswith(DESTINATION_PREFIX)
+    )
+    return {one.id: one for one in sorted(found, key=lambda one: one.id)}
+
+
+class Previous(NamedTuple):
+    """What the store tells about the previous run."""
+
+    meta: Mapping[str, int | str]
+    counters: list[tuple[int, str, int]]
+    damaged: bool = False
+    replaced: bool = False  # the database is another file than it was
+
+    @property
+    def alive(self) -> int | None:
+        """The time of its last clock stamp; None for a new store."""
+        wall_ms = self.meta.get(KEY_WALL_MS)
+        return wall_ms if isinstance(wall_ms, int) else None
+
+    @property
+    def crashed(self) -> bool:
+        return bool(self.meta.get(KEY_RUNNING))
+
+    @property
+    def unrecorded(self) -> bool:
+        """Whether a release that keeps no records has run since."""
+        return self.meta.get(KEY_RECORDED) != self.alive
+
+
+def since_last_run(state: State | None, rows: list[Row], previous: Previous, alive: int, now: int) -> Records:
+    """Return the gaps and the interruption between the last sign of life of the previous run and now."""
+    found = Records()
+
+    def unknown(cause: str, first: int, last: int = now, id: int = ALL) -> None:
+        found.add((id, ANY, cause, UNCERTAIN), first, last)
+
+    if state is None:
+        unknown(NO_RECORDS, 0, max(alive, now))
+        return found
+    recorded = previous.meta.get(KEY_RECORDED)
+    saved = recorded if isinstance(recorded, int) and previous.unrecorded else alive
+    saved -= int(previous.meta.get(KEY_UNSAVED_MS, 0))
+    oldest = min([saved - LATE_MS, *(one[0] for queue in state.queues for one in queue.waiting)])
+    if previous.meta.get(FROM_BACKUP) or (previous.replaced and not previous.damaged):
+        unknown(RESTORE, saved)
+    else:
+        found.add((INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN), alive, now)
+        for id in state.exposed if previous.crashed else ():
+            unknown(CRASH, saved - 1000, min(saved + SAVE_MS, max(now, alive)), id)
+    if previous.unrecorded:
+        unknown(NO_RECORDS, oldest)
+    if previous.damaged:
+        unknown(drop_reasons.DAMAGED, oldest)
+    numbers = {row.number for row in rows}
+    for number, first, last in state.rows:
+        if number not in numbers:
+            unknown(NO_RECORDS, first, last)
+    drops = rows[-1].records().drops if rows and rows[-1].number >= state.next_row else state.drops
+    counted = {name.removeprefix(DROPPED): count for sid, name, count in previous.counters if sid == 0}
+    for reason in CHECKED_REASONS:
+        if (count := counted.get(reason, 0) - drops.get(reason, 0)) > 0:
+            found.add((ALL, ANY, reason, LOST), oldest, now, count)
+    if state.unsynchronised is not None and alive < state.earlier - JOIN_MS and now > state.earlier:
+        unknown(CLOCK, state.earlier)
+    return found

@@ -1,0 +1,80 @@
+"""The completeness report. Times are in UTC ms; see docs/reference/report.md."""
+
+from typing import Final, TypedDict
+
+from gateway.status.drop_reasons import drop_reason
+
+INCOMPLETE: Final = "incomplete"
+UNKNOWN: Final = "unknown"
+PENDING: Final = "pending"
+SENT: Final = "sent"
+COMPLETE: Final = "complete"
+VERDICTS: Final = (INCOMPLETE, UNKNOWN, PENDING, SENT, COMPLETE)  # the first that applies is given
+
+# causes of gaps besides the drop reasons, and of interruptions; these names are stored
+SEQ_GAP: Final = "seq_gap"
+CRASH: Final = "crash"
+RESTORE: Final = "restore"
+NO_RECORDS: Final = "no_records"
+NO_SESSION: Final = "no_session"
+UNREPEATED: Final = "unrepeated"
+CLOCK: Final = "clock"
+ENGINE: Final = "engine"
+GATEWAY_DOWN: Final = "gateway_down"
+CONNECTION: Final = "connection"
+OFFLINE: Final = "offline"
+
+_DESCRIPTIONS: Final = {
+    SEQ_GAP: "the node's sequence numbers show that messages did not reach the gateway",
+    CRASH: "QoS 0 messages may have been lost in a crash",
+    RESTORE: "the time between a backup and its restore",
+    NO_RECORDS: "there are no records of this period",
+    NO_SESSION: "the destination had no persistent session",
+    UNREPEATED: "the host kept asking for rebirths, and may have missed messages",
+    CLOCK: "the clock was wrong, so the records of this period have other times",
+    ENGINE: "the engine deleted messages before they were read",
+    GATEWAY_DOWN: "the gateway was not running",
+    CONNECTION: "the source's connection was lost",
+    OFFLINE: "the node went offline",
+}
+
+Totals = TypedDict(
+    "Totals",
+    {
+        "from": int, "received": int, "acknowledged": int, "sent": int, "queued": int, "dead_lettered": int,
+        "dropped": int,
+    },
+)  # fmt: skip
+
+
+class DestinationRow(Totals):
+    name: str
+    kind: str
+    to: int
+    ended: bool
+    connected: bool
+    backlog: bool
+    verdict: str
+    hours: list[Totals]
+
+
+GapRow = TypedDict(
+    "GapRow",
+    {
+        "destination": str | None, "source": str, "from": int, "to": int, "cause": str, "messages": int | None,
+        "dead_lettered": bool, "merged": bool,
+    },
+)  # fmt: skip
+InterruptionRow = TypedDict("InterruptionRow", {"source": str, "from": int, "to": int, "cause": str, "ongoing": bool})
+Report = TypedDict(
+    "Report",
+    {
+        "verdict": str, "from": int, "to": int, "running": bool, "merged_before": int | None,
+        "destinations": list[DestinationRow], "gaps": list[GapRow], "interruptions": list[InterruptionRow],
+    },
+)  # fmt: skip
+
+
+def describe(cause: str) -> str:
+    """Return a short text for the cause of a gap or an interruption."""
+    return _DESCRIPTIONS.get(cause) or drop_reason(cause).description

@@ -1,0 +1,39 @@
+"""Read the rows of the completeness report from the store of a stopped gateway."""
+
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+from gateway.core.base.store_batch import Snapshot
+from gateway.store.db.connection import StoreError, connect_read_only, one_line
+from gateway.store.db.damage.read_errors import reading, retrying
+from gateway.store.db.journal import JournalContent, read_position
+from gateway.store.db.records import intact
+
+
+def read_rows(database: Path, prefix: str) -> Snapshot:
+    """Return ``meta``, the counters, the rows of ``bridge`` with this prefix, and any damage. Raises StoreError."""
+    if not database.is_file():
+        raise StoreError(f"{database}: there is no database")
+    try:
+        journal = retrying(lambda: JournalContent(database))
+        with closing(retrying(lambda: connect_read_only(database))) as db:
+            return retrying(lambda: _read(db, journal, prefix))
+    except (sqlite3.Error, OSError) as error:
+        raise StoreError(f"{database}: {one_line(error)}") from error
+
+
+def _read(db: sqlite3.Connection, journal: JournalContent, prefix: str) -> Snapshot:
+    found = Snapshot()
+    with db, reading():
+        db.execute("BEGIN")
+        found.meta = dict(db.execute("SELECT key, value FROM meta"))
+        found.counters = db.execute("SELECT sid, name, value FROM counter WHERE sid = 0").fetchall()
+        select = "SELECT key, crc, CAST(data AS BLOB) FROM bridge WHERE substr(key, 1, ?) = ?"
+        rows = db.execute(select, (len(prefix), prefix)).fetchall()
+        replay = journal.replay(read_position(db))
+    found.bridge = [(key, data) for key, crc, data in rows if intact(crc, data)]
+    found.damage = replay.damage + [f"{key} is damaged" for key, crc, data in rows if not intact(crc, data)]
+    replay.pending.overlay(found)
+    found.bridge = [(key, data) for key, data in found.bridge if key.startswith(prefix)]
+    return found

@@ -1,0 +1,62 @@
+"""``forebay report`` on a real gateway: running, killed and restored."""
+
+import csv
+import json
+import time
+
+import pytest
+
+from tests.support.mqtt.wire import Wire
+from tests.support.process.cli_gateway import Installed
+from tests.support.process.status_page import wait_for
+from tests.support.sparkplug import spb_bytes
+
+
+@pytest.mark.slow
+def test_report_across_a_drop_a_crash_and_a_restore(tmp_path):
+    gateway = Installed(tmp_path / "site")
+    (gateway.folder / "forebay.toml").write_text(
+        f'listen = ["127.0.0.1:{gateway.port}"]\nbridge.reorder_timeout = "100ms"\n'
+    )
+
+    def report(*words):
+        done = gateway.call("report", "--json", *words)
+        found = json.loads(done.stdout)
+        assert done.returncode == (found["verdict"] not in ("sent", "complete"))
+        return found
+
+    def causes(found):
+        return [(gap["destination"], gap["source"], gap["cause"], gap["messages"]) for gap in found["gaps"]]
+
+    with gateway:
+        historian = Wire.connect(gateway.port, "historian", clean=False)
+        historian.subscribe("=line/#", qos=1)
+        historian.close()
+        assert gateway.run("report").startswith("complete")
+        plc = Wire.connect(gateway.port, "plc")
+        at = time.time_ns() // 1_000_000
+        plc.publish_done("=line/t", b"1", qos=1)
+        gateway.run("backup", "gateway.backup")
+        assert report()["verdict"] == "pending"
+        gateway.run("queue", "drop", "historian", "--yes")
+        plc.publish_done("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(), qos=1)
+        plc.publish_done("spBv1.0/g/NDATA/n", spb_bytes.data(4), qos=1)
+        expected = [("historian", "=line/#", "discarded", 1), (None, "g/n", "seq_gap", 3)]
+        wait_for(lambda: causes(report()) == expected, "both gaps are reported")
+        plc.publish_done("barrier", b"1", retain=True, qos=1)
+        gateway.kill9()
+        plc.close()
+        found = report("--destination", "historian")
+        assert (causes(found), found["running"]) == (expected[:1], False)
+        assert found["gaps"][0]["from"] <= at <= found["gaps"][0]["to"]
+        rows = list(csv.DictReader(gateway.call("report", "--csv").stdout.splitlines()))
+        assert [(row["source"], row["messages"]) for row in rows if row["type"] == "gap"] == [
+            ("'=line/#", "1"),
+            ("g/n", "3"),
+        ]
+        gateway.run("restore", "gateway.backup", "--replace")
+        gateway.start()
+        found = report()
+        assert (found["verdict"], causes(found)) == ("unknown", [(None, "#", "restore", None)])
+        assert gateway.call("report", "--since", "yesterday").returncode == 2
+        assert "not a known destination" in gateway.call("report", "--destination", "nobody").stderr

@@ -1,0 +1,386 @@
+"""The report of a broker in memory, compared with what its clients have sent and received."""
+
+import pytest
+
+from gateway.core.base.acl import READ, WRITE, Acl, Rule
+from gateway.core.base.limits import Collector
+from gateway.core.base.uplink_config import OUT
+from gateway.core.base.uplink_config import Rule as UplinkRule
+from gateway.services.report.summary import UnknownDestinationError
+from tests.support.core.core_rig import connect, core_of
+from tests.support.core.report_rig import Site
+from tests.support.uplink import uplink_rig
+
+MINUTE, HOUR = 60_000, 3_600_000
+
+
+def gaps(report):
+    return [(gap["destination"], gap["source"], gap["cause"], gap["messages"]) for gap in report["gaps"]]
+
+
+def totals(report, name="historian"):
+    [row] = [row for row in report["destinations"] if row["name"] == name]
+    return {key: row[key] for key in ("acknowledged", "sent", "queued", "dead_lettered", "dropped") if row[key]}
+
+
+def spans(gap, first, last):
+    """Tell whether a gap includes a range, and is at most a minute wider at each end."""
+    return first - MINUTE <= gap["from"] <= first and last <= gap["to"] <= last + MINUTE
+
+
+def test_without_a_destination_nothing_is_known():
+    site = Site()
+    site.put()
+    assert site.report()["verdict"] == "unknown"
+    with pytest.raises(UnknownDestinationError):
+        site.report(destination="historian")
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+@pytest.mark.parametrize("window_ms", [0, 20])
+def test_acknowledged_messages_are_complete_and_counted_by_hour(qos, window_ms):
+    site = Site(commit_window_ms=window_ms)
+    collector, plc = site.collector(qos=qos), connect(site.b, "plc", expiry=0)
+    for count in (2, 3):
+        for _ in range(count):
+            plc.publish("line/t", b"1", qos)
+            collector.take()
+        site.wait(HOUR)
+    report = site.report(hours=True)
+    assert (report["verdict"], report["gaps"], totals(report)) == ("complete", [], {"acknowledged": 5})
+    assert [hour["received"] for hour in report["destinations"][0]["hours"]] == [2, 3]
+
+
+def test_a_backlog_is_pending_only_in_its_period_and_live_traffic_is_not():
+    site = Site()
+    collector = site.collector()
+    site.wait(10 * MINUTE)
+    at = site.put(count=3)
+    assert (site.report()["verdict"], totals(site.report())) == ("complete", {"queued": 3})
+    site.wait(3000)
+    assert site.report()["verdict"] == "pending"
+    collector.drop()
+    site.wait(10 * MINUTE)
+    assert [site.report(**period)["verdict"] for period in ({"last": at - MINUTE}, {"first": at + MINUTE})] == [
+        "complete"
+    ] * 2
+    site.stop()
+    assert (site.report_from_disk()["verdict"], totals(site.report_from_disk())) == ("pending", {"queued": 3})
+    site.restart()
+    connect(site.b, "historian").take_all()
+    assert (site.report()["verdict"], totals(site.report())) == ("complete", {"acknowledged": 3})
+
+
+def test_qos_0_is_only_sent_and_a_gap_while_the_collector_is_offline():
+    site = Site()
+    collector = site.collector()
+    site.put(qos=0)
+    assert (site.report()["verdict"], totals(site.report())) == ("sent", {"sent": 1})
+    collector.drop()
+    site.put(qos=0, count=2)
+    assert gaps(site.report()) == [("historian", "line/t", "qos0_offline", 2)]
+
+
+@pytest.mark.parametrize("crash", [False, True])
+def test_evicted_messages_are_listed_by_source_with_their_arrival_times(crash):
+    site = Site(store_bytes_max=60_000, push_back_ms=0)
+    site.collector(filter="#").disconnect()
+    sent = {}
+    for number in range(180):
+        topic = ("line/a", "line/b", "spBv1.0/Plant/DDATA/n1/press")[number % 3]
+        sent[number] = (topic, site.put(topic, b"%04d" % number + bytes(1000)))
+        site.wait(1000)
+    if crash:
+        site.restart()
+    got = {int(one.payload[:4]) for one in connect(site.b, "historian").take_all()}
+    report = site.report()
+    assert report["verdict"] == "incomplete" and len(report["gaps"]) == 3
+    for gap, source in zip(report["gaps"], ("line/a", "line/b", "Plant/n1"), strict=True):
+        lost = [
+            at
+            for number, (topic, at) in sent.items()
+            if number not in got and (source in topic or ("n1" in topic and "n1" in source))
+        ]
+        assert (gap["source"], gap["cause"], gap["messages"]) == (source, "evicted", len(lost))
+        assert spans(gap, min(lost), max(lost))
+    assert totals(report) == {"acknowledged": len(got), "dropped": 180 - len(got)}
+    assert [gap["source"] for gap in site.report(source="Plant/n1")["gaps"]] == ["Plant/n1"]
+    assert [gap["source"] for gap in site.report(source="line")["gaps"]] == ["line/a", "line/b"]
+    assert site.report(source="elsewhere")["verdict"] == "complete"
+
+
+def test_a_message_that_is_acknowledged_after_its_eviction_is_no_gap():
+    site = Site(store_bytes_max=100_000, push_back_ms=0, max_inflight=1000)
+    collector = site.collector()
+    for _ in range(150):
+        site.put(payload=bytes(1000))
+        site.wait(1000)
+    assert core_of(site.b).ledger.drops(0)["evicted"] and site.report()["verdict"] == "incomplete"
+    assert len(collector.take_all()) == 150
+    assert (site.report()["verdict"], totals(site.report())) == ("complete", {"acknowledged": 150})
+
+
+def expire(site):
+    site.wait(10 * MINUTE)
+
+
+def discard(site):
+    site.b.router.discard("historian", site.b.now)
+
+
+def remove(site):
+    site.b.router.remove_session("historian", site.b.now)
+
+
+def too_large(site):
+    connect(site.b, "historian", maximum_packet_size=100).ping()
+
+
+def refuse(site):
+    collector = connect(site.b, "historian")
+    for got in collector.recv_many("PUBLISH", 2):
+        collector.ack("PUBACK", got.pid, 0x80)
+
+
+def damage(site):
+    site.b.store.segments = {id: (last, targets, b"") for id, (last, targets, _) in site.b.store.segments.items()}
+    connect(site.b, "historian").ping()
+
+
+@pytest.mark.parametrize(
+    ("mishap", "source", "cause"),
+    [
+        (expire, "line/t", "expired"), (discard, "line/#", "discarded"), (remove, "line/#", "session_end"),
+        (too_large, "line/t", "too_large"), (refuse, "line/t", "refused"), (damage, "line/#", "damaged"),
+    ],
+)  # fmt: skip
+def test_each_drop_of_a_stored_message_is_committed_with_its_record(mishap, source, cause):
+    site = Site()
+    site.collector().disconnect()
+    site.wait(5 * MINUTE)
+    at = site.put(payload=bytes(200), count=2, message_expiry_interval=400)
+    site.wait(5 * MINUTE)
+    mishap(site)
+    site.b.advance(1100)
+    site.restart()
+    report = site.report()
+    assert gaps(report) == [("historian", source, cause, 2)] and spans(report["gaps"][0], at, at)
+    assert totals(report) == {"dropped": 2}
+
+
+def test_a_drop_whose_record_could_not_be_written_is_found_by_its_counter():
+    site = Site()
+    site.collector().disconnect()
+    at = site.put(count=2)
+    site.wait(5 * MINUTE)
+    rows = dict(site.b.store.bridge)
+    discard(site)
+    site.b.pump()
+    site.b.store.bridge = rows
+    for _ in range(2):
+        site.restart()
+        [gap] = site.report(destination="historian")["gaps"]
+        assert (gap["cause"], gap["messages"]) == ("discarded", 2) and gap["from"] <= at <= gap["to"]
+
+
+def test_a_requeued_dead_letter_is_pending_and_then_closes_its_gap():
+    site = Site()
+    uplink_rig.configure(site.b, uplink_rig.uplink(UplinkRule(OUT, "line/#")))
+    at = site.put()
+    remote = uplink_rig.dial(site.b)
+    remote.accept()
+    while "$dead/up" not in core_of(site.b).sessions:
+        for refused in remote.publishes():
+            remote.puback(refused.packet_id, 0x99)
+        site.wait(1000)
+    site.wait(2 * HOUR)
+    report = site.report(destination="up")
+    assert gaps(report) == [("$uplink/up", "line/t", "refused", 1)] and report["gaps"][0]["dead_lettered"]
+    assert totals(report, "$uplink/up") == {"dead_lettered": 1}
+    site.b.router.queue_editor.requeue("$dead/up", None, site.b.now)
+    site.wait(3000)
+    site.restart()
+    assert site.report(last=at + MINUTE)["verdict"] == "pending"
+    uplink_rig.configure(site.b, uplink_rig.uplink(UplinkRule(OUT, "line/#")))
+    remote = uplink_rig.dial(site.b)
+    remote.accept()
+    remote.take()
+    assert (site.report()["verdict"], totals(site.report(), "$uplink/up")) == ("complete", {"acknowledged": 1})
+
+
+@pytest.mark.parametrize(("qos", "verdict"), [(0, "unknown"), (1, "complete")])
+def test_a_crash_is_a_gap_only_with_qos_0_and_always_an_interruption(qos, verdict):
+    site = Site()
+    collector = site.collector()
+    site.wait(10 * MINUTE + 5000)
+    at = site.put(qos=qos)
+    collector.take()
+    site.wait(2000)
+    assert site.report_from_disk()["verdict"] == "unknown"
+    site.restart(HOUR)
+    report = site.report()
+    assert report["verdict"] == verdict and gaps(report) == [("historian", "#", "crash", None)] * (qos == 0)
+    assert all(gap["from"] <= at <= gap["to"] < at + 2 * MINUTE for gap in report["gaps"])
+    [down] = report["interruptions"]
+    assert down["cause"] == "gateway_down" and spans(down, at + 2000, site.utc)
+    assert site.report(strict=True)["verdict"] == "incomplete"
+
+
+def test_the_time_between_a_backup_and_its_restore_is_unknown():
+    site = Site()
+    site.collector().disconnect()
+    site.wait(10 * MINUTE)
+    backup, first = site.backup(), site.utc
+    site.put()
+    site.wait(HOUR)
+    site.b.store = backup
+    site.restart()
+    last = site.utc
+    site.wait(10 * MINUTE)
+    site.restart()
+    report = site.report(destination="historian")
+    assert gaps(report) == [(None, "#", "restore", None)] and spans(report["gaps"][0], first, last)
+    assert (report["verdict"], site.report(last + MINUTE)["verdict"]) == ("unknown", "complete")
+
+
+@pytest.mark.parametrize("lost", ["report ", "report state", "report records", "rollback"])
+def test_missing_records_are_unknown(lost):
+    site = Site()
+    collector = site.collector()
+    at = site.put()
+    collector.take()
+    site.stop()
+    site.b.store.bridge = {key: data for key, data in site.b.store.bridge.items() if not key.startswith(lost)}
+    site.b.store.meta["clock.wall_ms"] += lost == "rollback"
+    assert site.report_from_disk()["verdict"] == "unknown"
+    site.restart(1000)
+    site.wait(2 * HOUR)
+    assert gaps(site.report(at, last=at)) == [(None, "#", "no_records", None)]
+    assert site.report(site.utc - MINUTE)["verdict"] == "complete"
+
+
+def test_damage_at_start_up_covers_what_was_queued():
+    site = Site()
+    site.collector().disconnect()
+    at = site.put()
+    site.wait(HOUR)
+    site.b.store.segments, site.damage = {}, ["a page is lost"]
+    site.restart()
+    assert gaps(site.report(at, last=at)) == [(None, "#", "damaged", None)]
+
+
+def test_the_period_is_clipped_to_the_lifetime_and_a_time_without_a_session_is_unknown():
+    site = Site()
+    site.wait(HOUR)
+    start = site.utc
+    site.collector(expiry=60).disconnect()
+    site.wait(HOUR)
+    [row] = site.report()["destinations"]
+    assert (row["from"], row["to"], row["ended"], row["verdict"]) == (start, start + MINUTE, True, "complete")
+    assert site.report(start + 5 * MINUTE)["verdict"] == "unknown"
+    site.collector()
+    report = site.report()
+    assert gaps(report) == [("historian", "line/#", "no_session", None)]
+    assert spans(report["gaps"][0], start + MINUTE, site.utc)
+
+
+def test_a_declared_collector_without_a_session_is_unknown_until_it_is_removed():
+    site = Site(collectors=["historian"], declared=[Collector("historian", "historian", ())])
+    site.collector()
+    connect(site.b, "historian", clean=True, expiry=0)
+    site.wait(HOUR)
+    assert site.report(site.utc - MINUTE)["verdict"] == "unknown" and gaps(site.report())[0][2] == "no_session"
+    site.b.limits.collectors = []
+    site.reload()
+    site.wait(HOUR)
+    assert site.report(site.utc - MINUTE)["gaps"] == []
+
+
+def acl(*denied):
+    rules = [Rule(False, READ, topic) for topic in denied]
+    return Acl([*rules, Rule(True, READ | WRITE, "#")], [], {})
+
+
+@pytest.mark.parametrize("denied", ["line/#", "line/t"])
+@pytest.mark.parametrize("stopped", [False, True])
+def test_a_subscription_that_the_acl_ends_or_narrows_is_unknown_until_it_is_restored(denied, stopped):
+    site = Site(acl=acl("line/secret"))
+    site.collector().disconnect()
+    site.wait(HOUR)
+    assert site.report()["verdict"] == "complete"
+    first, site.b.limits.acl = site.utc, acl("line/secret", denied)
+    site.restart() if stopped else site.reload()
+    site.wait(HOUR)
+    site.restart()
+    assert gaps(site.report(site.utc - MINUTE)) == [("historian", "line/#", "acl", None)]
+    site.b.limits.acl = acl("line/secret")
+    site.reload()
+    site.collector()
+    last = site.utc
+    site.wait(HOUR)
+    [gap] = site.report()["gaps"]
+    assert spans(gap, first, last) and site.report(last + MINUTE)["verdict"] == "complete"
+
+
+def test_a_denied_publish_concerns_the_destinations_of_its_topic():
+    site = Site(acl=Acl([Rule(True, READ, "#")], [], {}))
+    site.collector()
+    site.collector("other", "hall/#")
+    site.put()
+    report = site.report()
+    assert gaps(report) == [(None, "line/t", "acl", 1)]
+    assert [row["verdict"] for row in report["destinations"]] == ["incomplete", "complete"]
+    assert site.report(destination="other")["gaps"] == []
+
+
+def test_a_publisher_that_is_cut_off_is_an_interruption():
+    site = Site()
+    collector, plc = site.collector(), connect(site.b, "plc", expiry=0)
+    for topic in ("line/1/a", "line/1/b"):
+        plc.put(topic)
+    collector.take_all()
+    plc.drop()
+    first = site.utc
+    site.wait(HOUR)
+    assert [(one["source"], one["ongoing"]) for one in site.report()["interruptions"]] == [("line/1/#", True)]
+    connect(site.b, "plc", expiry=0)
+    [found] = site.report()["interruptions"]
+    assert spans(found, first, site.utc) and not found["ongoing"]
+    assert (site.report()["verdict"], site.report(strict=True)["verdict"]) == ("complete", "incomplete")
+
+
+@pytest.mark.parametrize("step_ms", [-5 * HOUR, 30_000, 500 * HOUR])
+@pytest.mark.parametrize("stopped", [False, True])
+def test_records_move_with_a_step_of_the_clock(step_ms, stopped):
+    site = Site()
+    site.collector().disconnect()
+    site.wait(10 * MINUTE)
+    expired, queued = site.put(message_expiry_interval=1), site.wait(10 * MINUTE) or site.put()
+    site.wait(10 * MINUTE)
+    site.b.utc_offset_ms += step_ms
+    site.restart() if stopped else site.tick()
+    site.wait(10 * MINUTE)
+    site.restart()
+    [gap] = site.report()["gaps"]
+    assert spans(gap, expired + step_ms, expired + step_ms)
+    assert totals(site.report(expired + step_ms - HOUR)) == {"dropped": 1, "queued": 1}
+    assert site.report(queued + step_ms, last=queued + step_ms)["verdict"] == "pending"
+
+
+def test_a_shared_group_is_a_destination():
+    site = Site()
+    member = site.collector(filter="$share/g/line/#")
+    site.put(count=2)
+    member.take_all()
+    assert [(row["name"], row["kind"], row["acknowledged"]) for row in site.report()["destinations"]] == [
+        ("$share/g/line/#", "group", 2)
+    ]
+
+
+def test_an_idle_gateway_writes_no_records():
+    site = Site()
+    site.collector()
+    site.wait(2 * MINUTE)
+    commits = len(site.b.store.numbers)
+    site.wait(HOUR)
+    assert len(site.b.store.numbers) == commits
