@@ -21,7 +21,7 @@ from gateway.manage.errors import UsageError
 
 OPTION: Final = "--gateway"
 PLACEHOLDER: Final = "{gateway}"
-TOGETHER: Final = {"config apply": "", "status": "--summary", "update install": "--rolling"}
+TOGETHER: Final = {"config apply": "", "report": "--summary", "status": "--summary", "update install": "--rolling"}
 """The commands that run once for all gateways, if they have this option. They call ``members``."""
 OWN_FILES: Final = {
     "backup": "file", "support-bundle": "file", "queue export": "file", "collect": "into", "cert ca": "file",

@@ -282,8 +282,11 @@ class Broker:
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
         self._router.bridge.begin_era(snapshot.meta, era, now)
         alive = snapshot.meta.get(ALIVE_KEY)
-        previous = Previous(snapshot.meta, snapshot.counters, bool(snapshot.damage))
+        previous = Previous(
+            snapshot.meta, snapshot.counters, bool(snapshot.damage), unsynced=settings.durability != "fsync"
+        )
         self._recorder = Recorder(self._router.outcomes, self.now, snapshot.bridge, previous, era)
+        self._recorder.on_defect = lambda error: self._log.defect("report", error)
         self._driver.before_stamp = self._recorder.save
         self._bridge = Bridge(
             self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0, self._recorder

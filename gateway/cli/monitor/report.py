@@ -1,12 +1,14 @@
 """``forebay report``."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Annotated, Final
 
 import typer
 from rich.table import Table
 
+from gateway.cli import fleet
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.summary import summarize
 from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, shown, stdout, time_of
 from gateway.manage.operations import report as operations
@@ -22,6 +24,13 @@ _MEANINGS: Final = {
     COMPLETE: "every message was acknowledged",
 }
 _TOTALS: Final = ("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped")
+_COLUMNS: Final[dict[str, Callable[[Report], str]]] = {
+    "destinations": lambda found: str(len(found["destinations"])),
+    "queued": lambda found: str(sum(row["queued"] for row in found["destinations"])),
+    "gaps": lambda found: str(len(found["gaps"])),
+    "missing": lambda found: str(sum(gap["messages"] or 0 for gap in found["gaps"])),
+    "verdict": lambda found: found["verdict"],
+}
 
 
 def time_argument(text: str) -> str:
@@ -42,23 +51,30 @@ def report(
     strict: Annotated[bool, typer.Option("--strict", help="Count interruptions of sources as missing data.")] = False,
     hours: Annotated[bool, typer.Option("--hours", help="Add the totals of each hour.")] = False,
     as_csv: Annotated[bool, typer.Option("--csv", help="Print the result as CSV.")] = False,
+    summary: Annotated[bool, typer.Option("--summary", help="Print one row per gateway.")] = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Tell whether the data is complete, and what is missing. Exit code 1 unless all was sent or acknowledged."""
-    if as_csv and (as_json or hours):
-        raise UsageError("--csv: expected neither --json nor --hours")
-    times = time_argument(since), time_argument(until)
-    found = gateway_at(config, data_dir).call(operations.report, *times, destination, source, strict, hours)
+    if as_csv and (as_json or hours or summary):
+        raise UsageError("--csv: expected none of --json, --hours and --summary")
+    query = (time_argument(since), time_argument(until), destination, source, strict, hours)
+    if summary:
+        members = fleet.members(config, data_dir)
+        summarize(members, lambda one: one.target.call(operations.report, *query), _COLUMNS, as_json, 0, _exit_code)
+    found = gateway_at(config, data_dir).call(operations.report, *query)
     if as_json:
         typer.echo(json_text(found, indent=2))
     elif as_csv:
         typer.echo(b"".join(operations.csv_lines(found)), nl=False)
     else:
         _print(found)
-    if found["verdict"] not in (SENT, COMPLETE):
-        raise typer.Exit(1)
+    raise typer.Exit(_exit_code(found))
+
+
+def _exit_code(found: Report) -> int:
+    return int(found["verdict"] not in (SENT, COMPLETE))
 
 
 def _print(found: Report) -> None:

@@ -12,6 +12,7 @@ from gateway.core.model.outcomes import (
     DEAD_LETTERED,
     DELIVERED,
     DROPPED,
+    EXPOSED_MAX,
     HOUR_MS,
     LATE_MS,
     LOST,
@@ -71,7 +72,7 @@ def sent_at(core: Core, sid: int, utc_ms: i64) -> None:
 def expose(core: Core, sid: int) -> None:
     """Store that a crash can lose messages of this destination without a trace; with 0, of any."""
     outcomes = core.outcomes
-    if sid not in outcomes.exposed:
+    if sid not in outcomes.exposed and len(outcomes.exposed) <= EXPOSED_MAX:
         outcomes.exposed[sid] = True
         outcomes.urgent = True
         core.commit.schedule(core.started)  # at once
@@ -86,8 +87,10 @@ def expose_targets(core: Core, targets: list[Target]) -> None:
                 expose(core, t.backlog.sid % LANE)
 
 
-def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST) -> None:
-    """Count and note the drop of one message by the queue, session or group ``sid``."""
+def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST, queued: bool = True) -> None:
+    """Count and note the drop of one message by the queue, session or group ``sid``. ``queued``: it was in a
+    durable queue.
+    """
     core.ledger.drop(sid, reason, 1)
     outcomes = core.outcomes
     owner = sid % LANE
@@ -97,9 +100,9 @@ def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST
     judge = outcomes.judge
     if m.abandoned:
         kind = UNCERTAIN  # its publisher was refused, and may repeat it
-    elif judge is not None and m.seq and owner in outcomes.read_to:
+    elif judge is not None and queued and owner in outcomes.read_to:
         kind = judge(owner, m.topic, m.seq, utc_ms, reason)
-    if m.seq:
+    if queued:
         outcomes.urgent = True
     else:
         expose(core, owner)
@@ -108,7 +111,7 @@ def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST
     if kind != UNCERTAIN:
         outcomes.tally(owner).add(utc_ms, DEAD_LETTERED if kind == DEAD else DROPPED, 1)
     if m.clock == NO_TIME or m.clock == UNDATED:
-        outcomes.add_loss(owner, reason, kind, m.topic, 0 if m.seq else NOW, NOW, 1)
+        outcomes.add_loss(owner, reason, kind, m.topic, 0 if queued else NOW, NOW, 1)
     else:
         outcomes.add_loss(owner, reason, kind, m.topic, utc_ms, utc_ms, 1)
 

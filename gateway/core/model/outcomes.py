@@ -10,6 +10,7 @@ JOIN_MS: Final = 60_000  # losses this close together are one interval
 LATE_MS: Final = 30_000  # a message that is committed later than this after its arrival is backdated
 LOSSES_MAX: Final = 20_000  # between two collections; further ones lose their topics
 CUT_OFF_MAX: Final = 1000
+EXPOSED_MAX: Final = 200  # with more exposed destinations, all count as exposed
 NOW: Final = -1  # in place of a time: since the last collection
 
 # the totals of an hour, by index

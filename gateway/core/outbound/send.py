@@ -204,9 +204,10 @@ def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
         if not reason:
             return
     if g is not None:
-        outcomes.drop_message(core, g.sid, reason, d.message)
+        outcomes.drop_message(core, g.sid, reason, d.message, queued=b is not None)
     else:
-        outcomes.drop_message(core, s.sid if s.ranks is None else drop_sid(core, s, d), reason, d.message)
+        sid = s.sid if s.ranks is None else drop_sid(core, s, d)
+        outcomes.drop_message(core, sid, reason, d.message, queued=b is not None)
     if b is not None:
         d.message.dropped = True
         settle(core, b, d, now)

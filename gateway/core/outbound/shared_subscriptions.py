@@ -45,7 +45,7 @@ def dispatch(core: Core, g: Group, m: Message, t: Target, now: i64) -> None:
     if s is None:
         s = pick(core, g, m, False)
     if s is None:
-        outcomes.drop_message(core, g.sid, QOS0_OFFLINE if m.qos == 0 else QUEUE_FULL, m)
+        outcomes.drop_message(core, g.sid, QOS0_OFFLINE if m.qos == 0 else QUEUE_FULL, m, queued=False)
         return
     d = delivery(core, m, 2, False, None, None)
     d.group = g
@@ -133,7 +133,7 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
             d.state = 0
             other = pick(core, g, d.message, False) if g.members else None
             if other is None:
-                outcomes.drop_message(core, g.sid, QUEUE_FULL, d.message)
+                outcomes.drop_message(core, g.sid, QUEUE_FULL, d.message, queued=False)
             else:
                 adapt(core, g, other, d)
                 offer(core, other, d, now)

@@ -123,7 +123,7 @@ def lose(core: Core, route: Route, m: Message, s: Session | None) -> None:
             if t.no_local and o is s:
                 continue
             o.matched += 1
-        outcomes.drop_message(core, sid_of(t), DISK, m)
+        outcomes.drop_message(core, sid_of(t), DISK, m, queued=False)
 
 
 def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i64) -> None:

@@ -510,7 +510,7 @@ def end_session(core: Core, s: Session, now: i64) -> None:
             if d.group is None or d.qos:
                 n += 1
             else:
-                outcomes.drop_message(core, d.group.sid, QOS0_OFFLINE, d.message)
+                outcomes.drop_message(core, d.group.sid, QOS0_OFFLINE, d.message, queued=False)
         if n:
             core.ledger.drop(s.sid, SESSION_END, n)
     for sid in [s.sid, *sids(s)]:

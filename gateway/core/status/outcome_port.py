@@ -66,6 +66,28 @@ class OutcomePort:
                 return not any(s.durable and matches(s.client_id, pattern) for s in sessions.values())
         return False
 
+    def busiest(self, most: int, now: int) -> tuple[list[int], list[tuple[int, int, int]]]:
+        """Return up to ``most`` sids with a queue, internal ones and groups first, and one range for the others."""
+        core = self._core
+        groups = [g.sid for g in core.group_by_sid.values() if g.backlog is not None and g.backlog.count > 0]
+        first: list[int] = []
+        rest: list[int] = []
+        for s in core.by_sid.values():
+            b = s.backlog
+            if b is not None and (b.count > 0 or len(b.gaps) > 0 or s.ranks is not None or core.engine.on):
+                (first if s.client_id.startswith("$") else rest).append(s.sid)
+        sids = first + groups + rest
+        if len(sids) <= most:
+            return sids, []
+        utc_ms: int = now + core.arrivals.offset_ms
+        oldest = min(core.log.segments, default=0)
+        return sids[:most], [(self._range(core.log.segments.get(oldest), utc_ms)[0], utc_ms, 0)]
+
+    def is_empty(self, sid: int) -> bool:
+        s = self._core.by_sid.get(sid)
+        g = self._core.group_by_sid.get(sid)
+        return s.owed() == 0 if s is not None else g is None or g.backlog is None or g.backlog.count == 0
+
     def queue(self, sid: int, handled_to: int, ends_only: bool, now: int) -> Queue:
         """Describe a queue. ``handled_to`` is an offset, and ``ends_only`` makes each part one range."""
         core = self._core

@@ -17,6 +17,7 @@ from gateway.status.report import NO_RECORDS, NO_SESSION
 
 TOPICS_MAX: Final = 8  # filters of one destination; more are replaced by their common prefix
 RESTRICTIONS_MAX: Final = 32  # likewise
+REMOVAL_MS: Final = 10_000  # between the steps of removing a collector: its user, its settings and its session
 
 
 @final
@@ -32,6 +33,7 @@ class Destinations:
         self.changes: dict[str, bytes | None] = {}
         self._port = port
         self._add_gap = add_gap
+        self._checked: dict[int, int] = {}  # by sid: the hash of the session when it was last compared
         self._ended = {one.name: one for one in stored.values() if one.end}
         self._rows = {one.id: pack(one) for one in stored.values()}
 
@@ -65,6 +67,10 @@ class Destinations:
         one = self.by_sid.get(sid)
         if one is None and not found.filters and not has_traffic:
             return
+        digest = hash((found.name, found.user, *found.filters.items()))
+        if one is not None and not one.missing and self._checked.get(sid) == digest:
+            return
+        self._checked[sid] = digest
         one = one or self._begin(sid, found.name, now)
         one.name, one.user = found.name, found.user
         self._add_topics(one, list(found.filters))
@@ -98,6 +104,7 @@ class Destinations:
             self._add_topics(self._begin(ended.sid, ended.name, ended.utc_ms), filters)
 
     def end(self, ended: Ended) -> None:
+        self._checked.pop(ended.sid, None)
         if (one := self.by_sid.pop(ended.sid, None)) is not None:
             self._end(one, ended.utc_ms)
 
@@ -105,8 +112,7 @@ class Destinations:
         """Close the gaps of former collectors that have a session again, or are no longer declared."""
         for one in self._ended.values():
             if one.missing and not self._port.lacks_session(one.name):
-                for source in list(one.missing):
-                    self._close(one, source, now)
+                self._close_all(one, now)
                 self._save(one)
 
     def forget(self, before: int, most_bytes: int) -> int:
@@ -144,8 +150,7 @@ class Destinations:
         return one
 
     def _end(self, one: Destination, now: int) -> None:
-        for source in list(one.missing):
-            self._close(one, source, now)
+        now = self._close_all(one, now)
         one.end, one.sid, one.restrictions = max(now, 1), 0, {}
         if self._port.lacks_session(one.name):
             one.missing[sources.common(one.topics)] = (NO_SESSION, now)
@@ -155,6 +160,16 @@ class Destinations:
             self.changes[former.key] = None
         self._ended[one.name] = one
         self._save(one)
+
+    def _close_all(self, one: Destination, now: int) -> int:
+        """Close the gaps of a destination that is gone. Return its end: the start of a gap that has just begun."""
+        end = now
+        for source, (_, since) in list(one.missing.items()):
+            if 0 <= now - since <= REMOVAL_MS:
+                end = min(end, one.missing.pop(source)[1])
+            else:
+                self._close(one, source, now)
+        return end
 
     def _close(self, one: Destination, source: str, now: int) -> None:
         cause, since = one.missing.pop(source)

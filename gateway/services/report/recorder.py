@@ -5,14 +5,16 @@ once a minute.
 """
 
 import base64
+import functools
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, final
+from typing import Any, Final, TypeVar, final
 
 from gateway.core.model.message import PROVISIONAL
 from gateway.core.model.outcomes import (
     ACKNOWLEDGED,
     DEAD,
     DELIVERED,
+    EXPOSED_MAX,
     HOUR_MS,
     LOST,
     NOW,
@@ -30,19 +32,21 @@ from gateway.services.report.records import ALL, DETAILS, INTERRUPTIONS, Key, Re
 from gateway.services.report.replays import ReplayProgress, Unconfirmed
 from gateway.services.report.state import (
     CHECKED_REASONS,
+    SAVE_MS,
     SPARKPLUG_HOST,
-    STATE_KEY,
     Destination,
     Previous,
     Queued,
     State,
-    pack,
     since_last_run,
+    state_rows,
     stored_destinations,
     stored_state,
 )
 from gateway.status.drop_reasons import DROP_REASONS
-from gateway.status.report import CONNECTION, OFFLINE, SEQ_GAP
+from gateway.status.report import CONNECTION, NO_RECORDS, OFFLINE, SEQ_GAP
+
+T = TypeVar("T")
 
 KEEP_MS: Final = 400 * 24 * HOUR_MS
 QUOTA_SHARE: Final = 64  # the records take one part in so many of the quota,
@@ -52,6 +56,25 @@ PENDING_MAX: Final = 20_000  # keys that wait for a failing disk, before they lo
 QUEUES_MAX: Final = 200  # that the state describes one by one
 STEP_MIN_MS: Final = 500  # smaller steps of the clock add up first
 CHECKS_PER_TICK: Final = 200
+
+
+def _guarded(method: Callable[["Recorder"], T]) -> Callable[["Recorder"], T | None]:
+    """Keep a defect from stopping the commits or the timers. The records of that time then count as missing."""
+
+    @functools.wraps(method)
+    def guarded(self: "Recorder") -> T | None:
+        since = self._collected
+        try:
+            return method(self)
+        except Exception as error:
+            if self.on_defect is None:
+                raise
+            self.on_defect(error)
+            self._outcomes.urgent = False
+            self._pending.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), since - SAVE_MS, self._utc())
+            return None
+
+    return guarded
 
 
 @final
@@ -67,7 +90,7 @@ class Recorder:
         self.on_node_loss: Callable[[str, int, int, str, int], None] = lambda node, first, last, cause, messages: None
         self._port, self._outcomes, self._now = port, port.state, now
         self._state = state = found or State()
-        self._saved_state = b""
+        self._saved_state: dict[str, bytes] = {}
         self._archive = Archive(stored_rows(stored), state.next_row)
         self._pending = Records()  # not written yet
         self._drops = state.drops  # as last written
@@ -76,6 +99,7 @@ class Recorder:
         self._unchecked: list[int] = []
         self._collected = self._utc()
         self._alarming: tuple[int, int] | None = None
+        self.on_defect: Callable[[Exception], None] | None = None  # without it, defects are raised
         self._resume(found, previous, era)
         self._outcomes.before_commit = self._write_urgent
         self._outcomes.judge = self._judge
@@ -90,9 +114,11 @@ class Recorder:
             self._apply(step)
         if previous.alive is not None:
             replaced = bool(era and state.era) and era.split()[-1] != state.era.split()[-1]
-            self._pending.update(since_last_run(found, before, previous._replace(replaced=replaced), alive, utc))
+            previous = previous._replace(replaced=replaced, unsynced=previous.unsynced and not same_boot)
+            self._pending.update(since_last_run(found, before, previous, alive, utc))
         if not same_boot:
             state.era, state.unsynchronised, state.earlier = era, None, max(alive, state.earlier)
+            state.began = state.began or min(alive, utc)
         complete = found is not None and not previous.unrecorded and not previous.damaged
         since = utc if previous.alive is None else alive if complete else 0
         self._destinations.resume(self._outcomes.ended, alive, since, previous.damaged)
@@ -117,6 +143,7 @@ class Recorder:
         self._pending.add(key, first, last)
         self._outcomes.urgent = True
 
+    @_guarded
     def collect(self) -> None:
         """Take what the core has noted."""
         outcomes, destinations, utc = self._outcomes, self._destinations, self._utc()
@@ -222,6 +249,7 @@ class Recorder:
         self._outcomes.urgent = True
         self._port.commit_soon(self._now())
 
+    @_guarded
     def reloaded(self) -> None:
         """Check all destinations after a change of the settings, the users or the ACL."""
         self.collect()
@@ -231,6 +259,7 @@ class Recorder:
         if self._destinations.changes:
             self._store_soon()
 
+    @_guarded
     def tick(self) -> bool:
         """Call once a second: first ``collect``, then pass the wall clock to the core, then this. Return True if the
         clock was stepped, so that the records should be saved at once.
@@ -256,7 +285,7 @@ class Recorder:
         step_ms = self._port.offset_ms() - state.offset_ms
         if state.unsynchronised is None or abs(step_ms) < STEP_MIN_MS:
             return None
-        return Step(step_ms, state.unsynchronised, self._now() + state.offset_ms + 1000, state.earlier)
+        return Step(step_ms, state.unsynchronised, self._now() + state.offset_ms + 1000, (state.began, state.earlier))
 
     def _apply(self, step: Step) -> None:
         """Move the records with the arrival times."""
@@ -271,6 +300,7 @@ class Recorder:
             sid: (min(a, a + step.ms), max(b, b + step.ms)) for sid, (a, b) in outcomes.backdated.items()
         }
         state.unsynchronised, state.offset_ms = step.first + step.ms, self._port.offset_ms()
+        state.began = min(state.began, state.unsynchronised)
 
     def _follow_clock(self) -> None:
         state = self._state
@@ -287,6 +317,7 @@ class Recorder:
         pending.drops = {reason: drops.get(reason, 0) for reason in CHECKED_REASONS}
         return pending
 
+    @_guarded
     def _write_urgent(self) -> None:
         """Add the new records to the commit that is being closed."""
         if self._port.store_fails():
@@ -306,6 +337,7 @@ class Recorder:
             self._put_state()
         self._put_rows()
 
+    @_guarded
     def save(self) -> None:
         """Save everything with the next commit, which is due at once if anything has changed."""
         self.collect()
@@ -328,28 +360,28 @@ class Recorder:
         self._drops = state.drops = pending.drops
         state.rows = [(row.number, row.first, row.last) for row in archive.rows]
         state.next_row, state.next_destination = archive.next_number, self._destinations.next_id
-        queues = [queue for queue in self._queues(True) if queue.waiting or queue.handled]
-        state.queues = queues[:QUEUES_MAX] + _lumped(queues[QUEUES_MAX:])
-        busy = {queue.id for queue in queues}
-        for sid, one in self._destinations.by_sid.items():
-            if one.id not in busy:
-                self._outcomes.backdated.pop(sid, None)
+        for sid in [sid for sid in self._outcomes.backdated if self._port.is_empty(sid)]:
+            del self._outcomes.backdated[sid]
+        sids, others = self._port.busiest(QUEUES_MAX, now)
+        state.queues = [queue for queue in self._queues(sids, True) if queue.waiting or queue.handled]
+        state.queues += [Queued(ALL, False, True, others, [])] if others else []
         state.exposed, state.backdated, state.cut_off = self._exposed(), self._backdated(), self._outcomes.cut_off
         self._put_state()
 
     def _exposed(self) -> list[int]:
         known = self._destinations.by_sid
-        found = [known[sid].id if sid else ALL for sid in self._outcomes.exposed if sid in known or not sid]
-        return found if len(found) <= QUEUES_MAX else [ALL]
+        if len(self._outcomes.exposed) > EXPOSED_MAX:
+            return [ALL]
+        return [known[sid].id if sid else ALL for sid in self._outcomes.exposed if sid in known or not sid]
 
     def _backdated(self) -> list[tuple[int, int, int]]:
         known = self._destinations.by_sid
         return [(known[sid].id, *times) for sid, times in self._outcomes.backdated.items() if sid in known]
 
     def _put_state(self) -> None:
-        data = pack(self._state)
-        if data != self._saved_state:
-            self._saved_state = self._archive.changes[STATE_KEY] = data
+        rows = state_rows(self._state)
+        self._archive.changes |= {key: data for key, data in rows.items() if data != self._saved_state.get(key)}
+        self._saved_state = rows
 
     def _put_rows(self) -> bool:
         changes = self._archive.changes | self._destinations.changes
@@ -360,8 +392,10 @@ class Recorder:
 
     # Reading
 
-    def _queues(self, ends_only: bool) -> Iterator[Queued]:
-        for sid, one in list(self._destinations.by_sid.items()):
+    def _queues(self, sids: list[int], ends_only: bool) -> Iterator[Queued]:
+        for sid in sids:
+            if (one := self._destinations.by_sid.get(sid)) is None:
+                continue
             replay = self.replays.get(one.name)
             handled_to, unsent = 0 if one.kind == SPARKPLUG_HOST else self._outcomes.read_to.get(sid, 0), None
             if replay is not None:
@@ -385,11 +419,11 @@ class Recorder:
             recent.update(records)
         rows = [*self._archive.rows, row_of(self._archive.next_number, recent, self._now())]
         self._state.cut_off = self._outcomes.cut_off
-        stored = {row.key: row.pack() for row in rows} | self._destinations.rows() | {STATE_KEY: pack(self._state)}
+        stored = {row.key: row.pack() for row in rows} | self._destinations.rows() | state_rows(self._state)
         return {
             "now": self._collected,
             "rows": ([key, base64.b64encode(data).decode()] for key, data in stored.items()),
-            "queues": self._queues(False),
+            "queues": self._queues(list(self._destinations.by_sid), False),
         }
 
 
@@ -398,10 +432,6 @@ Ranges = list[tuple[int, int, int]]
 
 def _as_one(ranges: Ranges) -> Ranges:
     return [(min(r[0] for r in ranges), max(r[1] for r in ranges), sum(r[2] for r in ranges))] if ranges else []
-
-
-def _lumped(queues: list[Queued]) -> list[Queued]:
-    return [Queued(ALL, False, True, _as_one([one for queue in queues for one in queue.waiting]), [])] if queues else []
 
 
 def _split(waiting: Ranges, handled: Ranges, unsent: int) -> tuple[Ranges, Ranges]:

@@ -51,11 +51,15 @@ class Records:
         self.totals[period] = counts if known is None else [a + b for a, b in zip(known, counts, strict=True)]
 
     def add(self, key: Key, first: int, last: int, messages: int = 0) -> None:
-        self._add(key, [[min(first, last), max(first, last), messages, 0]], JOIN_MS)
+        new, known = [min(first, last), max(first, last), messages, 0], self.intervals.get(key)
+        if known is not None and new[0] >= known[-1][0]:
+            known[-1:] = joined([known[-1], new], JOIN_MS)
+        else:
+            self._add(key, [new], JOIN_MS)
 
     def _add(self, key: Key, intervals: list[Interval], join_ms: int) -> None:
         known = self.intervals.get(key)
-        self.intervals[key] = joined(intervals if known is None else known + intervals, join_ms)
+        self.intervals[key] = joined([*(known or ()), *intervals], join_ms)
 
     def update(self, newer: "Records") -> None:
         for period, counts in newer.totals.items():
@@ -102,7 +106,8 @@ class Records:
         made = Records()
         made.drops = self.drops
         for (id, hour, hours), counts in self.totals.items():
-            if hours == 1 and step.first // HOUR_MS <= hour <= step.last // HOUR_MS:
+            is_earlier = step.earlier[0] <= (hour + 1) * HOUR_MS <= step.earlier[1]
+            if hours == 1 and step.first // HOUR_MS <= hour <= step.last // HOUR_MS and not is_earlier:
                 middle = (max(hour * HOUR_MS, step.first) + min((hour + 1) * HOUR_MS, step.last)) // 2
                 hour = (middle + step.ms) // HOUR_MS
             made.add_totals((id, hour, hours), counts)
@@ -131,13 +136,13 @@ class Records:
 class Step(NamedTuple):
     """A step of the unsynchronised clock, which had shown the times from ``first`` to ``last``.
 
-    Before it was in use, records had been made up to the time ``earlier``.
+    ``earlier`` is the range of the times that were recorded before it was in use.
     """
 
     ms: int
     first: int
     last: int
-    earlier: int
+    earlier: tuple[int, int]
 
     def time(self, utc_ms: int) -> int:
         return utc_ms + self.ms if self.first <= utc_ms <= self.last else utc_ms
@@ -145,7 +150,7 @@ class Step(NamedTuple):
     def range(self, first: int, last: int) -> tuple[int, int]:
         """Move a range. It is widened instead if the step is small, or if the range may be from an earlier clock."""
         times = [self.time(first), self.time(last)]
-        if abs(self.ms) <= JOIN_MS or first < self.first or first <= self.earlier <= self.last:
+        if abs(self.ms) <= JOIN_MS or first < self.first or (first <= self.earlier[1] and last >= self.earlier[0]):
             times += [first, last]
         if first < self.first <= last:
             times.append(self.first + self.ms)

@@ -20,7 +20,9 @@ from gateway.store.db.totals import FROM_BACKUP, KEY_RECORDED, KEY_RUNNING, KEY_
 from gateway.system.clock import KEY_WALL_MS
 
 STATE_KEY: Final = PREFIX + "state"
+INTERRUPTIONS_KEY: Final = PREFIX + "interruptions"  # the open ones, which change less often
 DESTINATION_PREFIX: Final = PREFIX + "destination "
+WRITEBACK_MS: Final = 300_000  # that a power cut can lose if commits are not synced
 SAVE_MS: Final = 65_000  # between two clock stamps, at most
 # Each of these drops is stored with its record, so a higher counter shows that records are missing.
 CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_reasons.DISCARDED, drop_reasons.DAMAGED)
@@ -30,7 +32,7 @@ ENGINE: Final = "engine"
 SPARKPLUG_HOST: Final = "sparkplug_host"
 
 
-@dataclass
+@dataclass(slots=True)
 class Destination:
     id: int
     name: str
@@ -82,12 +84,23 @@ class State:
     era: str = ""  # the boot and the database file
     offset_ms: int = 0  # UTC minus monotonic time, while the clock is not synchronised
     unsynchronised: int | None = None  # since when
+    began: int = 0  # the earliest time of any start
     earlier: int = 0  # the last time that was in use before then
 
 
-def pack(value: State | Destination) -> bytes:
-    data = json.dumps(vars(value), separators=(",", ":")).encode()
-    return zlib.compress(data, 3) if isinstance(value, State) else data
+def _json(value: object) -> bytes:
+    return json.dumps(value, separators=(",", ":")).encode()
+
+
+def pack(one: Destination) -> bytes:
+    values = {name: getattr(one, name) for name in Destination.__slots__}
+    return _json({name: value for name, value in values.items() if value or name in ("id", "name", "start")})
+
+
+def state_rows(state: State) -> dict[str, bytes]:
+    values = dict(vars(state))
+    interruptions = {name: values.pop(name) for name in ("offline", "cut_off")}
+    return {STATE_KEY: zlib.compress(_json(values), 3), INTERRUPTIONS_KEY: zlib.compress(_json(interruptions), 3)}
 
 
 def _known(cls: type[State] | type[Destination], data: bytes) -> dict[str, Any]:
@@ -97,7 +110,8 @@ def _known(cls: type[State] | type[Destination], data: bytes) -> dict[str, Any]:
 
 def stored_state(rows: Mapping[str, bytes]) -> State | None:
     try:
-        state = State(**_known(State, zlib.decompress(rows[STATE_KEY])))
+        interruptions = _known(State, zlib.decompress(rows[INTERRUPTIONS_KEY])) if INTERRUPTIONS_KEY in rows else {}
+        state = State(**_known(State, zlib.decompress(rows[STATE_KEY])) | interruptions)
     except (KeyError, ValueError, zlib.error):
         return None
     state.queues = [Queued(*one) for one in state.queues]
@@ -118,6 +132,7 @@ class Previous(NamedTuple):
     counters: list[tuple[int, str, int]]
     damaged: bool = False
     replaced: bool = False  # the database is another file than it was
+    unsynced: bool = False  # its commits were not synced, and the machine has started again since
 
     @property
     def alive(self) -> int | None:
@@ -155,6 +170,8 @@ def since_last_run(state: State | None, rows: list[Row], previous: Previous, ali
         found.add((INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN), alive, now)
         for id in state.exposed if previous.crashed else ():
             unknown(CRASH, saved - 1000, min(saved + SAVE_MS, max(now, alive)), id)
+        if previous.crashed and previous.unsynced:
+            unknown(CRASH, saved - 1000, min(saved + WRITEBACK_MS, max(now, alive)))
     if previous.unrecorded:
         unknown(NO_RECORDS, oldest)
     if previous.damaged:

@@ -26,13 +26,13 @@ class Site:
     def __init__(self, **limits):
         self.b = b = broker(**limits)
         b.utc_offset_ms, b.era, b.stores_times, b.started = YEAR_2026_MS, "boot-1 1", True, self._started
-        self.synchronised = False
+        self.synchronised = self.unsynced = False
         self.damage = []
         self.restart()
 
     def _started(self, snapshot):
         b = self.b
-        previous = Previous(snapshot.meta, snapshot.counters, bool(self.damage))
+        previous = Previous(snapshot.meta, snapshot.counters, bool(self.damage), unsynced=self.unsynced)
         self.recorder = Recorder(b.router.outcomes, lambda: b.now, snapshot.bridge, previous, b.era)
 
     @property

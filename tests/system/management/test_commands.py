@@ -81,6 +81,7 @@ WALK = [
     (f"pub line/1 hello --qos 1 {AS_ADMIN}", "0", ""),
     ("sessions list", "0", "reader"),
     ("report --destination reader --csv", "01", "destination,reader"),
+    ("report --summary", "01", "verdict"),
     ("sessions show reader", "0", "line/#"),
     ("queue peek reader", "0", "hello"),
     ("queue export reader queue.jsonl", "0", "1 messages"),

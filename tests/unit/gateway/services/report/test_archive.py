@@ -8,7 +8,7 @@ from gateway.core.model.outcomes import CONFIRMED, HOUR_MS, LOST, UNCERTAIN, UNC
 from gateway.services.report import sources
 from gateway.services.report.archive import Archive, stored_rows
 from gateway.services.report.records import Records
-from gateway.services.report.state import STATE_KEY, Destination, State, pack
+from gateway.services.report.state import Destination, State, pack, state_rows
 from gateway.services.report.summary import Query, Stored, summarize
 from gateway.util.times import parse_time
 from tests.support.core.report_rig import YEAR_2026_MS, Site
@@ -24,7 +24,7 @@ def apply(archive, rows):
 
 def report(rows, **query):
     destinations = [Destination(id, f"d{id}", 1, topics=["#"]) for id in (1, 2)]
-    rows = rows | {STATE_KEY: pack(State())} | {one.key: pack(one) for one in destinations}
+    rows = rows | state_rows(State()) | {one.key: pack(one) for one in destinations}
     return summarize(Stored(rows, YEAR_2026_MS + 500 * DAY_MS, []), Query(**{"first": 0, **query}))
 
 

@@ -384,3 +384,72 @@ def test_an_idle_gateway_writes_no_records():
     commits = len(site.b.store.numbers)
     site.wait(HOUR)
     assert len(site.b.store.numbers) == commits
+
+
+@pytest.mark.parametrize(("era", "verdict"), [("boot-1 1", "complete"), ("boot-2 1", "unknown")])
+def test_a_power_cut_is_unknown_if_commits_are_not_synced(era, verdict):
+    site = Site()
+    site.collector()
+    site.unsynced, site.b.era = True, era
+    site.restart(1000)
+    assert site.report()["verdict"] == verdict
+
+
+def test_a_clock_that_repeats_the_times_of_an_earlier_boot_does_not_move_their_gaps_away():
+    site = Site()
+    site.collector().disconnect()
+    site.wait(HOUR)
+    at = site.put(qos=0)
+    site.wait(HOUR)
+    site.stop()
+    site.b.era, site.b.utc_offset_ms = "boot-2 1", site.b.utc_offset_ms - HOUR - MINUTE
+    site.restart()
+    site.wait(5 * MINUTE)
+    site.b.utc_offset_ms += 24 * HOUR
+    site.tick()
+    assert gaps(site.report(at, last=at)) == [("historian", "line/t", "qos0_offline", 1)]
+
+
+def test_drops_of_messages_that_were_never_queued_add_nothing_to_other_commits():
+    site = Site()
+    site.collector().disconnect()
+    site.collector("viewer", qos=0).disconnect()
+    site.put()
+    rows = dict(site.b.store.bridge)
+    site.put(count=20)
+    assert site.b.store.bridge == rows and gaps(site.report()) == [("viewer", "line/t", "qos0_offline", 21)]
+
+
+def test_removing_a_collector_leaves_no_gap():
+    site = Site(collectors=["historian"])
+    site.collector(username="historian")
+    site.wait(HOUR)
+    site.b.limits.users.removed = {"historian"}
+    site.reload()
+    site.wait(1000)
+    remove(site)
+    site.wait(1000)
+    site.b.limits.collectors = []
+    site.reload()
+    assert site.report()["verdict"] == "complete"
+
+
+def test_a_stopped_gateway_with_many_queues_is_pending():
+    site = Site()
+    for number in range(205):
+        site.collector(f"device-{number}").disconnect()
+    site.put()
+    site.stop()
+    assert {row["verdict"] for row in site.report_from_disk()["destinations"]} == {"pending"}
+
+
+def test_a_defect_of_the_recorder_stops_no_commit_and_makes_the_time_unknown():
+    site, defects = Site(), []
+    site.collector().disconnect()
+    site.put()
+    site.recorder.on_defect, archive, site.recorder._archive = defects.append, site.recorder._archive, None
+    discard(site)
+    site.b.pump()
+    site.recorder._archive = archive
+    assert len(defects) == 1 and not site.b.store.segments
+    assert (None, "#", "no_records", None) in gaps(site.report())

@@ -1,0 +1,146 @@
+"""Measure the completeness report and its records: ``python -m tests.bench.completeness``.
+
+The plant has 1,000 sources and 10 destinations, and has run for 400 days. Every 11 days, one destination has lost an
+hour of all sources. Exits with 1 if a target is missed.
+"""
+
+import random
+import sqlite3
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+from zlib import crc32
+
+from gateway.core.model.outcomes import HOUR_MS, LOST
+from gateway.mqtt.encode import encode_publish
+from gateway.mqtt.packets import V311
+from gateway.services.report.archive import Archive
+from gateway.services.report.recorder import BYTES_MAX, Recorder
+from gateway.services.report.records import Records
+from gateway.services.report.state import Previous
+from gateway.system.clock import read_clocks
+from tests.bench.micro_core import acks_of, rig, to_core
+from tests.support.core.report_rig import Site
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker, beside_env
+
+SOURCES: Final = 1000
+DESTINATIONS: Final = 10
+HOURS: Final = 400 * 24
+PAGE_BYTES: Final = 4096
+
+
+def history(now_ms: int) -> Archive:
+    archive, chance = Archive([], 1000), random.Random(1)
+    for hour in range(now_ms // HOUR_MS - HOURS + 1, now_ms // HOUR_MS):
+        records = Records()
+        for id in range(1, DESTINATIONS + 1):
+            records.add_totals((id, hour, 1), [chance.randint(3_500_000, 3_600_000), 0, 0, 0])
+        for source in range(SOURCES if hour % (11 * 24) == 0 else 0):
+            first = hour * HOUR_MS + chance.randrange(1000)
+            key = (1 + hour // 24 % DESTINATIONS, f"plant/line{source // 50}/sensor{source}", "evicted", LOST)
+            records.add(key, first, first + HOUR_MS - chance.randrange(2000), chance.randint(3500, 3600))
+        archive.fold(records, 2**50)
+        archive.shrink(BYTES_MAX)
+    return archive
+
+
+def report_seconds(folder: Path) -> tuple[int, float, float, float]:
+    """Return the stored bytes, the time of the command for 400 days and for 7, and the longest publish meanwhile."""
+    with Broker(folder / "data") as broker:
+        for number in range(DESTINATIONS):
+            with Wire.connect(broker.port, f"collector-{number}", clean=False) as collector:
+                collector.subscribe("plant/#", qos=1)
+        broker.sigterm()
+        archive = history(read_clocks().wall_ms)
+        with closing(sqlite3.connect(broker.data_dir / "forebay.db")) as db, db:
+            rows = [(row.key, crc32(row.pack()), row.pack()) for row in archive.rows]
+            db.executemany("INSERT INTO bridge VALUES (?, ?, ?)", rows)
+        broker.start()
+        seconds, longest = [], 0.0
+        with Wire.connect(broker.port, "device") as device:
+            for since in ("400d", "7d"):
+                line = [sys.executable, "-m", "gateway", "report", "--since", since, "--data-dir", str(broker.data_dir)]
+                began = time.monotonic()
+                with subprocess.Popen(
+                    line, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env=beside_env()
+                ) as command:
+                    while command.poll() is None:
+                        sent = time.monotonic()
+                        device.publish_done("other", b"1", qos=1)
+                        longest = max(longest, time.monotonic() - sent)
+                        time.sleep(0.01)
+                assert command.returncode == 1
+                seconds.append(time.monotonic() - began)
+    return archive.size(), seconds[0], seconds[1], longest
+
+
+def written_bytes() -> int:
+    """Return the bytes that a day of traffic adds, if each save took pages of its own in journal and database."""
+    site, total = Site(), 0
+    collectors = [site.collector(f"collector-{number}") for number in range(DESTINATIONS)]
+    for _ in range(24 * 60):
+        site.put()
+        for collector in collectors:
+            collector.take()
+        before = dict(site.b.store.bridge)
+        site.b.now += 60_000
+        site.tick()
+        size = sum(len(key) + len(data) for key, data in site.b.store.bridge.items() if before.get(key) != data)
+        total += 2 * PAGE_BYTES * -(-size // PAGE_BYTES)
+    return total
+
+
+def core_ns() -> tuple[float, float]:
+    """Time the core for a message to all destinations, without and with recording, at 1,000 messages/s."""
+    runs = []
+    for recording in (False, True):
+        r = rig()
+        r.router.outcomes.state.on = recording
+        r.router.bridge.set_utc(1_767_225_600_000, True, r.now)
+        recorder = Recorder(r.router.outcomes, lambda r=r: r.now, [], Previous({}, []), "") if recording else None
+        for number in range(DESTINATIONS):
+            r.subscriber(f"collector-{number}", "plant/#", 1, True)
+        r.connect("devices", False)
+        runs.append((r, recorder, []))
+    frames = b"".join(
+        encode_publish(V311, b"plant/%d" % n, bytes(64), 1, False, False, n + 1, b"") for n in range(SOURCES)
+    )
+    for _ in range(20):
+        for r, recorder, times in runs:
+            acks, began = 0, time.process_time_ns()
+            to_core(r, "devices", frames)
+            r.take()
+            for number in range(DESTINATIONS):
+                building = time.process_time_ns()
+                data = acks_of(r, f"collector-{number}")
+                acks += time.process_time_ns() - building
+                to_core(r, f"collector-{number}", data)
+            r.take()
+            if recorder is not None:
+                recorder.tick()
+                recorder.save()  # sixty times as often as in the broker
+            r.commit()
+            times.append(time.process_time_ns() - began - acks)
+    return min(runs[0][2]) / SOURCES, min(runs[1][2]) / SOURCES
+
+
+def main() -> int:
+    with tempfile.TemporaryDirectory() as folder:
+        stored, whole_s, week_s, longest_s = report_seconds(Path(folder))
+    written, (without, recorded) = written_bytes(), core_ns()
+    print(f"records of 400 days: {stored / 1e6:.2f} MB")
+    print(f"forebay report: {whole_s:.2f} s for 400 days (target 2), {week_s:.2f} s for 7 days")
+    print(f"longest publish meanwhile: {1000 * longest_s:.0f} ms")
+    print(f"writes: at most {written / 1e6:.1f} MB a day (target 20)")
+    share = 100 * (recorded - without) / without
+    print(f"core: {without:,.0f} ns for each message without recording, {recorded:,.0f} with: {share:+.1f}% (target 5)")
+    return int(whole_s >= 2 or written >= 20e6 or share >= 5)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
