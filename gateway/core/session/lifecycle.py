@@ -257,6 +257,8 @@ def claim(core: Core, c: Channel, client_id: str, user: str) -> Session | None:
     """
     for collector in core.limits.declared:
         if collector.user == user and matches(client_id, collector.client_id):
+            if collector.failover and matches(client_id, collector.failover):
+                continue  # it has a clean start, which would delete the shared queue
             s = core.sessions.get(collector.client_id)
             if s is None or not s.incomplete or s.client is not None or s.user != user:
                 continue

@@ -145,3 +145,15 @@ def test_failover_collector_takes_over_unacknowledged_messages(forebay: Forebay,
         with Wire.connect(broker.port, "spare", 5, **login) as spare:
             assert receive(spare, 3) == [0, 1, 2]
         hung.expect(mqtt.DISCONNECT)
+
+
+def test_clean_failover_collector_that_matches_both_patterns_keeps_the_queue(forebay: Forebay, broker: Broker) -> None:
+    login = add(forebay, broker, "other", "hist", "--client-id", "hist-*", "--failover-client-id", "hist-b*")
+    publish(broker, range(3))
+    Wire.connect(broker.port, "hist-b1", 4, **login | {"clean": True}).close()
+    for first, client_id in ((0, "hist-b1"), (3, "hist-a1"), (6, "hist-b2"), (9, "hist-a2")):
+        with Wire.connect(broker.port, client_id, 4, **login) as wire:
+            if not wire.connack["present"]:
+                wire.subscribe("line/#", qos=1)
+            assert receive(wire, 3) == [first, first + 1, first + 2]
+        publish(broker, range(first + 3, first + 6))
