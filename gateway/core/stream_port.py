@@ -15,7 +15,7 @@ from gateway.core.log.durable_queue import release_segment
 from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment, target_of
 from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import STREAM_READ, Core, Reading
-from gateway.core.model.message import Message, Segment
+from gateway.core.model.message import PROVISIONAL, Message, Segment
 from gateway.core.model.outcomes import ACKNOWLEDGED, SENT
 from gateway.core.model.session import Backlog, Channel
 from gateway.core.model.sparkplug_nodes import COMMAND
@@ -110,6 +110,12 @@ class StreamPort:
     def queued(self, name: str) -> int:
         s = self._core.sessions.get(STREAM_PREFIX + name)
         return 0 if s is None else s.owed()
+
+    def awaits_clock(self, name: str) -> bool:
+        """Tell whether the clock is unsynchronised, and none of the times that it gave were read from the stream."""
+        b = self._backlog(name)
+        arrivals = self._core.arrivals
+        return arrivals.state == PROVISIONAL and (b is None or b.revealed < max(arrivals.first, 1))
 
     def retire(self, name: str, now: int) -> bool:
         """Stop a stream that is no longer configured. If it is empty, delete it and return True."""

@@ -10,7 +10,7 @@ from gateway.core.base.topics import overlap
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.doctor.finding import COLLECTOR_AWAY, ERROR, GATEWAY, GATEWAY_KILLED, WARNING, Finding
 from gateway.doctor.snapshot_index import Case
-from gateway.status.sparkplug import DecodedStatus, MappingStatus
+from gateway.status.sparkplug import AWAITS_CLOCK, DecodedStatus, MappingStatus
 
 HERE: Final = "this gateway"
 DATA: Final = ("spBv1.0/+/NDATA/+", "spBv1.0/+/DDATA/+/+")
@@ -76,9 +76,10 @@ def _decoded(row: DecodedStatus) -> Iterator[Finding]:
 
 def _mapping(row: MappingStatus) -> Iterator[Finding]:
     if row["error"]:
+        fix = "a time source, or a receiver" if row["error"] == AWAITS_CLOCK else "the store's state in forebay status"
         yield Finding(
             "mapping_waiting", WARNING, f"{row['queued']} messages wait to be mapped to Sparkplug", row["error"],
-            "the store's state in forebay status", GATEWAY, HERE,
+            fix, GATEWAY, HERE,
         )  # fmt: skip
     if row["dead_letters"]:
         reasons = [use["last_refusal"] for use in row["mappings"] if use["last_refusal"]]

@@ -1,6 +1,6 @@
 """The status of Sparkplug edge nodes, replays, decoded topics and mappings."""
 
-from typing import TypedDict
+from typing import Final, TypedDict
 
 
 class NodeTotals(TypedDict):
@@ -133,6 +133,9 @@ class MappingUse(MappingCounts):
     nodes: int
     metrics: int
     last_refusal: str | None
+
+
+AWAITS_CLOCK: Final = "the clock is not synchronised, and no receiver is connected"  # an ``error`` of the mappings
 
 
 class MappingStatus(MappingCounts):

@@ -11,11 +11,12 @@ from typing import Final, final
 
 from gateway.core.base.uplink_config import MAPPING_ID, STREAM_PREFIX
 from gateway.services.base import Context
+from gateway.services.mapping.clock_wait import ClockWait
 from gateway.services.mapping.mapper import SOURCE_KEY, Mapper
 from gateway.services.mapping.nodes import Message, Node, Source
 from gateway.services.stream import Stream, StreamError
 from gateway.settings.groups.mapping import MappingRow
-from gateway.status.sparkplug import MappingStatus
+from gateway.status.sparkplug import AWAITS_CLOCK, MappingStatus
 from sparkplug._cache.stored_message import Record
 from sparkplug._codec import compression
 from sparkplug._metrics.metric_table import REBIRTH
@@ -31,6 +32,7 @@ GATHER_S: Final = 0.02  # between two reads, so that each takes several commits
 RETRY_S: Final = 1.0
 SAVE_MS: Final = 10_000
 REBIRTH_MS: Final = 1000  # between two rounds of answers to rebirth requests
+STEP_MS: Final = 1000  # a smaller change of the clock is not reported
 SLICE: Final = 50  # messages, births or saved sources in one iteration of the event loop
 
 
@@ -41,12 +43,14 @@ class Reader:
     def __init__(self, context: Context, rows: list[MappingRow], stored: dict[str, bytes]) -> None:
         self.stream = Stream(context.turn, STREAM, with_arrivals=True)
         self.mapper = Mapper(self, rows)
+        self.clock = ClockWait(context, STREAM)
         self._context = context
         self._port = context.turn.router.streams
         self._task: asyncio.Task[None] | None = None
         self._listening: set[NodeId] = set()
         self._error = ""
         self._waits = False
+        self._undated = 0  # messages mapped with an unsynchronised time since the clock was last stepped
         self._mapped: Counter[str] = Counter()  # by mapping; "" = none
         self._refused: Counter[str] = Counter()
         self._refusals: dict[str, str] = {}
@@ -86,13 +90,15 @@ class Reader:
         """Return the ``mapping`` part of the status."""
         mapper = self.mapper
         online = [node for node in mapper.nodes.values() if node.online]
+        queued = max(self._port.queued(STREAM) - len(self._unreleased), 0)
+        wait = "the store has no room" if self._waits else AWAITS_CLOCK if self.clock.waits and queued else None
         return {
-            "state": "paused" if self._task is None else "waiting" if self._waits or self._error else "running",
-            "error": self._error or ("the store has no room" if self._waits else None),
+            "state": "paused" if self._task is None else "waiting" if wait or self._error else "running",
+            "error": self._error or wait,
             "session": MAPPING_ID,
             "mapped": self._mapped.total(),
             "refused": self._refused.total(),
-            "queued": max(self._port.queued(STREAM) - len(self._unreleased), 0),
+            "queued": queued,
             "dropped": max(self._port.lost(STREAM), 0),
             "dead_letters": self._context.turn.router.dead_letters.count(MAPPING_ID),
             "nodes_online": sum(not self._port.is_real_node(str(node.id)) for node in online),
@@ -136,7 +142,14 @@ class Reader:
 
     def _set_clock(self) -> None:
         now = self.mapper.now = self._context.turn.now()
-        self.mapper.utc_offset = self._context.turn.router.bridge.utc_ms(now) - now
+        offset = self._context.turn.router.bridge.utc_ms(now) - now
+        if self._undated and abs(step := offset - self.mapper.utc_offset) > STEP_MS:
+            text = (
+                f"the clock was changed by {step / 1000:+.0f} s: {self._undated} mapped messages keep their old times"
+            )
+            self._context.log.warning(f"{MAPPING_ID}: {text}")
+            self._undated = 0
+        self.mapper.utc_offset = offset
 
     async def _run(self) -> None:
         while self.mapper.targets.rows or self._port.queued(STREAM):
@@ -158,9 +171,12 @@ class Reader:
 
     async def _step(self) -> bool:
         """Map one batch, and run the timers; return True if more work is waiting."""
+        if self.clock.check():
+            return False
         committed = self._port.committed()
         batch = await self.stream.read(self._read_to)
         if batch is not None:
+            self.clock.end()
             for number, record in enumerate(batch.records):
                 if number % SLICE == 0 or not self.stream.has_room():
                     await self._pause()
@@ -171,6 +187,9 @@ class Reader:
         if not more and committed >= self._horizon[1]:
             self.mapper.expire(self._horizon[0])
             self._horizon = (self.mapper.now, self._port.last_commit())
+            if self.clock.for_host:  # it got the backlog as history, and now needs the current values
+                self.clock.for_host = False
+                self._rebirths.update(self.mapper.nodes)
             more = self._answer_rebirths()
         return self._checkpoint() or more
 
@@ -206,6 +225,7 @@ class Reader:
             self.stream.dead_letter(record, fault)
         elif not is_command:
             self._mapped[name] += 1
+            self._undated += record.clock == "unsynchronised" and not (row and row.time_field)
         self._position = max(self._position, record.offset)
         self.keep(POSITION_KEY, b"%d" % self._position)
 

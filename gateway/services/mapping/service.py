@@ -30,8 +30,10 @@ class Mappings(Service):
             self._reader = Reader(self.context, settings.mapping, self.context.take_rows("mapping "))
         else:
             self._reader = None
-        if self._reader is not None and not self.context.held:
-            self._reader.start()
+        if self._reader is not None:
+            self._reader.clock.configure(settings.mapping, settings.decoded_prefix if settings.decoded_enabled else "")
+            if not self.context.held:
+                self._reader.start()
 
     def wake(self) -> None:
         if self._reader is not None:

@@ -31,6 +31,7 @@ def steady(bench: Bench, seconds: int) -> Figures:
         with Wire.connect(gateway.port, "collector", clean=False) as collector:
             collector.subscribe("spBv1.0/#", qos=1)
         with Wire.connect(gateway.port, "devices", keepalive=0) as devices:
+            devices.subscribe("spBv1.0/+/NDEATH/+")  # with a receiver online, the mapping does not wait for the clock
             cpu_s, began, sent, acknowledged = gateway.cpu_s(), time.monotonic(), 0, 0
             while sent < len(frames):
                 due = min(int((time.monotonic() - began) * RATE) + 1, len(frames))
