@@ -1,0 +1,58 @@
+"""A rollback opens a store with mappings, and the next upgrade maps what was left."""
+
+import time
+from pathlib import Path
+
+import pytest
+
+from sparkplug.payload import decode
+from tests.compat.release import Gateway, configure
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import gateway_root
+
+MAPPING = '[{name="m", topic="line/+", group="g", node="n", metric="x", silence="never"}]'
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["0.2.0"])
+def test_mapped_values_survive_a_rollback_and_a_second_upgrade(released: Path, tmp_path: Path) -> None:
+    folder = configure(tmp_path / "site")
+    spans: dict[int, tuple[float, float]] = {}
+    times: dict[int, set[int]] = {}
+
+    def current() -> Gateway:
+        gateway = Gateway(gateway_root(), folder)
+        gateway.broker.settings |= {"mapping": MAPPING, "store.format": "compatible"}
+        return gateway
+
+    def publish(gateway: Gateway, value: int) -> None:
+        with Wire.connect(gateway.broker.port) as plc:
+            before = time.time_ns() / 1e6
+            plc.publish_done("line/a", b"%d" % value)
+            spans[value] = (before - 60, time.time_ns() / 1e6 + 60)
+
+    def collect(gateway: Gateway, last: int) -> None:
+        with Wire.connect(gateway.broker.port, "collector", clean=False, timeout=60) as wire:
+            if not wire.connack["present"]:
+                wire.subscribe("spBv1.0/#", qos=1)
+                publish(gateway, last)
+            while last not in times:
+                (packet,) = wire.take(1)
+                for metric in decode(packet["payload"]).metrics if "CMD" not in packet["topic"] else ():
+                    if metric.name == "x":
+                        times.setdefault(metric.value, set()).add(metric.timestamp)
+
+    with current() as new:
+        collect(new, 1)
+        publish(new, 2)
+        while new.control(cmd="status")["result"]["mapping"]["mapped"] < 2:
+            time.sleep(0.02)
+        publish(new, 3)  # its commit has the mapped 2; it may stay unmapped itself
+    with Gateway(released, folder) as old:
+        collect(old, 2)
+    with current() as new:
+        publish(new, 4)
+        collect(new, 4)
+        assert new.control(cmd="status")["result"]["mapping"]["dead_letters"] == 0
+    assert {value: len(found) for value, found in times.items()} == dict.fromkeys(spans, 1), times
+    assert [value for value, (low, high) in spans.items() if not low <= min(times[value]) <= high] == []
