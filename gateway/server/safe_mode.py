@@ -111,7 +111,8 @@ class SafeMode:
             return settings
         self.old = True
         good.sources = settings.sources  # a reload reads the current file
-        for name in ACCESS | {"data_dir"}:  # a change may have closed access on purpose
+        # A change may have closed access on purpose. Collectors and mappings decide what is queued and its time.
+        for name in ACCESS | {"data_dir", "collector", "mapping"}:
             setattr(good, TABLE[name].field, getattr(settings, TABLE[name].field))
         return good
 

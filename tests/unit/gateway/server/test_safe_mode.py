@@ -145,3 +145,15 @@ def test_last_good_settings_do_not_restore_revoked_access(machine: Machine) -> N
     used = machine.start().settings
     assert used.mqtt_max_inflight == 5
     assert (used.listen, used.allow_anonymous, len(used.acl)) == ([("127.0.0.1", 1883)], "false", 1)
+
+
+def test_new_collector_and_mapping_keep_queueing_with_the_last_good_settings(machine: Machine) -> None:
+    (machine.data / GOOD).write_text("mqtt.max_inflight = 5\n")
+    machine.config.write_text(
+        'mapping = [{name = "m", topic = "line/#", group = "g", node = "n"}]\n'
+        'collector = [{name = "c", client_id = "c", topics = ["line/#"], timestamp = "payload"}]\n'
+    )
+    machine.crash(3)
+    used = machine.start().settings
+    assert used.mqtt_max_inflight == 5
+    assert [row.name for row in (*used.mapping, *used.collector)] == ["m", "c"]
