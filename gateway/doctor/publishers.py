@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from gateway.core.base.commands import is_command
+from gateway.core.base.uplink_config import MAPPING_ID
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -34,7 +35,8 @@ def check(case: Case) -> Iterator[Finding]:
             by_publisher.setdefault(route.publisher, []).append((route, targets))
     for client in case.publishers():
         routes = by_publisher[client.client_id]
-        yield from _published(case, client, [route for route, _ in routes])
+        mapped = {route.topic for route, targets in routes if targets.keys() == {MAPPING_ID}}
+        yield from _published(case, client, [route for route, _ in routes], mapped)
         yield from _offline_buffering(case, client, [route for route, _ in routes])
         yield from _too_large(case, client, routes)
     yield from _keep_alives(case)
@@ -56,7 +58,8 @@ def _denied(case: Case) -> Iterator[Finding]:
         )  # fmt: skip
 
 
-def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Finding]:
+def _published(case: Case, client: Client, routes: list[Route], mapped: set[str]) -> Iterator[Finding]:
+    """``mapped`` has the topics whose only receiver is a mapping."""
     product, machine = case.product(client.client_id), case.machine(client.client_id)
     gateway, common = case.gateway, {"publisher": client.client_id}
     routes = [route for route in routes if not is_command(route.topic.encode())]  # they must not be buffered
@@ -71,6 +74,7 @@ def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Find
             loses=(COLLECTOR_AWAY, GATEWAY_KILLED, GATEWAY_DOWN, DEAD_LINK), **common,
         )  # fmt: skip
     low = [route for route in low if route not in spoken]
+    only_mapped = all(route.topic in mapped for route in low)  # a mapping stores QoS 0
     if low and gateway.upgrade_qos:
         yield Finding(
             "publish_qos0", WARNING, f"{client.client_id} publishes {_topics(low)} at QoS 0, upgraded on arrival",
@@ -80,11 +84,13 @@ def _published(case: Case, client: Client, routes: list[Route]) -> Iterator[Find
         )  # fmt: skip
     elif low:
         loses = (GATEWAY_DOWN, DEAD_LINK)
+        stored = gateway.store_qos0 or only_mapped
         yield Finding(
             "publish_qos0", ERROR, f"{client.client_id} publishes {_topics(low)} at QoS 0",
-            "QoS 0 is neither retransmitted nor stored, regardless of the subscription's QoS",
+            "messages in transit when the link fails are not retransmitted" if only_mapped
+            else "QoS 0 is neither retransmitted nor stored, regardless of the subscription's QoS",
             product.word(QOS), PUBLISHER, machine, topic=_topics(low),
-            loses=loses if gateway.store_qos0 else (COLLECTOR_AWAY, GATEWAY_KILLED, *loses), **common,
+            loses=loses if stored else (COLLECTOR_AWAY, GATEWAY_KILLED, *loses), **common,
         )  # fmt: skip
     data = [route for route in routes if route.sparkplug and route.topic.split("/")[2] in DATA]
     if raised and gateway.bridge and (not data or _has_data_at_qos0(case, data)):  # a birth can be asked for again

@@ -8,7 +8,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
-from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, tail_of
+from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, UNSEEN, tail_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.session import Channel, Route
@@ -72,9 +72,11 @@ def classify(core: Core, c: Channel | None, source: Source, payload: bytes, qos:
     ``c`` is None for a will. Call it once, after the message has passed backpressure.
     """
     node = source.node
-    if node.mapped:
-        displace(core, node, now)
     kind = source.kind
+    if node.mapped:
+        if kind != NBIRTH or not payload or not core.nodes.scan.read(payload, True):
+            return stray(core, source)
+        displace(core, node, now)
     source.count(qos)
     core.nodes.origin = UNKNOWN
     scan = core.nodes.scan
@@ -128,6 +130,16 @@ def publish_mapped(core: Core, c: Channel | None, topic: str, payload: bytes, at
         on_mapped(core, c, source, payload, now)
         if source.kind <= DBIRTH:
             store_birth(core, source, payload, offset, now)
+
+
+def stray(core: Core, source: Source) -> i64:
+    """Keep a client's message out of a mapped node's session. Only a birth shows that a real node has this id."""
+    key = source.node.key
+    core.alarm_once("node " + key, f"a client publishes for the mapped Sparkplug node {quoted(key)} without a birth")
+    source.late += 1
+    core.nodes.origin = UNSEEN
+    core.nodes.since = core.log.next_seq - 1
+    return LATE
 
 
 def displace(core: Core, node: Node, now: i64) -> None:

@@ -57,6 +57,7 @@ def test_a_login_has_the_current_role_of_its_user(gateway: Managed, forebay: For
         ["user", "role", "plc", "admin"],
         ["config", "set", f"password_file={gateway.system.config}"],
         ["config", "set", "data_dir=elsewhere"],
+        ["config", "set", 'mapping=[{name="m", topic="a/#", group="g", node="n"}]'],
         [*uplink, f"password_file={data}/web.key"],
         [*uplink, f"password_file={data}/certs/../passwd"],
         [*uplink, f"password_file={gateway.system.config}"],

@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from gateway.system.clock import ntp_synchronised
 from sparkplug.check.checker import Checker
 from sparkplug.check.verdicts import Outcome
 from sparkplug.payload import decode
@@ -16,7 +17,7 @@ from tests.support.process.harness import Broker, Mosquitto
 from tests.support.process.waiting import until
 from tests.support.sparkplug.checking_relay import utc_ms
 from tests.support.sparkplug.replay_rig import control, rebirth_request
-from tests.support.sparkplug.spb_bytes import data, metric, nbirth
+from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath
 from tests.support.uplink.wan import Wan
 from tests.unit.gateway.cli.conftest import forebay as forebay
 
@@ -71,6 +72,8 @@ def test_commands_manage_a_mapping_whose_dead_letters_can_be_requeued(tmp_path, 
         report = json.loads(forebay("doctor", "--json", *at).out)
         assert "$sparkplug/mapping" in [flow["collector"] for flow in report["flows"]]
         assert "mapping_dead_letters" in [one["code"] for one in report["findings"]]
+        (qos0,) = [one for one in report["findings"] if one["code"] == "publish_qos0"]
+        assert "nor stored" not in json.dumps(qos0)
         about_the_queue = [one["code"] for one in report["findings"] if one["collector"] == "$sparkplug/mapping"]
         assert about_the_queue == ["messages_dropped"]
         assert control(broker, "status")["drops"]["refused"] == 1
@@ -98,6 +101,7 @@ def test_kill_9_neither_skips_nor_repeats_a_value(tmp_path):
             wire.subscribe("spBv1.0/+/DDATA/#", qos=1)
         for first in (0, 40):
             with Wire.connect(broker.port) as plc:
+                plc.subscribe("spBv1.0/g/NDEATH/n")  # with a receiver online, the mapping does not wait for the clock
                 for value in range(first, first + 40):
                     before = utc_ms()
                     plc.publish_done("line/a/data", b'{"x": %d}' % value)
@@ -115,6 +119,31 @@ def test_kill_9_neither_skips_nor_repeats_a_value(tmp_path):
                     sent.append(decode(packet["payload"]).metrics[0].value)
     assert sent == sorted(set(sent))
     assert [value for value, (low, high) in spans.items() if not low <= decoded.get(value, 0) <= high] == []
+
+
+@pytest.mark.skipif(ntp_synchronised(), reason="this machine's clock is synchronised")
+def test_values_wait_for_a_wrong_clock_until_a_receiver_connects(tmp_path):
+    with Broker(tmp_path / "data", {"mapping": f"[{ROW}]", "decoded.enabled": True}, faketime="-14d") as broker:
+        with collector(broker) as wire:
+            wire.subscribe("uns/g/n/a/x", qos=1)
+        with Wire.connect(broker.port) as plc:
+            before = utc_ms()
+            plc.publish_done("line/a/data", b'{"x": 1}')
+            plc.publish_done("line/a/data", b'{"x": 2}')
+            after = utc_ms()
+        assert "not synchronised" in wait_status(broker, lambda status: status["state"] == "waiting")["error"]
+        broker.kill9()
+        broker.set_faketime("+0")
+        broker.start()
+        with collector(broker) as wire:
+            rows = [json.loads(packet["payload"]) for packet in wire.take(2)]
+        assert [(row["value"], before - 100 <= row["timestamp"] <= after + 100) for row in rows] == [
+            (1, True),
+            (2, True),
+        ]
+        with Wire.connect(broker.port) as plc:
+            plc.publish_done("line/a/data", b'{"x": 3}')
+        wait_status(broker, lambda status: status["mapped"] == 3)  # it does not wait a second time
 
 
 def test_backlog_from_safe_mode_keeps_its_times_and_its_silences(tmp_path):
@@ -150,6 +179,10 @@ def test_real_node_keeps_its_id_whether_it_comes_first_or_later(tmp_path):
             for name in ("first", "later", "free"):
                 plc.publish_done(f"line/{name}/data", b"1")
             assert [topic for topic, _ in read(wire, 3)] == ["NBIRTH/first", "NBIRTH/later", "NBIRTH/free"]
+            strays = {"NDATA": data(9, 1, utc_ms()), "NDEATH": ndeath(0), "NBIRTH": b""}
+            for kind, payload in strays.items():  # they do not make "free" a real node
+                edge.publish_done(f"spBv1.0/g/{kind}/free", payload)
+            assert [packet["payload"] for packet in wire.take(3)] == [*strays.values()]
             edge.publish_done("spBv1.0/g/NBIRTH/later", nbirth(0, 0, utc_ms(), metric("real", 1, 1)))
             edge.publish_done("spBv1.0/g/NDATA/later", data(1, 2, utc_ms()))
             assert [topic for topic, _ in read(wire, 3)] == ["NDEATH/later", "NBIRTH/later", "NDATA/later"]
@@ -157,10 +190,10 @@ def test_real_node_keeps_its_id_whether_it_comes_first_or_later(tmp_path):
             assert (node["born"], node["late"], node["seq_gaps"]) == (True, 0, 0)
         broker.kill9()
         broker.start()
-        with Wire.connect(broker.port) as plc:
+        with collector(broker), Wire.connect(broker.port) as plc:
             for name in ("first", "later", "free"):
                 plc.publish_done(f"line/{name}/data", b"2")
-        status = wait_status(broker, lambda status: status["mapped"] == 1)
+            status = wait_status(broker, lambda status: status["mapped"] == 1)
         assert (status["dead_letters"], status["nodes_online"]) == (3, 1)
         assert "real edge node" in status["mappings"][0]["last_refusal"]
 
