@@ -58,7 +58,7 @@ def gather(output: Path, build: Path, images: Path) -> None:
 
 def _built(build: Path, images: Path) -> Iterator[Path]:
     yield from build.glob(f"deb/forebay_{__version__}[+_]*.deb")
-    yield from build.glob(f"container/forebay-{__version__}-*.tar.gz")
+    yield from build.glob(f"container/forebay-{__version__}-*.tar.zst")
     yield from images.glob(f"*/forebay-{__version__}-*")
     for index in images.glob("*/forebay-*.json"):  # the update index, which names the newest bundle
         if index.stem == f"forebay-{index.parent.name}" and f"forebay-{__version__}-" in index.read_text():

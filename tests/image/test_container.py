@@ -17,7 +17,7 @@ from tests.support.process.status_page import wait_for
 
 pytestmark = pytest.mark.timeout(3600)
 ARCHIVE = Path(os.environ.get("FOREBAY_ARCHIVE", ""))
-IS_NATIVE = ARCHIVE.name.endswith({"x86_64": "amd64", "aarch64": "arm64"}.get(os.uname().machine, "") + ".tar.gz")
+IS_NATIVE = ARCHIVE.name.endswith({"x86_64": "amd64", "aarch64": "arm64"}.get(os.uname().machine, "") + ".tar.zst")
 NAME = f"forebay-test-{os.getpid()}"
 PASSWORD = "correct horse"
 MESSAGES = 5000

@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[3]
 def test_release_has_the_current_files_and_signed_checksums(tmp_path):
     current = [
         f"build/deb/forebay_{__version__}+deb13_amd64.deb",
-        f"build/container/forebay-{__version__}-container-amd64.tar.gz",
+        f"build/container/forebay-{__version__}-container-amd64.tar.zst",
         f"images/rpi/forebay-{__version__}-rpi.img.xz",
         f"images/rpi/forebay-{__version__}-rpi.raucb",
     ]
