@@ -41,7 +41,7 @@ class BootEntry(NamedTuple):
 
 @final
 class SystemdBoot:
-    """The Raspberry Pi boot loader, on the mounted boot partition. ``booted`` is the running slot. Methods raise
+    """The systemd-boot loader, on the mounted boot partition. ``booted`` is the running slot. Methods raise
     OSError and LoaderError.
     """
 

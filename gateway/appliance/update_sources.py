@@ -194,7 +194,7 @@ def _open(url: str) -> http.client.HTTPResponse:
 
 
 def _read(url: str, answer: http.client.HTTPResponse, count: int) -> bytes:
-    """Open a URL. Raises SourceError."""
+    """Read from a response. Raises SourceError."""
     try:
         return answer.read(count)
     except (OSError, ValueError, http.client.HTTPException) as error:

@@ -180,7 +180,7 @@ def _marked(rules: list[Rule], role: str) -> set[str]:
 
 
 def read_ban(row: object) -> Ban:
-    """Parse a block map. Raises ValueError."""
+    """Parse a ban from its TOML table. Raises ValueError."""
     if not isinstance(row, dict) or len(row) != 1:
         raise ValueError
     kind, value = next(iter(row.items()))

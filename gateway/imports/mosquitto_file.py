@@ -98,14 +98,14 @@ def flag(line: Line) -> bool:
 
 
 def number(line: Line) -> int:
-    """Parse a boolean value. Raises ImportFileError."""
+    """Parse a whole number. Raises ImportFileError."""
     if not re.fullmatch(r"-?[0-9]{1,10}", line.word):
         raise ImportFileError(f"{line.where}: {line.key} {line.value}: expected a whole number")
     return int(line.word)
 
 
 def text_of(file: Path, line: Line) -> str:
-    """Parse a boolean value. Raises ImportFileError."""
+    """Read the file that a line names. Raises ImportFileError."""
     try:
         return require_utf8(decode(file.read_bytes()))
     except OSError as error:

@@ -24,7 +24,7 @@ Rules = list[dict[str, str]]
 
 @final
 class UserConversion:
-    """Converts the listeners' access settings. ``listeners`` already carry their security options. Methods raise
+    """Converts the listeners' users. ``listeners`` already carry their security options. Methods raise
     ImportFileError.
     """
 

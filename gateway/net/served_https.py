@@ -18,7 +18,7 @@ Address = tuple[str, int]
 
 
 def record(config: Path, addresses: Iterable[Address]) -> None:
-    """Reboot the machine. Raises OSError."""
+    """Record the addresses that are being served. Raises OSError."""
     if (new := sorted(addresses)) != _read(config):
         replace_durably(_file(config), json.dumps([address_text(*one) for one in new]).encode(), 0o600)
 

@@ -132,7 +132,7 @@ def mount_of(folder: Path) -> Path | None:
 
 
 def remount(mount: Path, for_writing: bool) -> None:
-    """Reboot the machine. Raises OSError."""
+    """Remount a file system as writable or read-only. Raises OSError."""
     systemd.run("mount", "-o", f"remount,{'rw' if for_writing else 'ro'}", str(mount))
 
 

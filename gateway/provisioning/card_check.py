@@ -46,7 +46,7 @@ def _is_cards(key: str) -> bool:
 
 
 def read_card(path: Path) -> bytes:
-    """Reboot the machine. Raises OSError."""
+    """Read a card file, up to one byte beyond its size limit. Raises OSError."""
     with path.open("rb") as file:
         return file.read(cards.BYTES_MAX + 1)
 

@@ -88,14 +88,14 @@ def table_of(name: str, value: object) -> Mapping[str, Any]:
 
 
 def parse_hostname(value: object) -> str:
-    """Return the value as a TOML table. Raises CardError if it is not one."""
+    """Validate a host name. Raises CardError."""
     if not isinstance(value, str) or not is_host(value) or len(value) > 63:
         raise CardError(f"hostname = {value!r}: expected letters, digits and hyphens, 63 at most")
     return value
 
 
 def parse_network(table: Mapping[str, Any]) -> Network:
-    """Return the value as a TOML table. Raises CardError if it is not one."""
+    """Parse a ``[network]`` table. Raises CardError."""
     _known("network", table, ("address", "interface", "gateway", "dns", "ntp", "vlan", "routes", "allow", "domains"))
     address = _address(_text("network", table, "address", DHCP))
     interface = _text("network", table, "interface", "")

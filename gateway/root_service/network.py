@@ -50,7 +50,7 @@ def change(call: Call) -> dict[str, Any]:
 
 
 def require_ports(system: System, host: Host) -> None:
-    """Return the value as a TOML table. Raises CardError if it is not one."""
+    """Raise CardError if the settings name a port that this machine lacks."""
     topology.require_ports(host.networks, _ports(system))
 
 

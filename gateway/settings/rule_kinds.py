@@ -31,7 +31,7 @@ class AclRules:
         return [self.one(row) for row in value]
 
     def one(self, row: object) -> Rule:
-        """Parse a block map. Raises ValueError."""
+        """Parse one rule. Raises ValueError."""
         if not isinstance(row, dict) or ("allow" in row) == ("deny" in row):
             raise ValueError
         allow = "allow" in row

@@ -12,7 +12,7 @@ from gateway.util.units import size
 
 
 def open_upload(file: Path) -> BinaryIO:
-    """Load a saved login. Raises UsageError."""
+    """Open a file for an upload. Raises UsageError."""
     try:
         source = file.open("rb")
     except OSError as error:

@@ -96,7 +96,7 @@ class Webhook:
 
 
 def _read_url(path: Path) -> str:
-    """Parse a block map. Raises ValueError."""
+    """Read the webhook's URL from a file. Raises ValueError."""
     try:
         with path.open("rb") as file:
             url = decode(file.read(_FILE_BYTES_MAX)).content.strip()

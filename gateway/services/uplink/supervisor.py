@@ -510,7 +510,7 @@ class Supervisor:
         self._settle(self._site.turn.now())
 
     async def _login(self, target: Target, visits: bool) -> Login:
-        """Build the CONNECT packet with this client id suffix and will. Raises DialError."""
+        """Build the login for one connection attempt. Raises DialError."""
         now = self._site.turn.now()
         login = login_of(*target)
         self._fallbacks.apply(login, now)

@@ -27,7 +27,7 @@ def has_rows(connection: sqlite3.Connection) -> bool:
 
 
 def rows(connection: sqlite3.Connection) -> Iterator[Row]:
-    """Read the database's journal position. Raises sqlite3.Error."""
+    """Yield the rows of the retained log, oldest first. Raises sqlite3.Error."""
     for id, count, crc, data, parity in connection.execute(
         "SELECT id, changes, crc, CAST(data AS BLOB), CAST(parity AS BLOB) FROM retained_log ORDER BY id"
     ):
