@@ -12,6 +12,7 @@ from gateway.doctor import start_check
 from gateway.manage.errors import ForbiddenError, NoBrokerError, NotStartedError, RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.tls_check import TlsCheck
+from gateway.net import served_https
 from gateway.server import last_good, listener_trial
 from gateway.settings.file import changed_lines, check, read, stamp, write
 from gateway.settings.kinds import KEYS, Addresses, listed
@@ -111,6 +112,8 @@ def _require_startable(gateway: Gateway, text: str, can_revert: bool) -> None:
     sources, running = _running(gateway)
     old, new = _valid(sources), check(path, text, sources)
     own = [*running, *last_good.ports(path), *([] if running or old is None else ports_of(old))]
+    if old is not None:  # management may be serving its earlier addresses
+        own += [Port("http.listen_tls", *address) for address in served_https.fallback(old)]
     found = start_check.added(old, new, own)
     absent = [one.port for one in found if one.can_pass and one.port]
     is_cut_off = (

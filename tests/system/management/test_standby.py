@@ -125,6 +125,16 @@ def test_management_stays_at_its_old_address_until_the_new_address_opens(unit: S
     unit.service.wait_for(lambda: not served_https.fallback(settings), "an address that has worked would fall back")
 
 
+def test_admin_can_return_to_the_address_that_management_fell_back_to(unit: Supervised) -> None:
+    ((host, port),) = load(Sources(unit.config), {}).http_listen_tls
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        by_hand(unit, {"http.listen_tls": [f"127.0.0.1:{busy.getsockname()[1]}"]})
+        unit.restart()
+        assert "already in use" in fault_texts(unit)
+        with command(unit, "config", "set", f"http.listen_tls={host}:{port}") as changing:
+            assert changing.wait() == 0, changing.stdout.read()
+
+
 def test_disabled_management_listener_is_not_reopened_by_a_bad_address(tmp_path: Path) -> None:
     config, bad = tmp_path / "forebay.toml", Settings(http_listen_tls=[("192.0.2.1", 8443)])
     bad.sources = Sources(config)
