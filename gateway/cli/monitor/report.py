@@ -1,19 +1,32 @@
 """``forebay report``."""
 
-from collections.abc import Callable, Iterable, Sequence
-from typing import Annotated, Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Annotated, Final, TypeVar
 
 import typer
-from rich.table import Table
 
 from gateway.cli import fleet
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.summary import summarize
 from gateway.cli.common.target import gateway_at
-from gateway.cli.common.terminal import JsonOption, json_text, shown, stdout, time_of
+from gateway.cli.common.terminal import JsonOption, json_text, shown, time_of
 from gateway.manage.operations import report as operations
-from gateway.status.report import COMPLETE, INCOMPLETE, PENDING, SENT, UNKNOWN, Report, describe
+from gateway.status.report import (
+    COMPLETE,
+    INCOMPLETE,
+    PENDING,
+    SENT,
+    UNKNOWN,
+    VERDICTS,
+    DestinationRow,
+    GapRow,
+    InterruptionRow,
+    Report,
+    describe,
+)
 from gateway.util.times import is_relative, parse_time
+
+T = TypeVar("T")
 
 ROWS_MAX: Final = 200  # of one table; JSON and CSV have all
 _MEANINGS: Final = {
@@ -84,29 +97,14 @@ def _print(found: Report) -> None:
     if not found["destinations"]:
         typer.echo("There was no persistent session, uplink or Sparkplug host in this period.")
     headings = [name.replace("_", "-") for name in _TOTALS]
-    destinations = [dict(row) for row in found["destinations"]]
-    _table(
-        "",
-        ("destination", "verdict", *headings),
-        ([row[key] for key in ("name", "verdict", *_TOTALS)] for row in destinations),
-    )
+    worst_last = sorted(found["destinations"], key=lambda row: -VERDICTS.index(row["verdict"]))
+    _table("Destinations", ("destination", "verdict", *headings), worst_last, _destination)
     for row in found["destinations"]:
-        cells = ([_time(hour["from"]), *(dict(hour)[key] for key in _TOTALS)] for hour in row["hours"])
-        _table(shown(row["name"]), ("hour", *headings), cells)
-    gaps = (
-        [
-            gap["destination"] or "any", gap["source"], _time(gap["from"]), _time(gap["to"] + 999),
-            gap["cause"] + " (dead letters)" * gap["dead_lettered"] + " (merged)" * gap["merged"],
-            "unknown" if gap["messages"] is None else gap["messages"],
-        ]
-        for gap in found["gaps"]
-    )  # fmt: skip
-    _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), gaps)
-    interruptions = (
-        [one["source"], _time(one["from"]), "now" if one["ongoing"] else _time(one["to"] + 999), one["cause"]]
-        for one in found["interruptions"]
-    )
-    _table("Interruptions", ("source", "from", "to", "cause"), interruptions)
+        _table(
+            shown(row["name"]), ("hour", *headings), row["hours"], lambda hour: [_time(hour["from"]), *_counts(hour)]
+        )
+    _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), found["gaps"], _gap)
+    _table("Interruptions", ("source", "from", "to", "cause"), found["interruptions"], _interruption)
     typer.echo()
     for cause in dict.fromkeys(gap["cause"] for gap in found["gaps"]):
         typer.echo(f"{shown(cause)}: {describe(cause)}")
@@ -120,15 +118,30 @@ def _time(ms: int) -> str:
     return text[:-5] + "Z" if text.endswith("Z") else text
 
 
-def _table(title: str, headings: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    listed = list(rows)
-    if not listed:
+def _counts(totals: Mapping[str, object]) -> list[object]:
+    return [totals[name] for name in _TOTALS]
+
+
+def _destination(row: DestinationRow) -> list[object]:
+    return [row["name"] + " (ended)" * row["ended"], row["verdict"], *_counts(row)]
+
+
+def _gap(gap: GapRow) -> list[object]:
+    cause = gap["cause"] + " (dead letters)" * gap["dead_lettered"] + " (merged)" * gap["merged"]
+    messages = "unknown" if gap["messages"] is None else gap["messages"]
+    return [gap["destination"] or "any", gap["source"], _time(gap["from"]), _time(gap["to"] + 999), cause, messages]
+
+
+def _interruption(one: InterruptionRow) -> list[object]:
+    return [one["source"], _time(one["from"]), "now" if one["ongoing"] else _time(one["to"] + 999), one["cause"]]
+
+
+def _table(title: str, headings: Sequence[str], rows: Sequence[T], cells: Callable[[T], list[object]]) -> None:
+    """Print the last rows, one line each so that grep works."""
+    if not rows:
         return
-    table = Table(box=None, pad_edge=False)
-    for heading in headings:
-        table.add_column(heading, overflow="fold")
-    for row in listed[-ROWS_MAX:]:
-        table.add_row(*(shown(str(cell)) for cell in row))
-    more = f" (the last {ROWS_MAX} of {len(listed)}; --json has all)" if len(listed) > ROWS_MAX else ""
-    typer.echo(f"\n{title}{more}".rstrip() if title or more else "")
-    stdout().print(table)
+    lines = [list(headings), *([shown(str(cell)) for cell in cells(row)] for row in rows[-ROWS_MAX:])]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    more = f" (the last {ROWS_MAX} of {len(rows)}; --json and --csv have all)" if len(rows) > ROWS_MAX else ""
+    typer.echo(f"\n{title}{more}")
+    typer.echo("\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines))

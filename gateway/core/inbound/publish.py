@@ -139,7 +139,7 @@ def forward_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, s
                     k.in_sends = True
                     core.sends.append(k)
             sent += 1
-            if o.backlog is not None and core.outcomes.on:
+            if o.backlog is not None and core.outcomes.on and (route.source is None or route.source.kind < COMMAND):
                 outcomes.sent_at(core, o.sid, now + core.arrivals.offset_ms)
         elif o is not s or not t.no_local:
             if m is None:

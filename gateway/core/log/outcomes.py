@@ -1,7 +1,11 @@
-"""Count a drop, and note for the completeness report which messages were delivered and which were lost."""
+"""Count a drop, and note for the completeness report which messages were delivered and which were lost.
+
+Sparkplug commands are not data, so their drops are no gaps.
+"""
 
 from mypy_extensions import i64
 
+from gateway.core.base.commands import is_command
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message, Segment
 from gateway.core.model.outcomes import (
@@ -48,7 +52,13 @@ def acknowledged(core: Core, s: Session, d: Delivery) -> None:
     if not outcomes.on or b is None:
         return
     if b.sid:
-        outcomes.tally(b.sid if b.sid < LANE else b.sid % LANE).acknowledge(arrival_of(core, d.message, 0))
+        m = d.message
+        tally = outcomes.tallies.get(b.sid) or outcomes.tally(b.sid % LANE)
+        utc_ms = m.arrived if m.clock == SYNCHRONISED else arrival_of(core, m, 0)
+        if tally.start <= utc_ms < tally.start + HOUR_MS:
+            tally.acknowledged += 1
+        else:
+            tally.acknowledge(utc_ms)
     elif s.backlog is not None:  # evicted while inflight
         utc_ms = arrival_of(core, d.message, 0)
         outcomes.tally(s.sid).add(utc_ms, DROPPED, -1)
@@ -60,7 +70,7 @@ def acknowledged(core: Core, s: Session, d: Delivery) -> None:
 def sent(core: Core, s: Session, d: Delivery) -> None:
     """Note a delivery at QoS 0."""
     owner = s.backlog if d.group is None else d.group.backlog
-    if core.outcomes.on and owner is not None:
+    if core.outcomes.on and owner is not None and not is_command(d.message.topic):
         sent_at(core, owner.sid, arrival_of(core, d.message, 0))
 
 
@@ -94,7 +104,7 @@ def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST
     core.ledger.drop(sid, reason, 1)
     outcomes = core.outcomes
     owner = sid % LANE
-    if not outcomes.on or not (reason == SESSION_END or is_destination(core, owner)):
+    if not outcomes.on or not (reason == SESSION_END or is_destination(core, owner)) or is_command(m.topic):
         return
     utc_ms = arrival_of(core, m, 0)
     judge = outcomes.judge
@@ -136,7 +146,7 @@ def drop_unread(core: Core, b: Backlog, reason: str, segments: list[Segment], n:
 def drop_incoming(core: Core, reason: str, topic: bytes, repeatable: bool = False, n: int = 1) -> None:
     """Count and note the drop of a message before any queue. ``repeatable``: its publisher may send it again."""
     core.ledger.drop(0, reason, n)
-    if core.outcomes.on:
+    if core.outcomes.on and not is_command(topic):
         core.outcomes.add_loss(0, reason, UNCERTAIN if repeatable else LOST, topic, NOW, NOW, n)
         expose(core, 0)
 
@@ -144,7 +154,7 @@ def drop_incoming(core: Core, reason: str, topic: bytes, repeatable: bool = Fals
 def drop_delayed(core: Core, reason: str, m: Message) -> None:
     """Count and note the drop of a stored message that was not yet published."""
     core.ledger.drop(0, reason, 1)
-    if core.outcomes.on:
+    if core.outcomes.on and not is_command(m.topic):
         utc_ms = arrival_of(core, m, 0)
         core.outcomes.add_loss(0, reason, LOST, m.topic, utc_ms, utc_ms, 1)
         core.outcomes.urgent = True
@@ -154,7 +164,7 @@ def drop_taken(core: Core, s: Session, reason: str, topic: bytes, utc_ms: int, k
     """Count and note a message that a service could not forward, although it counts in the given ``total``."""
     core.ledger.drop(s.sid, reason, 1)
     outcomes = core.outcomes
-    if outcomes.on:
+    if outcomes.on and not is_command(topic):
         at: i64 = utc_ms or core.checked_at + core.arrivals.offset_ms
         outcomes.tally(s.sid).add(at, total, -1)
         outcomes.tally(s.sid).add(at, DEAD_LETTERED if kept else DROPPED, 1)

@@ -162,7 +162,9 @@ def deliver_unlogged(core: Core, o: Session, t: Target, m: Message, now: i64) ->
                 return
             zero = Target(o, None, t.qos, False, t.retain_as_published, t.identifiers)
             zero.backlog = backlog_for(core, o, m.topic, True)
-            if core.outcomes.on:
+            if m.clock == NO_TIME:  # a message of the gateway itself
+                core.arrivals.date(m, now)
+            elif core.outcomes.on:
                 outcomes.expose(core, o.sid)
             append_copy(core, zero, m, 0, 0 if m.promised else core.qos0_due(now))
             keep_qos0_order(o)

@@ -114,10 +114,11 @@ class Recorder:
             self._apply(step)
         if previous.alive is not None:
             replaced = bool(era and state.era) and era.split()[-1] != state.era.split()[-1]
-            previous = previous._replace(replaced=replaced, unsynced=previous.unsynced and not same_boot)
+            rebooted = not era or era.split()[:1] != state.era.split()[:1]
+            previous = previous._replace(replaced=replaced, unsynced=previous.unsynced and rebooted)
             self._pending.update(since_last_run(found, before, previous, alive, utc))
         if not same_boot:
-            state.era, state.unsynchronised, state.earlier = era, None, max(alive, state.earlier)
+            state.era, state.unsynchronised, state.earlier = era, None, max(previous.alive or 0, state.earlier)
             state.began = state.began or min(alive, utc)
         complete = found is not None and not previous.unrecorded and not previous.damaged
         since = utc if previous.alive is None else alive if complete else 0

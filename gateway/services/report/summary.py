@@ -1,5 +1,6 @@
 """Build the completeness report of a period from the stored rows. It runs outside the broker."""
 
+import gc
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, lru_cache
@@ -17,7 +18,7 @@ from gateway.core.model.outcomes import (
     UNCONFIRMED,
 )
 from gateway.services.report import sources
-from gateway.services.report.archive import stored_rows
+from gateway.services.report.archive import Row, stored_rows
 from gateway.services.report.records import ALL, INTERRUPTIONS, Interval, Key, Records, joined
 from gateway.services.report.state import (
     ENGINE,
@@ -90,7 +91,13 @@ class _Gap(NamedTuple):
 
 def summarize(stored: Stored, query: Query) -> Report:
     """Raises UnknownDestinationError."""
-    return _Summary(stored, query).report()
+    collects = gc.isenabled()
+    gc.disable()  # the many small objects have no cycles, and looking for some would take most of the time
+    try:
+        return _Summary(stored, query).report()
+    finally:
+        if collects:
+            gc.enable()
 
 
 @final
@@ -103,9 +110,7 @@ class _Summary:
         self._totals: dict[int, dict[int, list[int]]] = {}  # by destination and hour
         self._intervals: dict[Key, list[Interval]] = {}
         rows = stored_rows(stored.rows)
-        for row in rows:  # a gap can be closed by a record outside the period, so all with intervals are read
-            if row.intervals or self._touches(row.first, row.last):
-                self._add(row.records())
+        self._read(rows)
         if stored.previous is not None and stored.previous.alive is not None:
             self._add(since_last_run(found, rows, stored.previous, stored.previous.alive, stored.now))
         self._add(self._open_gaps())
@@ -121,6 +126,18 @@ class _Summary:
 
     def _touches(self, first: int, last: int) -> bool:
         return first - PADDING_MS <= self._query.last and last + PADDING_MS >= self._query.first
+
+    def _read(self, rows: list[Row]) -> None:
+        """Read the rows of the period, and those that can continue or close its gaps."""
+        first, last = self._query.first, self._query.last
+        while near := [row for row in rows if row.first - JOIN_MS <= last and row.last + JOIN_MS >= first]:
+            rows = [row for row in rows if row not in near]
+            for row in near:
+                self._add(row.records())
+            for (_, _, _, kind), intervals in self._intervals.items() if rows else ():
+                for one in intervals if kind != UNCERTAIN else ():
+                    if one[0] - JOIN_MS <= last and one[1] + JOIN_MS >= first:
+                        first, last = min(first, one[0]), max(last, one[1])
 
     def _add(self, records: Records) -> None:
         first, last = self._query.first // HOUR_MS, self._query.last // HOUR_MS

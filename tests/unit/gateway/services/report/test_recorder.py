@@ -453,3 +453,30 @@ def test_a_defect_of_the_recorder_stops_no_commit_and_makes_the_time_unknown():
     site.recorder._archive = archive
     assert len(defects) == 1 and not site.b.store.segments
     assert (None, "#", "no_records", None) in gaps(site.report())
+
+
+def test_commands_are_neither_gaps_nor_unconfirmed_data():
+    site = Site()
+    collector = site.collector(filter="spBv1.0/#")
+    site.put("spBv1.0/g/NCMD/n", qos=0)
+    collector.drop()
+    for qos in (0, 1):
+        site.put("spBv1.0/g/NCMD/n", qos=qos)
+    site.wait(MINUTE)
+    assert core_of(site.b).ledger.drops(0) == {"qos0_offline": 1, "expired": 1}
+    assert site.report()["verdict"] == "complete"
+
+
+def test_steps_back_and_forth_in_the_first_boot_widen_no_gap():
+    site = Site()
+    site.collector().disconnect()
+    site.b.utc_offset_ms -= 100 * HOUR
+    site.tick()
+    at = site.put(qos=0)
+    site.wait(MINUTE)
+    site.b.utc_offset_ms += 200 * HOUR
+    site.tick()
+    site.stop()
+    site.restart()
+    [gap] = site.report()["gaps"]
+    assert spans(gap, at + 200 * HOUR, at + 200 * HOUR)
