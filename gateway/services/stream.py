@@ -110,7 +110,7 @@ class Stream:
 
     def _arrival(self, m: Message, segment: Segment) -> Record:
         router = self._turn.router
-        arrived, clock = router.arrivals.for_queue(self.client_id, m)
+        arrived, clock = router.arrivals.time_of(m)
         queued = min(max(arrived - router.bridge.utc_ms(0), segment.since), segment.time)
         requeued = m.single and m.qos > 0  # a QoS 0 message is a copy for one session too
         origin = Origin.REQUEUED if requeued else Origin.UNKNOWN

@@ -442,7 +442,10 @@ def reserved_topic(core: Core, c: Channel, s: Session, route: Route, p: Publish,
     outcomes.drop_incoming(core, denial(route) if reason == NOT_AUTHORIZED else DELAYED, source_of(route), repeats)
     if repeats:
         raise PacketError(QUOTA_EXCEEDED, "the limit for delayed messages is reached")
-    acknowledge(core, c, s, p, False, reason if c.version == V5 else 0)
+    if c.version == V5:
+        acknowledge(core, c, s, p, False, reason)
+    else:  # it looks like a success
+        acknowledge(core, c, s, p, outcomes.is_unrecorded(core), 0)
 
 
 def count_received(core: Core, p: Publish) -> None:

@@ -31,10 +31,9 @@ class ArrivalPort:
         """Set whether the store's format has room for arrival times."""
         self._core.arrivals.stored = stored
 
-    def for_queue(self, client_id: str, m: Message) -> tuple[int, str]:
+    def time_of(self, m: Message) -> tuple[int, str]:
         """Return the UTC time and the clock's name for a message that a service has read, or (0, "")."""
-        s = self._core.sessions.get(client_id)
-        utc_ms, clock = reveal(self._core, None if s is None else s.backlog, m)
+        utc_ms, clock = self._core.arrivals.time_of(m, 0)
         return int(utc_ms), CLOCK_NAMES.get(clock, "")
 
 

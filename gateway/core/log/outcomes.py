@@ -84,8 +84,14 @@ def expose(core: Core, sid: int) -> None:
     outcomes = core.outcomes
     if sid not in outcomes.exposed and len(outcomes.exposed) <= EXPOSED_MAX:
         outcomes.exposed[sid] = True
+        outcomes.exposed_commit = core.commit.number
         outcomes.urgent = True
         core.commit.schedule(core.started)  # at once
+
+
+def is_unrecorded(core: Core) -> bool:
+    """Tell whether a crash now could hide a drop, so that an acknowledgement for it must wait for the commit."""
+    return core.log.durable_commit < core.outcomes.exposed_commit and not core.health.error_since
 
 
 def expose_targets(core: Core, targets: list[Target]) -> None:

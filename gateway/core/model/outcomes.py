@@ -101,6 +101,7 @@ class Outcomes:
         self.withdrawn: list[tuple[int, str]] = []  # subscriptions that the ACL has ended
         self.ended: list[Ended] = []
         self.exposed: dict[int, bool] = {}  # for which a crash can lose messages, or the record of their loss
+        self.exposed_commit: int = 0  # the number of the commit that stores the last of them
         self.exposed_targets: object = None  # the last list of targets that was added to those
         self.backdated: dict[int, tuple[int, int]] = {}  # the range of such arrival times in a queue
         self.read_to: dict[int, int] = {}  # the offset up to which a stream's service has handled its messages

@@ -12,6 +12,7 @@ from gateway.services.nodes.host_state import HostState
 from gateway.services.nodes.observer import KEY, Observer
 from gateway.services.nodes.rebirths import RebirthScheduler, can_rebirth
 from gateway.services.report.recorder import Recorder
+from gateway.services.report.records import Step
 from gateway.settings.table import Settings
 from gateway.status.sparkplug import NodeRow, NodeTotals
 
@@ -40,6 +41,7 @@ class Bridge:
         self._recorder = recorder
         if recorder is not None:
             self.observer.on_gap, recorder.on_node_loss = recorder.sequence_gap, self.observer.dropped
+            recorder.on_step = self._clock_stepped
         self.notes = self.observer.load(found, alive_ms)
         for key, seen in self.observer.nodes.items():
             if recorder is not None and seen.away is not None:
@@ -51,6 +53,14 @@ class Bridge:
         self._round: list[Node] = []  # whose counters are still to be looked at
         self._switching: dict[Node, int] = {}  # until when their data may predate a write
         self._looked_at: dict[str, tuple[Node, int]] = {}  # until when
+
+    def _clock_stepped(self, step: Step) -> None:
+        """Move the times at which open loss windows begin, so that they end by the same clock."""
+        for node in self._port.nodes():
+            node.heard = node.heard and step.time(node.heard)
+        for seen in self.observer.nodes.values():
+            seen.away = seen.away and (step.time(seen.away[0]), seen.away[1])
+        self._rebirths.move_gaps(step.time)
 
     def configure(self, settings: Settings, now: int) -> None:
         self._host.configure(settings.bridge_host_id, now)

@@ -3,6 +3,7 @@
 A rebirth restores current values, not history, so the gap is recorded first.
 """
 
+from collections.abc import Callable
 from typing import Final, final
 
 from gateway.core.base.identity import quoted
@@ -118,6 +119,13 @@ class RebirthScheduler:
         left = len(hole.node.missing)
         self._observer.hole(hole.node, hole.from_ms, hole.to_ms, min(hole.missing, left) if left else hole.missing)
         return hole.node
+
+    def move_gaps(self, moved: Callable[[int], int]) -> None:
+        """Change the times of the open gaps after a step of the clock."""
+        for key, hole in self._holes.items():
+            hole.from_ms, hole.to_ms = moved(hole.from_ms), moved(hole.to_ms)
+            self._observer.gap(hole.node, (hole.from_ms, hole.to_ms, hole.missing))
+            self._observer.changed.add(key)
 
     def want(self, node: Node) -> None:
         """Schedule a rebirth request for this node."""

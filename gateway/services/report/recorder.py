@@ -88,6 +88,8 @@ class Recorder:
         found = stored_state(stored)
         self.replays: dict[str, ReplayProgress] = {}
         self.on_node_loss: Callable[[str, int, int, str, int], None] = lambda node, first, last, cause, messages: None
+        self.on_step: Callable[[Step], None] = lambda step: None
+        self._missed_step = Step(0, 0, 0, (0, 0))  # while the broker was down; it applies to what the bridge loads
         self._port, self._outcomes, self._now = port, port.state, now
         self._state = state = found or State()
         self._saved_state: dict[str, bytes] = {}
@@ -110,7 +112,7 @@ class Recorder:
         same_boot = bool(era) and era == state.era
         before = self._archive.rows[:]
         if same_boot and (step := self._step()) is not None:
-            alive = step.time(alive)
+            alive, self._missed_step = step.time(alive), step
             self._apply(step)
         if previous.alive is not None:
             replaced = bool(era and state.era) and era.split()[-1] != state.era.split()[-1]
@@ -232,9 +234,10 @@ class Recorder:
 
     def node_away(self, node: str, since: int) -> None:
         """Note a node that was connected when the previous run ended."""
-        self._state.offline.setdefault(sources.of_node(node), (CONNECTION, since))
+        self._state.offline.setdefault(sources.of_node(node), (CONNECTION, self._missed_step.time(since)))
 
     def sequence_gap(self, node: str, first: int, last: int, missing: int) -> None:
+        first, last = self._missed_step.time(first), self._missed_step.time(last)
         self._pending.add((ALL, sources.of_node(node), SEQ_GAP, LOST if missing else UNCERTAIN), first, last, missing)
         self._store_soon()
 
@@ -267,6 +270,9 @@ class Recorder:
         """
         if (step := self._step()) is not None:
             self._apply(step)
+            self._unconfirmed.step(step)
+            self.on_step(step)
+        self._missed_step = self._missed_step._replace(ms=0)
         self._follow_clock()
         self._collected = self._utc()
         for lost in self._unconfirmed.settle(self._pending, self._now()):

@@ -5,7 +5,7 @@ from typing import Final, Protocol, final
 
 from gateway.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS
 from gateway.services.report import sources
-from gateway.services.report.records import Records
+from gateway.services.report.records import Records, Step
 
 MARGIN_MS: Final = 1000
 
@@ -84,6 +84,10 @@ class Unconfirmed:
         if len(waiting) < len(self._all):
             self._all, self._latest = waiting, {(one.id, one.node, one.cause): one for one in waiting}
         return lost
+
+    def step(self, step: Step) -> None:
+        for one in self._all:
+            one.first, one.last = step.time(one.first), step.time(one.last)
 
     def provisional(self) -> Records:
         """Return the records that cancel the gaps of all these messages, for a report."""

@@ -6,9 +6,11 @@ from gateway.core.base.acl import READ, WRITE, Acl, Rule
 from gateway.core.base.limits import Collector
 from gateway.core.base.uplink_config import OUT
 from gateway.core.base.uplink_config import Rule as UplinkRule
+from gateway.services.nodes.bridge import Bridge
 from gateway.services.report.summary import UnknownDestinationError
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.report_rig import Site
+from tests.support.sparkplug import spb_bytes
 from tests.support.uplink import uplink_rig
 
 MINUTE, HOUR = 60_000, 3_600_000
@@ -480,3 +482,48 @@ def test_steps_back_and_forth_in_the_first_boot_widen_no_gap():
     site.restart()
     [gap] = site.report()["gaps"]
     assert spans(gap, at + 200 * HOUR, at + 200 * HOUR)
+
+
+def test_a_denied_publish_is_acknowledged_only_once_a_crash_cannot_hide_it():
+    site = Site(acl=Acl([Rule(True, READ, "#")], [], {}))
+    site.collector()
+    plc = connect(site.b, "plc", 4, clean=True)
+    site.b.hold()
+    plc.publish("line/t", b"1", 1)
+    plc.expect_nothing()
+    site.b.release()
+    plc.expect("PUBACK")
+    site.b.hold()
+    plc.put("line/other")
+    site.restart()
+    assert set(gaps(site.report(destination="historian"))) == {(None, "line/t", "acl", 1), (None, "#", "crash", None)}
+
+
+@pytest.mark.parametrize("step_ms", [50 * HOUR, -50 * HOUR])
+@pytest.mark.parametrize("when", ["before", "open", "stopped"])
+def test_a_sequence_gap_has_the_times_of_the_corrected_clock(step_ms, when):
+    def start():
+        return Bridge(site.b.router.bridge, list(site.b.store.bridge.items()), 0, site.recorder)
+
+    def step():
+        site.b.utc_offset_ms += step_ms
+        site.restart() if when == "stopped" else site.tick()
+
+    site = Site()
+    site.collector(filter="spBv1.0/#")
+    bridge, node, first = start(), connect(site.b, "node", expiry=0), site.utc + step_ms
+    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth())
+    bridge.run(site.b.now)
+    site.wait(5000)
+    if when == "before":
+        step()
+    node.put("spBv1.0/g/NDATA/n", spb_bytes.data(4))
+    bridge.run(site.b.now)
+    site.wait(1500)
+    if when != "before":
+        step()
+    bridge = start() if when == "stopped" else bridge
+    site.wait(5000)
+    bridge.tick(site.b.now)
+    [gap] = site.report()["gaps"]
+    assert (gap["source"], gap["cause"], gap["messages"]) == ("g/n", "seq_gap", 3) and spans(gap, first, first + 5000)
