@@ -42,6 +42,7 @@ def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None
         _discard(core, c, p)
         return
     paused.packets.append(p)
+    paused.times.append(int(now))
     paused.duplicates = paused.duplicates or (p.qos == 2 and p.dup)
     _count(core, paused, len(p.frame) + PACKET_BYTES)
     _gate(core, c, s, paused, now)
@@ -103,13 +104,16 @@ def retry(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> Packe
     while paused.packets:
         p = paused.packets.head()
         paused.cause = 0
+        c.read_at = paused.times.head()
         _try(core, c, s, p, metered, now)
+        c.read_at = 0
         if paused.cause:
             if paused.moved_at == now:
                 core.paused_clients[c] = core.paused_clients.pop(c)  # it has had its turn
             _gate(core, c, s, paused, now)
             return None
         paused.packets.popleft()
+        paused.times.popleft()
         _count(core, paused, -len(p.frame) - PACKET_BYTES)
         paused.moved_at = now
         metered = True
@@ -146,12 +150,15 @@ def on_pubrel(core: Core, paused: Paused, packet_id: int) -> None:
     if not paused.duplicates:
         return
     rest: Fifo[Publish] = Fifo()
-    for p in paused.packets:
+    times: Fifo[int] = Fifo()
+    for p, at in zip(paused.packets, paused.times, strict=True):
         if p.qos == 2 and p.dup and p.packet_id == packet_id:
             _count(core, paused, -len(p.frame) - PACKET_BYTES)
         else:
             rest.append(p)
+            times.append(at)
     paused.packets = rest
+    paused.times = times
 
 
 def connection_ended(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> None:
@@ -164,8 +171,9 @@ def connection_ended(core: Core, c: Channel, s: Session, paused: Paused, now: i6
     _count(core, paused, -paused.bytes)
     left = dict.fromkeys(paused.packets)
     try:
-        for p in paused.packets:
+        for p, at in zip(paused.packets, paused.times, strict=True):
             if p.qos == 0:
+                c.read_at = at
                 publish.on_publish(core, c, s, p, now)
                 del left[p]
             elif p.alias:

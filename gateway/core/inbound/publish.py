@@ -107,7 +107,7 @@ def message_of(core: Core, c: Channel, route: Route, p: Publish, now: i64) -> Me
     if route.source is not None:
         deadline = command_deadline(core, route, deadline, now)
     m = Message(route.topic, p.payload, p.qos, p.retain, p.props, deadline)
-    core.arrivals.date(m, now)
+    core.arrivals.date(m, c.read_at or now)
     if c.trusts_time:
         adopt_time(m)
     return m

@@ -366,6 +366,7 @@ class Paused:
 
     def __init__(self) -> None:
         self.packets: Fifo[Publish] = Fifo()
+        self.times: Fifo[int] = Fifo()  # monotonic ms at which each was read
         self.bytes: i64 = 0
         self.cause: i64 = 0  # why the first one waits; 0 while it is being tried
         self.moved_at: i64 = 0  # monotonic ms at which one was last taken
@@ -395,6 +396,7 @@ class Channel:
         self.connected: bool = False  # CONNACK was sent
         self.gate = ReadGate()
         self.paused: Paused | None = None  # while it is under backpressure
+        self.read_at: i64 = 0  # of the buffered PUBLISH that is being processed, 0 = none
         self.cut_off: bool = False  # it ended under backpressure: what else arrives is counted as dropped
         self.meter: Meter | None = None  # publish rate limit
         self.slowed: bool = False  # has hit the rate limit before

@@ -83,6 +83,13 @@ class OutcomePort:
         oldest = min(core.log.segments, default=0)
         return sids[:most], [(self._range(core.log.segments.get(oldest), utc_ms)[0], utc_ms, 0)]
 
+    def paused(self, now: int) -> list[tuple[int, int, int]]:
+        """Return the range of the messages that backpressure has held for long, if there are any."""
+        times = [c.paused.times.head() for c in self._core.paused_clients if c.paused is not None and c.paused.times]
+        oldest = min(times, default=now)
+        offset_ms: int = self._core.arrivals.offset_ms
+        return [(oldest + offset_ms, now + offset_ms, 0)] if now - oldest > LIVE_MS else []
+
     def is_empty(self, sid: int) -> bool:
         s = self._core.by_sid.get(sid)
         g = self._core.group_by_sid.get(sid)

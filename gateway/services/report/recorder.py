@@ -7,6 +7,7 @@ once a minute.
 import base64
 import functools
 from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from typing import Any, Final, TypeVar, final
 
 from gateway.core.model.message import PROVISIONAL
@@ -426,11 +427,12 @@ class Recorder:
             recent.update(records)
         rows = [*self._archive.rows, row_of(self._archive.next_number, recent, self._now())]
         self._state.cut_off = self._outcomes.cut_off
+        paused = Queued(ALL, False, True, self._port.paused(self._now()), [])
         stored = {row.key: row.pack() for row in rows} | self._destinations.rows() | state_rows(self._state)
         return {
             "now": self._collected,
             "rows": ([key, base64.b64encode(data).decode()] for key, data in stored.items()),
-            "queues": self._queues(list(self._destinations.by_sid), False),
+            "queues": chain(self._queues(list(self._destinations.by_sid), False), [paused]),
         }
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from gateway.core.base.acl import READ, WRITE, Acl, Rule
 from gateway.core.base.limits import Collector
+from gateway.core.base.stamp import REQUEST
 from gateway.core.base.uplink_config import OUT
 from gateway.core.base.uplink_config import Rule as UplinkRule
 from gateway.services.nodes.bridge import Bridge
@@ -527,3 +528,19 @@ def test_a_sequence_gap_has_the_times_of_the_corrected_clock(step_ms, when):
     bridge.tick(site.b.now)
     [gap] = site.report()["gaps"]
     assert (gap["source"], gap["cause"], gap["messages"]) == ("g/n", "seq_gap", 3) and spans(gap, first, first + 5000)
+
+
+def test_messages_of_a_paused_publisher_are_pending_and_keep_their_time():
+    site = Site(store_bytes_max=50_000, when_full="block")
+    site.collector().disconnect()
+    viewer, plc = site.collector("viewer", "line/last", user_property=[REQUEST]), connect(site.b, "plc", expiry=0)
+    for _ in range(10):
+        plc.publish("line/t", bytes(9000), 1)
+    site.wait(10 * MINUTE)
+    plc.publish("line/last", b"1", 1)
+    at = site.utc
+    site.wait(10 * MINUTE)
+    assert site.report(at, last=at, destination="viewer")["verdict"] == "pending"
+    connect(site.b, "historian").take_all()
+    site.wait(5000)
+    assert dict(viewer.take().props["user_property"])["forebay-received"] == str(at)
