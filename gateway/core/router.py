@@ -29,6 +29,7 @@ from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
 from gateway.core.pressure import full_store, memory_limit, reclaim, write_errors
 from gateway.core.queue_edit import EDIT, QueueEditor
+from gateway.core.resend_port import ResendPort
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session import declared, lifecycle, owners, probe, stored_state, subscribe
@@ -104,6 +105,7 @@ class Router:
         self.streams = StreamPort(self.core)
         self.host = HostPort(self.core)
         self.queue_editor = QueueEditor(self.core)
+        self.resends = ResendPort(self.core)
         self.dead_letters = dead_letter.DeadLetterPort(self.core)
         self.bridge.set_utc(utc_ms, utc_exact, now)
         self.core.flush = flush_policy.flush_cache(limits)

@@ -51,6 +51,10 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         lambda settings: settings.application_log_engine != "sqlite", {"name": "sqlite"}, sessions=(ENGINE_ID,),
     ),
     Registration(
+        "resend", "gateway.services.resend.service:Resends", lambda settings: False,
+        commands=("resend", "resend_progress"), in_status=False,
+    ),
+    Registration(
         "alarms", "gateway.services.alarms.service:Alarms", lambda settings: True,
         commands=("alarms", "alarm_test"), in_status=False,
     ),

@@ -151,7 +151,7 @@ class Stream:
 
 
 def _record(m: Message, late: tuple[int, int] | None) -> Record:
-    if late is None:
+    if late is None or (m.single and Origin(late[0]) is Origin.UNKNOWN):
         return Record(
             m.seq, m.topic.decode(), m.payload, m.received, m.single, Origin.REQUEUED if m.single else Origin.UNKNOWN
         )

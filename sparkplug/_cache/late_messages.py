@@ -32,6 +32,8 @@ def translate(birth: Birth, epoch: Birth, message: Pb, record: Record) -> list[s
     Return the labels of the metrics that ``birth`` does not define, or AMBIGUOUS if any metric was removed as
     ambiguous.
     """
+    if record.origin is Origin.REQUEUED and all(one.name and not one.HasField("alias") for one in message.metrics):
+        return birth.adopt_named(message)
     unknown = record.origin is Origin.UNSEEN or (record.origin is Origin.EARLIER and epoch.offset > record.since)
     if record.origin is Origin.CURRENT or not (epoch.earlier or unknown):
         return []

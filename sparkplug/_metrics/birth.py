@@ -126,6 +126,22 @@ class Birth:
         keep_metrics(message, kept)
         return unknown
 
+    def adopt_named(self, message: Pb) -> list[str]:
+        """Give data that names its metrics the aliases of this birth, in place. Remove the metrics that have another
+        datatype here, and return their labels.
+        """
+        ours, kept, unknown = self.message().metrics, [], []
+        for metric in message.metrics:
+            here = self.by_name.get(metric.name, UNKNOWN)
+            kept.append(here < 0 or metric.datatype in (0, ours[here].datatype))
+            if not kept[-1]:
+                unknown.append(_label(metric))
+            elif here >= 0 and ours[here].HasField("alias"):
+                _refer(metric, ours[here])
+                metric.ClearField("datatype")
+        keep_metrics(message, kept)
+        return unknown
+
 
 def as_data(birth: Pb) -> None:
     """Turn a birth into a data message with the same values, in place. A metric without an alias keeps its datatype,

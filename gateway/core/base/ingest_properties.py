@@ -41,6 +41,10 @@ def with_clock(tail: i64, exact: bool) -> i64:
     return tail | 1 if exact else tail & ~1
 
 
+def as_late(tail: i64) -> i64:
+    return tail | 2
+
+
 def is_late(tail: i64) -> bool:
     return tail & 2 != 0
 

@@ -127,6 +127,10 @@ def prune(core: Core, now: i64) -> None:
         low = min(low, b.lowest(core.log.next_seq))
     for segment in core.log.replayable.values():  # a replay may still need these
         low = min(low, segment.first)
+    if core.limits.log_keep_bytes:  # and these, which a resend may have pinned
+        for segment in core.log.segments.values():
+            if segment.committed:
+                low = min(low, segment.first)
     left: list[Source] = []
     for source in core.nodes.superseded:
         births = source.births

@@ -41,7 +41,7 @@ class ApplicationSettings:
         "application_log.keep_bytes",
         Size(),
         0,
-        'Bytes of delivered messages to keep for replay from "earliest". When set, no disk write is skipped.',
+        'Bytes of delivered messages to keep for forebay resend and "earliest". When set, no write is skipped.',
         "log_keep_bytes",
     )
     application_log_keep_age: int = setting(

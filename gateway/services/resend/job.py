@@ -1,0 +1,189 @@
+"""One resend. It reads the whole log in order, because a message's arrival time can be far from that of its commit.
+
+Each step is short, and the copies wait for room, so that live traffic continues.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from typing import Final, final
+
+from gateway.core.base.commands import is_command
+from gateway.core.base.ingest_properties import is_late
+from gateway.core.model.log_row import Part
+from gateway.core.model.message import Segment
+from gateway.core.model.record_format import Entry
+from gateway.services.base import Context
+from gateway.services.resend.history import History, data_topic
+from gateway.status.resend import Period, Resend
+from sparkplug._cache.interpreter import BIRTHS, DEATHS
+from sparkplug._cache.stored_message import Origin, Record
+from sparkplug.topic import Topic, TopicError, parse
+
+READ_BYTES: Final = 262_144
+SLICE: Final = 100  # messages in one event-loop iteration
+POLL_S: Final = 0.005
+PATIENCE_MS: Final = 10_000  # for room, a read or a commit
+PERIODS_MAX: Final = 100  # beyond it, the last one grows
+MARGIN_MS: Final = 1000  # by which a commit can follow the arrival of an acknowledged message
+_STATES: Final = ("spBv1.0/STATE/", "STATE/", "$sparkplug/certificates/")  # an old one would mislead a host
+
+
+class StoppedError(Exception):
+    """The resend cannot continue; the message says why."""
+
+
+@final
+class Job:
+    def __init__(self, context: Context, id: int, queues: list[str], since: int, until: int) -> None:
+        self.state: Resend = {
+            "id": id, "queues": queues, "from": since, "to": until, "done": False, "percent": 0, "messages": 0,
+            "pending": 0, "own": 0, "commands": 0, "expired": 0, "unnamed": 0, "not_stored": [], "error": "",
+            "stopped_at": None,
+        }  # fmt: skip
+        self._context = context
+        self._turn = context.turn
+        self._port = context.turn.router.resends
+        self._pinned: deque[Segment] = deque()
+        self._missing: list[tuple[int, int]] = []
+        self._end = 0
+        self._steps = 0
+        self._at = since
+
+    async def run(self) -> None:
+        state = self.state
+        try:
+            try:
+                await self._copy_log()
+            finally:
+                while self._pinned:
+                    self._port.unpin(self._pinned.popleft(), self._turn.now())
+                self._turn.touch()
+            await self._commit()
+        except StoppedError as error:
+            state["error"], state["stopped_at"] = str(error), self._at
+        except Exception as error:  # the caller waits for an answer
+            self._context.log.defect("resend", error)
+            state["error"], state["stopped_at"] = f"internal error: {type(error).__name__}", self._at
+        state["not_stored"] = periods(self._missing, state["from"], state["to"])
+        state["done"] = True
+
+    async def _copy_log(self) -> None:
+        self._end = await self._commit()
+        segments = self._port.pin(self._turn.now())
+        pinned = self._pinned = deque(segments)
+        self._missing = self._port.missing(segments, self._end)
+        history = History(self._turn.router.bridge.nodes())
+        while pinned:
+            chunk: list[Segment] = []
+            size = 0
+            for segment in pinned:
+                chunk.append(segment)
+                size += segment.bytes
+                if size >= READ_BYTES:
+                    break
+            parts = await self._read(chunk)
+            for _ in chunk:  # first, so that they can make room for their copies
+                self._port.unpin(pinned.popleft(), self._turn.now())
+            for part in parts:
+                await self._copy_part(part, history)
+            self.state["percent"] = 100 - 100 * len(pinned) // len(segments)
+
+    async def _read(self, chunk: list[Segment]) -> list[Part]:
+        reading = self._port.read(chunk)
+        await self._wait(lambda: "the disk does not answer" if reading.rows is None else "")
+        return self._port.parts(reading)
+
+    async def _commit(self) -> int:
+        """Wait until all messages are on disk, and return the next offset."""
+        streams = self._turn.router.streams
+        end, commit = self._port.flush(self._turn.now()), streams.last_commit()
+        await self._wait(lambda: "the disk does not take the messages" if streams.committed() < commit else "")
+        return end
+
+    async def _wait(self, obstacle: Callable[[], str]) -> None:
+        deadline = self._turn.now() + PATIENCE_MS
+        while why := obstacle():
+            if self._turn.now() > deadline:
+                raise StoppedError(why)
+            self._turn.touch()
+            await asyncio.sleep(POLL_S)
+
+    async def _copy_part(self, part: Part, history: History) -> None:
+        at = 0
+        while (entry := part.entry(at)) is not None:
+            at += 1
+            if entry.message.seq < self._end:
+                await self._copy(entry, history)
+            self._steps += 1
+            if self._steps % SLICE == 0:
+                self._turn.touch()
+                await asyncio.sleep(0)
+        if part.damaged or part.unreadable or part.segment.holes:
+            self._missing.append(self._port.range_of(part.segment))
+
+    async def _copy(self, entry: Entry, history: History) -> None:
+        state, port, m = self.state, self._port, entry.message
+        name, payload, arrived = m.topic.decode(), m.payload, port.time_of(m)
+        topic = _sparkplug(name)
+        wanted = state["from"] <= arrived <= state["to"] and not name.startswith(_STATES)
+        targets = {queue: t for queue in state["queues"] if wanted and (t := port.target(queue, name, entry))}
+        if is_command(m.topic):
+            state["commands"] += bool(targets)
+            return
+        unnamed = False
+        if topic is not None:
+            if topic.type in DEATHS or not (targets or (topic.type in BIRTHS and not m.single)):
+                return
+            origin, since = port.origin_of(entry) if is_late(m.tail) else (0, 0)
+            record = Record(m.seq, name, payload, m.received or arrived, is_late(m.tail), Origin(origin), since)
+            name, (payload, unnamed) = data_topic(topic), history.take(record, topic)
+        for queue, target in targets.items():
+            if port.is_pending(target, entry):
+                state["pending"] += 1
+            elif port.may_be_own(target, entry):
+                state["own"] += 1
+            elif m.deadline and m.deadline <= self._turn.now():
+                state["expired"] += 1
+            else:
+                state["unnamed"] += unnamed
+                if topic is None or payload:
+                    self._at = arrived
+                    await self._queue(queue, entry, name, payload)
+
+    async def _queue(self, queue: str, entry: Entry, topic: str, payload: bytes) -> None:
+        port, size = self._port, len(topic) + len(payload) + len(entry.message.props)
+
+        def obstacle() -> str:
+            if not port.has_queue(queue):
+                raise StoppedError(f"{queue} was removed")
+            target = port.target(queue, topic, entry)  # the ACL may change during a wait
+            why = "" if target is None else port.obstacle(target, size, self._turn.now())
+            if target is not None and not why:
+                port.queue(target, entry.message, topic, payload, self._turn.now())
+                self.state["messages"] += 1
+            return why
+
+        await self._wait(obstacle)
+
+
+def _sparkplug(name: str) -> Topic | None:
+    try:
+        found = parse(name) if name.startswith("spBv1.0/") else None
+    except TopicError:
+        return None
+    return found if isinstance(found, Topic) else None
+
+
+def periods(ranges: list[tuple[int, int]], since: int, until: int) -> list[Period]:
+    """Clip ranges to a period, and merge those that overlap. An end of 0 is open."""
+    found: list[Period] = []
+    for begin, end in sorted(ranges):
+        first, last = max(begin - MARGIN_MS, since), min(end or until, until)
+        if first > last:
+            continue
+        if found and (first <= found[-1]["to"] or len(found) == PERIODS_MAX):
+            found[-1]["to"] = max(found[-1]["to"], last)
+        else:
+            found.append({"from": first, "to": last})
+    return found

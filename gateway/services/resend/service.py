@@ -1,0 +1,80 @@
+"""The control commands that start a resend and report its progress. One resend runs at a time."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Final, final
+
+from gateway.core.base.uplink_config import DEAD_PREFIX, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
+from gateway.net.control import CommandError
+from gateway.services.base import Context, Service
+from gateway.services.resend.job import Job
+from gateway.settings.table import Settings
+from gateway.status.resend import Resend
+from gateway.util.times import parse_time
+
+HOST_ID: Final = STREAM_PREFIX + "host"
+NOTHING_KEPT: Final = (
+    "the log keeps no delivered messages, so there is nothing to resend. To keep future ones, set a size, such as "
+    "`forebay config set application_log.keep_bytes=500MiB`; application_log.keep_age can limit their age too. "
+    "This adds wear: every message is then written to disk, also one that its collectors acknowledge at once. "
+    "`forebay status` shows the writes per day"
+)
+
+
+@final
+class Resends(Service):
+    def __init__(self, context: Context, settings: Settings) -> None:
+        super().__init__(context, settings)
+        self._settings = settings
+        self._job: Job | None = None  # the last one
+        self._task: asyncio.Task[None] | None = None
+
+    def configure(self, settings: Settings) -> None:
+        self._settings = settings
+
+    def stop(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+
+    def command(self, name: str, request: Mapping[str, Any]) -> Resend:
+        if name == "resend":
+            return self._start(*(str(request.get(key, "")) for key in ("destination", "since", "until")))
+        if self._job is None or self._job.state["id"] != request.get("id"):
+            raise CommandError("the resend's result is lost: the broker has restarted, or another resend has begun")
+        return self._job.state
+
+    def _start(self, destination: str, since: str, until: str) -> Resend:
+        now = self.context.utc()
+        try:
+            first, last = parse_time(since, now), min(parse_time(until or "now", now), now)
+        except ValueError as error:
+            raise CommandError(str(error)) from None
+        if first > last:
+            raise CommandError("the period ends before it begins, or begins in the future")
+        queues = self._queues(destination)
+        if not self._settings.application_log_keep_bytes:
+            raise CommandError(NOTHING_KEPT)
+        if self.context.held:
+            raise CommandError("nothing is resent in safe mode or on a read-only disk")
+        if not self.context.turn.router.resends.keeps_times():
+            raise CommandError(
+                "copies would lose their times in the store's earlier format: "
+                'wait until the update is confirmed, and do not set store.format = "compatible"'
+            )
+        if self._job is not None and not self._job.state["done"]:
+            raise CommandError(f"a resend to {', '.join(self._job.state['queues'])} is in progress: try again")
+        self._job = Job(self.context, now, queues, first, last)
+        self._task = asyncio.get_running_loop().create_task(self._job.run())
+        return self._job.state
+
+    def _queues(self, name: str) -> list[str]:
+        """Return the queues of a client id, a shared group, an uplink, the primary host or a collector's user."""
+        port = self.context.turn.router.resends
+        is_service = name.startswith(STREAM_PREFIX) and name != HOST_ID and not name.startswith(REPLAY_PREFIX)
+        if is_service or name.startswith(DEAD_PREFIX):
+            raise CommandError(f"{name} is an internal queue: name the collector, uplink or host that lacks the data")
+        host = [HOST_ID] if name and name == self._settings.primary_host_id else []
+        for names in ([name], [SESSION_PREFIX + name, REPLAY_PREFIX + name], host, port.sessions_of(name)):
+            if found := [one for one in names if port.has_queue(one)]:
+                return found
+        raise CommandError(f"{name} is no destination with a queue on this gateway: forebay report lists them")

@@ -1,0 +1,272 @@
+"""``forebay resend`` against a real gateway. Each test counts at the receiver."""
+
+import json
+import random
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import wait_for
+from tests.support.sparkplug.checking_relay import utc_ms
+from tests.support.sparkplug.replay_rig import Source, StrictHost, control
+
+KEEP = "application_log.keep_bytes"
+
+
+class Site:
+    def __init__(self, folder, forebay, stack):
+        self.folder, self._forebay, self._stack = folder, forebay, stack
+
+    def start(self, settings=None, text=""):
+        config = self.folder / "forebay.toml"
+        config.write_text(text)
+        settings = {KEEP: "10MiB", **(settings or {})}
+        self.broker = self._stack.enter_context(
+            Broker(self.folder / "data", settings, arguments=["--config", str(config)])
+        )
+
+    def connect(self, name, *filters, port=0, **more):
+        if filters:
+            more = {"clean": False, "props": [(mqtt.SESSION_EXPIRY, 3600)], "version": 5, **more}
+        wire = self._stack.enter_context(Wire.connect(port or self.broker.port, name, keepalive=0, **more))
+        if filters:
+            wire.subscribe(*filters, qos=1)
+        return wire
+
+    def run(self, *words):
+        return self._forebay("resend", *words, "--data-dir", str(self.broker.data_dir))
+
+    def resend(self, name, since="0", *words, code=0):
+        done = self.run(name, "--since", since, *words, "--json")
+        assert done.code == code, done
+        return json.loads(done.out)
+
+    def drained(self, name):
+        wait_for(
+            lambda: not (row := control(self.broker, "session", client_id=name))["queue_messages"] + row["inflight"],
+            "queued",
+        )
+
+
+@pytest.fixture
+def site(tmp_path, forebay):
+    with ExitStack() as stack:
+        yield Site(tmp_path, forebay, stack)
+
+
+def moment():
+    """Return a time that is later than all earlier arrivals, and earlier than all later ones."""
+    time.sleep(0.1)
+    now = utc_ms()
+    time.sleep(0.1)
+    return str(now)
+
+
+def publish(wire, numbers, topic="line/a", size=0, **more):
+    for number in numbers:
+        wire.publish_done(topic, (b"%d" % number).ljust(size), qos=1, **more)
+
+
+def numbers(packets):
+    return [int(packet["payload"]) for packet in packets]
+
+
+def test_period_arrives_again_with_its_times_and_only_at_its_destination(site):
+    site.start(text='[[collector]]\nname = "historian"\ntopics = ["line/#"]\ntimestamp = "payload"\n')
+    historian, other, plc = site.connect("historian", "line/#"), site.connect("other", "#"), site.connect("plc")
+    publish(plc, range(5))
+    since = moment()
+    publish(plc, range(5, 15), retain=True)
+    publish(plc, [99], "elsewhere")
+    until = moment()
+    publish(plc, range(15, 20))
+    first = [packet["payload"] for packet in historian.take(20)]
+    assert b"timestamp" in first[0]
+    other.take(21)
+    site.drained("historian")
+    site.drained("other")
+    site.broker.sigterm()
+    site.broker.start()
+    historian, other = site.connect("historian", "none"), site.connect("other", "none")
+    for _ in range(2):  # the copies are not copied
+        found = site.resend("historian", since, "--until", until)
+        assert (found["messages"], found["not_stored"]) == (10, [])
+        again = historian.take(10)
+        assert [packet["payload"] for packet in again] == first[5:15]
+        assert not any(packet["retain"] for packet in again)
+        site.drained("historian")
+    assert control(site.broker, "session", client_id="other")["queue_messages"] == 0
+    assert historian.quiet() == other.quiet() == []
+
+
+def test_default_log_keeps_nothing_and_bad_input_is_refused(site):
+    site.start({KEEP: "0"})
+    site.connect("historian", "line/#")
+    for words, text in (
+        (("historian", "--since", "1h"), "application_log.keep_bytes"),
+        (("historian", "--since", "1h"), "wear"),
+        (("nobody", "--since", "1h"), "nobody is no destination"),
+        (("$sparkplug/mapping", "--since", "1h"), "internal queue"),
+        (("historian", "--since", "yesterday"), "expected a duration"),
+        (("historian", "--since", "1h", "--until", "2h"), "ends before it begins"),
+    ):
+        done = site.run(*words)
+        assert done.code != 0
+        assert text in " ".join(done.err.split())
+
+
+def test_part_that_left_the_log_is_named_and_covers_every_missing_message(site):
+    site.start({KEEP: "100KiB"})
+    historian, plc, sent = site.connect("historian", "line/#"), site.connect("plc"), {}
+    for number in range(100):
+        sent[number] = utc_ms()
+        publish(plc, [number], size=4000)
+        historian.take(1)
+    wait_for(lambda: 0 < control(site.broker, "status")["store"]["kept_bytes"] <= 102_400, "the log is not trimmed")
+    found = site.resend("historian", code=1)
+    got = numbers(historian.take(found["messages"]))
+    assert got == list(range(100 - len(got), 100)) != []
+    (period,) = found["not_stored"]
+    assert period["from"] == 0
+    assert sent[got[0] - 1] <= period["to"] <= sent[got[0] + 1]
+    assert "no longer stored" in site.run("historian", "--since", "1h").out
+
+
+def test_commands_queued_and_denied_messages_are_left_out(site):
+    rules = 'acl_wide_subscriptions = true\n%s[[acl]]\nallow = "readwrite"\ntopic = "#"\n'
+    site.start(text=rules % "")
+    historian, plc = site.connect("historian", "#"), site.connect("plc")
+    publish(plc, [1], "line/secret")
+    publish(plc, [2])
+    plc.publish_done("spBv1.0/g/NCMD/n", Pb(timestamp=1).SerializeToString(), qos=1)
+    plc.publish_done("spBv1.0/STATE/old", b'{"online":true,"timestamp":1}', qos=1)
+    historian.take(4)
+    site.drained("historian")
+    historian.disconnect()
+    publish(plc, [3])
+    (site.folder / "forebay.toml").write_text(rules % '[[acl]]\ndeny = "read"\ntopic = "line/secret"\n')
+    control(site.broker, "reload")
+    found = site.resend("historian")
+    assert (found["messages"], found["pending"], found["commands"]) == (1, 1, 1)
+    historian = site.connect("historian", clean=False)
+    assert numbers(historian.take(2)) == [3, 2]
+    assert historian.quiet() == []
+
+
+def test_copies_wait_for_room_and_displace_nothing(site):
+    site.start(
+        {"application_log.max_bytes": "64KiB"}, '[[client_type]]\nclient_id = "historian"\ntype = "application"\n'
+    )
+    historian, plc = site.connect("historian", "line/#"), site.connect("plc")
+    for number in range(60):
+        publish(plc, [number], size=4000)
+        historian.take(1)
+    site.drained("historian")
+    job = control(site.broker, "resend", destination="historian", since="0")
+    wait_for(lambda: control(site.broker, "resend_progress", id=job["id"])["messages"] >= 10, "nothing is queued")
+    publish(plc, [60])  # live traffic continues
+    assert control(site.broker, "resend_progress", id=job["id"])["messages"] < 20
+    assert sorted(numbers(historian.take(61))) == list(range(61))
+    assert control(site.broker, "session", client_id="historian")["drops"] == {}
+
+
+def test_store_that_is_full_of_kept_messages_is_resent_without_a_drop(site):
+    site.start({"store.max_bytes": "4MiB"})
+    historian, plc = site.connect("historian", "line/#"), site.connect("plc")
+    for number in range(150):
+        plc.publish_done("line/a", b"%4d" % number + random.Random(number).randbytes(32_000), qos=1)
+        historian.take(1)
+    site.drained("historian")
+    job = control(site.broker, "resend", destination="historian", since="0")
+    got = []
+    while got[-1:] != [149]:
+        got.append(int(historian.take(1, 30)[0]["payload"][:4]))
+    assert got == list(range(got[0], 150))
+    assert 60 < len(got) < 150
+    wait_for(lambda: control(site.broker, "resend_progress", id=job["id"])["done"], "it does not end")
+    assert control(site.broker, "resend_progress", id=job["id"])["error"] == ""
+    assert not any(control(site.broker, "status")["drops"].values())
+
+
+def test_uplink_gets_its_own_messages_again_but_not_those_that_it_brought(site):
+    with Broker(site.folder / "central") as central:
+        rules = [{"direction": "out", "filter": "line/near"}, {"direction": "both", "filter": "line/far"}]
+        site.start(
+            {"uplink": json.dumps([{"name": "wan", "addresses": [f"mqtt://127.0.0.1:{central.port}"], "rules": rules}])}
+        )
+        far, near = site.connect("far", "line/near", port=central.port), site.connect("near", "line/far")
+        publish(site.connect("plc"), range(5), "line/near")
+        assert numbers(far.take(5)) == list(range(5))
+        wait_for(lambda: control(central, "status")["subscriptions"] >= 2, "the uplink does not subscribe")
+        publish(far, [9], "line/far")
+        near.take(1)
+        site.drained("$uplink/wan")
+        found = site.resend("wan")
+        assert (found["messages"], found["own"]) == (5, 1)
+        assert numbers(far.take(5)) == list(range(5))
+
+
+def two_layouts(site):
+    """Publish data, swap two aliases, and publish more. Return the source, the first period and its values."""
+    source = Source("n", site.connect("n").publish, utc_ms)
+    source.births()
+    since, skipped = moment(), len(source.made)
+    source.data(times=20)
+    source.data(None)
+    source.death("plc")
+    source.births()
+    until, wanted = moment(), source.made[skipped:]
+    source.layout["plc"] = {"b": 2, "a": 3}
+    source.births()
+    source.data(times=3)
+    return source, (since, "--until", until), wanted
+
+
+def test_collector_gets_sparkplug_as_named_history_without_births_or_deaths(site):
+    site.start()
+    historian = site.connect("historian", "spBv1.0/#")
+    _, period, wanted = two_layouts(site)
+    historian.take(31)
+    site.drained("historian")
+    assert site.resend("historian", *period)["messages"] == 23
+    got = []
+    for packet in historian.take(23):
+        _, _, kind, source = packet["topic"].split("/", 3)
+        assert kind in ("NDATA", "DDATA")
+        for metric in Pb.FromString(packet["payload"]).metrics:
+            assert (metric.is_historical, metric.datatype, metric.HasField("alias")) == (True, 4, False)
+            got.append((source, metric.name, metric.long_value, metric.timestamp))
+    assert got == wanted
+
+
+def test_host_gets_history_under_the_right_names_and_keeps_its_current_values(site):
+    site.start({"primary_host.id": "scada"})
+    state = b'{"online":%%s,"timestamp":%d}' % utc_ms()
+    wire, host = site.connect("scada", will=mqtt.Will("spBv1.0/STATE/scada", state % b"false", 1, True)), StrictHost()
+    wire.subscribe("spBv1.0/g/#")
+    wire.publish_done("spBv1.0/STATE/scada", state % b"true", qos=1, retain=True)
+
+    def receive(values):
+        while not (host.got >= set(values) and host.live == host.last == source.latest):
+            packet = wire.expect(mqtt.PUBLISH, 30)
+            host.take(packet["topic"], packet["payload"])
+
+    source, period, wanted = two_layouts(site)
+    receive(source.made)
+    host.got.clear()
+    host.live_data.clear()
+    assert site.resend("scada", *period)["queues"] == ["$sparkplug/host"]
+    receive(wanted)
+    assert host.got <= set(source.made)
+    assert host.live_data == []
+
+
+def test_remote_resend_needs_no_local_access(gateway, forebay):
+    done = forebay("--gateway", "gw", "resend", "nobody", "--since", "1h")
+    assert done.code == 1
+    assert "nobody is no destination" in done.err
