@@ -8,7 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple, final
 
-from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
+from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED, VOUCHED
 from gateway.core.model.session import Channel
 from gateway.mqtt.packets import Connect
 from gateway.mqtt.reasons import BANNED, CONNECTION_RATE_EXCEEDED, NOT_AUTHORIZED
@@ -18,7 +18,6 @@ from gateway.net.throttle import Failures, host_of
 from gateway.net.tls import user_of
 
 THREADS: Final = max(1, min(2, len(os.sched_getaffinity(0)) - 1))  # leave one core to the event loop
-VOUCHED: Final = "management API"  # the peer of a connection whose user the web process has authenticated
 WAITING_MAX: Final = 4096
 KNOWN_MAX: Final = 10_000  # cached logins: after a power cut all clients reconnect at once
 

@@ -5,7 +5,7 @@ import functools
 from collections.abc import Callable
 from typing import Any, cast, final
 
-from gateway.net.admission import VOUCHED
+from gateway.core.base.identity import VOUCHED
 from gateway.net.connection import Connection, Turn
 from gateway.net.control import CommandError, ControlProtocol
 from gateway.net.probes import Probes

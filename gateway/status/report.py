@@ -10,6 +10,13 @@ PENDING: Final = "pending"
 SENT: Final = "sent"
 COMPLETE: Final = "complete"
 VERDICTS: Final = (INCOMPLETE, UNKNOWN, PENDING, SENT, COMPLETE)  # the first that applies is given
+MEANINGS: Final = {
+    INCOMPLETE: "messages are missing",
+    UNKNOWN: "the records cannot show that the data is complete",
+    PENDING: "a backlog waits to be delivered",
+    SENT: "everything was sent, but some of it at QoS 0, which nothing confirms",
+    COMPLETE: "every message was acknowledged",
+}
 
 # causes of gaps besides the drop reasons, and of interruptions; these names are stored
 SEQ_GAP: Final = "seq_gap"

@@ -13,6 +13,7 @@ from gateway.web.headers import Headers
 from gateway.web.health import Health
 from gateway.web.manage_pages import ACTIONS, ManagePages
 from gateway.web.pages import Guard, PageHandlers
+from gateway.web.report_page import ReportPage
 from gateway.web.site import Site
 
 
@@ -23,14 +24,18 @@ def application(site: Site) -> ASGIApp:
     pages, guard = PageHandlers(site), Guard(site)
     editing = Editing(site, pages)
     manage = ManagePages(site, pages)
+    report = ReportPage(site, pages)
     routes = [
         Route("/metrics", health.metrics),
         Route("/healthz", health.healthz),
         Route("/readyz", health.readyz),
         *Api(site).routes(),
         Route("/", guard.wrap(pages.overview)),
+        Route("/report", guard.wrap(report.show)),
+        Route("/report.csv", guard.wrap(report.download)),
         Route("/sessions", guard.wrap(pages.sessions)),
         Route("/session", guard.wrap(pages.session)),
+        Route("/session/queue.csv", guard.wrap(manage.queue)),
         Route("/session/end", guard.wrap(pages.session_end), methods=["GET", "POST"]),
         Route("/flows", guard.wrap(pages.flows)),
         *(Route(f"/{name}", guard.wrap(manage.page(name)), methods=["GET", "POST"]) for name in ACTIONS),

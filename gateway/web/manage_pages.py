@@ -13,10 +13,13 @@ from gateway.manage.gateway import Caller
 from gateway.manage.operation import Download, Operation
 from gateway.manage.operations import (
     backups,
+    broker,
     certificates,
     collectors,
     login,
     machine,
+    queues,
+    sessions,
     support,
     updates,
     uplinks,
@@ -31,6 +34,7 @@ from gateway.web.login_lockout import BusyError
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.runner import Outcome
 from gateway.web.site import Site
+from gateway.web.views.collectors import with_queues
 from gateway.web.views.times import clock_of
 
 Values = dict[str, Any]
@@ -141,6 +145,14 @@ class ManagePages:
             return PlainTextResponse("this gateway has no certificate authority\n", 404)
         return respond(Outcome(Download("ca.crt", iter([found["certificate"].encode()])), []))
 
+    async def queue(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        client_id = request.query_params.get("id", "")
+        try:
+            found = await self._pages.run(queues.export, request, visitor, client_id=client_id, format="csv")
+        except HttpError as error:
+            return PlainTextResponse(f"{error}\n", error.status)
+        return respond(Outcome(found, []))
+
     async def setup(self, request: Request, visitor: Visitor, form: Form) -> Response:
         """Exchange the setup code for the first admin user, and log that user in."""
         access, fault, status = self._site.access, "", 200
@@ -189,7 +201,10 @@ class ManagePages:
 
     async def _collectors(self, caller: Caller) -> Values:
         rows = await self._read(collectors.list_, caller) or []
-        return {"rows": rows[:ROWS_MAX], "products": PRODUCTS, "ca_command": CA_COMMAND}
+        held = await self._read(sessions.list_, caller)
+        hosts = (await self._read(broker.status, caller) or {}).get("replays", [])
+        shown = with_queues(rows[:ROWS_MAX], held or [], hosts)
+        return {"rows": shown, "running": held is not None, "products": PRODUCTS, "ca_command": CA_COMMAND}
 
     async def _uplinks(self, caller: Caller) -> Values:
         return {

@@ -1,6 +1,7 @@
 """Page handlers, authentication and forms."""
 
 import asyncio
+import contextlib
 import urllib.parse
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, final
@@ -23,6 +24,7 @@ from gateway.web.site import Site
 
 FORM_BYTES_MAX: Final = 262_144
 FORM_FIELDS_MAX: Final = 2000
+FILTER_CHARS_MAX: Final = 200
 FORM_S: Final = 10.0  # for all of it
 
 Form = dict[str, str]
@@ -67,6 +69,8 @@ class Guard:
                     return PlainTextResponse("invalid or expired form: reload the page\n", 403)
             if not open:
                 await self._site.check_findings()
+                with contextlib.suppress(NoBrokerError):  # for the header, which reports a missing broker itself
+                    await self._site.poll.fresh()
             response = await page(request, visitor, form)
             if visitor.fresh and "set-cookie" not in response.headers:
                 access.remember(response, visitor, request.url.scheme == "https")
@@ -126,7 +130,8 @@ class PageHandlers:
 
     async def session(self, request: Request, visitor: Visitor, _: Form) -> Response:
         client_id = request.query_params.get("id", "")
-        below = self._site.pages.fragment("session_end", {"id": client_id})
+        is_admin = self._site.callers.of_visitor(request, visitor).is_admin
+        below = self._site.pages.fragment("session_end", {"id": client_id, "is_admin": is_admin})
         return await self._view(visitor, client_id or "(no name)", "/sessions", "session", client_id, below=below)
 
     async def session_end(self, request: Request, visitor: Visitor, form: Form) -> Response:
@@ -164,8 +169,10 @@ class PageHandlers:
             return self._message(visitor, "Rebirth", "/sparkplug", str(error), 409)
         return RedirectResponse(f"/node?id={urllib.parse.quote(key)}&asked=1", 303)
 
-    async def log(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return await self._view(visitor, "Log", "/log", "log", lead="Recent broker log lines, newest first.")
+    async def log(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        text = request.query_params.get("text", "")[:FILTER_CHARS_MAX]
+        lead, above = "Recent broker log lines, newest first.", self._site.pages.fragment("log_filter", {"text": text})
+        return await self._view(visitor, "Log", "/log", "log", text, lead=lead, above=above)
 
     async def live(self, request: Request, _: Visitor, __: Form) -> Response:
         return await live(self._site, request)

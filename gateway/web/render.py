@@ -13,6 +13,7 @@ from gateway import __version__
 HERE: Final = Path(__file__).parent
 TABS: Final = (
     ("/", "Overview"),
+    ("/report", "Report"),
     ("/sessions", "Sessions"),
     ("/flows", "Flows"),
     ("/sparkplug", "Sparkplug"),

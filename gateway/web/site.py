@@ -159,9 +159,9 @@ async def _node(site: Site, key: str) -> tuple[str, Values]:
     return "node", nodes.node(row, site.known(), site.settings.bridge_host_id, values)
 
 
-async def _log(site: Site, _: str) -> tuple[str, Values]:
+async def _log(site: Site, text: str) -> tuple[str, Values]:
     await site.poll.fresh()
-    return "log", status.log(site.poll.log)
+    return "log", status.log(site.poll.log, text) | {"filtered": bool(text)}
 
 
 VIEWS: Final[dict[str, Callable[[Site, str], Awaitable[tuple[str, Values]]]]] = {

@@ -15,6 +15,7 @@ from tests.support.process.status_page import wait_for
 NODE_PAGE = "/node?id=presses/press%207"
 PAGES = (
     "/",
+    "/report",
     "/sessions",
     "/session?id=historian-away",
     "/flows",

@@ -13,10 +13,8 @@ from gateway.cli.common.terminal import JsonOption, json_text, shown, time_of
 from gateway.manage.operations import report as operations
 from gateway.status.report import (
     COMPLETE,
-    INCOMPLETE,
-    PENDING,
+    MEANINGS,
     SENT,
-    UNKNOWN,
     VERDICTS,
     DestinationRow,
     GapRow,
@@ -29,13 +27,6 @@ from gateway.util.times import is_relative, parse_time
 T = TypeVar("T")
 
 ROWS_MAX: Final = 200  # of one table; JSON and CSV have all
-_MEANINGS: Final = {
-    INCOMPLETE: "messages are missing",
-    UNKNOWN: "the records cannot show that the data is complete",
-    PENDING: "a backlog waits to be delivered",
-    SENT: "everything was sent, but some of it at QoS 0, which nothing confirms",
-    COMPLETE: "every message was acknowledged",
-}
 _TOTALS: Final = ("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped")
 _COLUMNS: Final[dict[str, Callable[[Report], str]]] = {
     "destinations": lambda found: str(len(found["destinations"])),
@@ -92,7 +83,7 @@ def _exit_code(found: Report) -> int:
 
 def _print(found: Report) -> None:
     state = "" if found["running"] else "; the broker is not running"
-    typer.echo(f"{found['verdict']}: {_MEANINGS[found['verdict']]}")
+    typer.echo(f"{found['verdict']}: {MEANINGS[found['verdict']]}")
     typer.echo(f"from {_time(found['from'])} to {_time(found['to'])}{state}")
     if not found["destinations"]:
         typer.echo("There was no persistent session, uplink or Sparkplug host in this period.")

@@ -8,6 +8,9 @@ UNVERIFIED: Final = 1  # no name, or one that the client only stated
 PASSWORD: Final = 2
 CERTIFICATE: Final = 3
 
+VOUCHED: Final = "management API"  # the peer of a connection whose user the web process has authenticated
+MONITOR_PREFIX: Final = "forebay-browser-"  # of the topic browser's client id, on such a connection
+
 LOGGED_CHARS_MAX: Final = 200
 
 

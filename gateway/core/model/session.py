@@ -421,6 +421,7 @@ class Channel:
         self.full_window: i64 = 0  # while large inflight messages narrow ``window`` or it is held shut, else 0
         self.subscribe_by: i64 = 0  # its queue is held back until its first SUBACK or this time, 0 = it is not
         self.max_packet: i64 = 0  # the client's Maximum Packet Size, 0 = none
+        self.monitor: bool = False  # the topic browser: what it gets does not count as delivered
         self.simple: bool = True  # PUBLISHes need no size check, alias or topic mapping
         self.stamp: Stamp = NO_STAMP  # how the settings make it get arrival times
         self.asks_time: bool = False  # the peer has asked for them as user properties

@@ -49,7 +49,7 @@ def write(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
         coalesce(core, c, d, now)
     else:
         core.touch(c)
-    count_sent(core, d)
+    count_sent(core, c, d)
     return True
 
 
@@ -120,10 +120,12 @@ def send_qos0(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> None
         drop(core, s, d, TOO_LARGE, now)
 
 
-def count_sent(core: Core, d: Delivery) -> None:
+def count_sent(core: Core, c: Channel, d: Delivery) -> None:
     ledger = core.ledger
     size: int = len(d.message.payload)
-    if d.qos == 1:
+    if c.monitor:
+        ledger.control_sent += 1
+    elif d.qos == 1:
         ledger.sent_qos1 += 1
         ledger.sent_bytes_qos1 += size
     elif d.qos == 0:

@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.identity import UNVERIFIED, describe, quoted
+from gateway.core.base.identity import MONITOR_PREFIX, UNVERIFIED, VOUCHED, describe, quoted
 from gateway.core.base.limits import NEVER, UNSET
 from gateway.core.base.loop_prevention import ORIGIN, first_mark
 from gateway.core.base.name_patterns import matches
@@ -324,7 +324,8 @@ def apply_properties(core: Core, c: Channel, p: Connect) -> None:
     if core.uplinks.mark and ORIGIN in dict(properties.user_properties):
         c.mark = first_mark(core.uplinks.origin)
     c.asks_time = REQUEST in properties.user_properties
-    c.simple = c.max_packet == 0 and c.alias_out_max == 0 and not c.mark
+    c.monitor = c.peer == VOUCHED and p.client_id.startswith(MONITOR_PREFIX)
+    c.simple = c.max_packet == 0 and c.alias_out_max == 0 and not c.mark and not c.monitor
     keep_alive = server_keep_alive(core, p) or p.keep_alive
     c.keep_alive_ms = keep_alive * 10 * limits.keepalive_percent  # s * 1000 / 100
 

@@ -8,16 +8,19 @@ from contextlib import contextmanager, suppress
 from typing import Annotated, Any, Final, final
 
 from gateway.auth.tokens import OPERATOR
-from gateway.core.base.topics import check_filter
+from gateway.core.base.identity import MONITOR_PREFIX
+from gateway.core.base.topics import check_filter, matches, overlap
 from gateway.manage.control import ControlConnection
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.held import Held
 from gateway.manage.operation import CHUNK_BYTES, Range, operation
+from gateway.manage.sparkplug_preview import PAYLOAD_BYTES_MAX, Birth, Births, preview
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_publish
 from gateway.mqtt.packets import V5, Ack, Connack, Connect, Disconnect, Filter, Packet, Publish, Suback, Subscribe
 from gateway.net.check_client import describe
+from sparkplug.topic import CERTIFICATES
 
 TOPICS_MAX: Final = 500
 PREVIEW_BYTES: Final = 1024
@@ -39,16 +42,26 @@ def read(gateway: Gateway, id: str, seconds: Annotated[float, Range(0.1, 5)] = 1
     """Wait, and return the last message of up to 500 topics since the previous request, retained ones included.
 
     Payloads are cut at 1 KiB; binary ones are hexadecimal. `retained` is null if no retained message was seen.
+    `sparkplug` has a Sparkplug message's metrics as text, and is null for other messages.
     """
     rows: dict[bytes, dict[str, Any]] = {}
+    last: dict[bytes, tuple[str, bytes, Birth | None]] = {}
     more = False
     with _watches.use(id) as client:
         for packet in client.packets(seconds):
-            if isinstance(packet, Publish):
-                if packet.topic in rows or len(rows) < TOPICS_MAX:
-                    rows[packet.topic] = _row(packet, rows.get(packet.topic))
-                else:
-                    more = True
+            if not isinstance(packet, Publish):
+                continue
+            name = packet.topic.decode(errors="replace")
+            birth = client.births.take(name, packet.payload)
+            if name.startswith(CERTIFICATES) and not matches(client.filter, name):
+                continue
+            if packet.topic in rows or len(rows) < TOPICS_MAX:
+                rows[packet.topic] = _row(packet, rows.get(packet.topic))
+                last[packet.topic] = name, packet.payload[: PAYLOAD_BYTES_MAX + 1], birth
+            else:
+                more = True
+    for topic, row in rows.items():
+        row["sparkplug"] = preview(*last[topic], PREVIEW_BYTES)
     return {"topics": [rows[topic] for topic in sorted(rows)], "more": more}
 
 
@@ -75,7 +88,9 @@ def publish(gateway: Gateway, topic: str, payload: str = "", retain: bool = Fals
 
 @final
 class _Client:
-    def __init__(self, link: socket.socket) -> None:
+    def __init__(self, link: socket.socket, filter: str) -> None:
+        self.filter = filter
+        self.births = Births()
         self._link = link
         self._decoder = Decoder(0, V5)
 
@@ -109,12 +124,15 @@ class _Client:
 def _client(gateway: Gateway, filter: str = "") -> Iterator[_Client]:
     """Connect as the caller, and subscribe if there is a filter."""
     with ControlConnection(gateway.control_socket) as control:
-        client = _Client(control.become_mqtt())
-        client.send(Connect(V5, f"forebay-{secrets.token_hex(8)}", True, 0, gateway.caller.user or None))
+        client = _Client(control.become_mqtt(), filter)
+        client.send(Connect(V5, f"{MONITOR_PREFIX}{secrets.token_hex(8)}", True, 0, gateway.caller.user or None))
         if next(client.packets(_ANSWER_S), None) is None:
             raise RefusedError(f"the broker did not answer within {_ANSWER_S:g} s")
         if filter:
-            client.send(Subscribe(1, [Filter(filter, 0, retain_as_published=True)]))
+            filters = [Filter(filter, 0, retain_as_published=True)]
+            if overlap(filter, "spBv1.0/#"):  # for the metric names; without permission, aliases are shown
+                filters.append(Filter(CERTIFICATES + "#", 0))
+            client.send(Subscribe(1, filters))
             answer = next(client.packets(_ANSWER_S), None)
             if isinstance(answer, Suback) and answer.reasons[0] >= 0x80:
                 raise RefusedError(f"{filter}: {describe(answer.reasons[0])}")

@@ -77,7 +77,8 @@
       const row = document.createElement("tr");
       const name = Object.assign(cell(row, "th", `${topic} `), { scope: "row" });
       if (found.retained) cell(name, "span", "retained").className = "tag";
-      cell(cell(row, "td", found.binary ? "hex " : ""), "code", found.payload).parentNode.className = "payload";
+      const payload = cell(row, "td", found.binary && !found.sparkplug ? "hex " : "");
+      cell(payload, "code", found.sparkplug ?? found.payload).parentNode.className = "payload";
       cell(row, "td", found.bytes, "Bytes");
       cell(row, "td", found.messages, "Messages");
       return row;

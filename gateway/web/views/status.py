@@ -126,6 +126,11 @@ def overview(report: Report, history: History) -> Values:
 
 def sessions(report: Report, history: History) -> Values:
     rows = [session_row(row, chart(history.sessions.get(row["client_id"]), 60)) for row in report["sessions"]]
+    hosts = {row["session"]: row for row in report["status"].get("replays", [])}
+    for row in rows:
+        if host := hosts.get(row["id"]):  # its session never connects
+            here = host["state"] in ("live", "replaying")
+            row |= {"owner": replays.title(host), "state": "here" if here else "away"}
     total = report["status"]["sessions"]["total"]
     return {"rows": rows[:SESSION_ROWS], "total": total, "more": max(0, total - SESSION_ROWS)}
 
@@ -138,7 +143,7 @@ def session_row(row: SessionRow, drawn: Chart) -> Values:
         "id": row["client_id"], "name": row["client_id"] or "(no name)", "chart": drawn, "group": group,
         "state": "group" if group else "here" if row["connected"] else "away",
         "peer": row["peer"] or "", "version": row["version"], "path": row.get("path") or "",
-        "persistent": row["persistent"],
+        "persistent": row["persistent"], "owner": f"user {user}" if (user := row.get("user")) else "",
         "queued": count(queued), "waits": queued > 0, "bytes": size(row["queue_bytes"]),
         "oldest": span(row["oldest_ms"]) if queued else "", "inflight": row["inflight"], "window": row["window"],
         "rate": None if drained_s is None else rate(drained_s),
@@ -178,11 +183,12 @@ def _is_stuck(uplink: UplinkStatus) -> bool:
 
 
 def uplinks(report: Report) -> Values:
-    return {"uplinks": _uplink_cards(report["status"])}
+    return {"uplinks": _uplink_cards(report["status"], with_host=False)}
 
 
-def _uplink_cards(status: Status) -> list[Values]:
-    return [*map(_uplink, status.get("uplinks", [])), *map(replays.card, status.get("replays", []))]
+def _uplink_cards(status: Status, with_host: bool = True) -> list[Values]:
+    rows = [row for row in status.get("replays", []) if with_host or row["uplink"]]
+    return [*map(_uplink, status.get("uplinks", [])), *map(replays.card, rows)]
 
 
 def _uplink(row: UplinkStatus) -> Values:
@@ -208,9 +214,11 @@ def _uplink(row: UplinkStatus) -> Values:
     }
 
 
-def log(lines: list[LogLine]) -> Values:
+def log(lines: list[LogLine], wanted: str = "") -> Values:
+    """Return the last lines whose level or text contains ``wanted``, in any case."""
+    found = [line for line in lines if wanted.casefold() in f"{line[2]} {line[3]}".casefold()]
     rows: list[Values] = [
-        {"number": n, "at": clock_of(at), "level": level, "text": text} for n, at, level, text in lines[-LOG_ROWS:]
+        {"number": n, "at": clock_of(at), "level": level, "text": text} for n, at, level, text in found[-LOG_ROWS:]
     ]
     return {"lines": rows[::-1], "earlier": rows[0]["number"] - 1 if rows else 0}
 

@@ -1,0 +1,128 @@
+"""The report's timeline, the collectors' state, the topic browser and the log filter in Chromium."""
+
+import csv
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from tests.browser import chromium
+from tests.browser.conftest import visit
+from tests.browser.test_page import see, serious
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import broker_with_page
+from tests.support.sparkplug.checking_relay import utc_ms
+from tests.support.sparkplug.replay_rig import Source, control
+
+CONFIG = """
+[primary_host]
+id = "scada"
+[[collector]]
+name = "scada"
+product = "ignition"
+topics = ["spBv1.0/#"]
+[[collector]]
+name = "away"
+topics = ["line/#"]
+"""
+
+
+class Site(NamedTuple):
+    broker: Broker
+    address: str
+    source: Source
+
+
+@pytest.fixture(scope="module")
+def site(browser: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    """A gateway at which one collector has 30 messages, one has yet to get them, and one has lost them."""
+    folder = tmp_path_factory.mktemp("report")
+    (folder / "forebay.toml").write_text(CONFIG)
+    broker, page = broker_with_page(folder / "data", {}, arguments=["--config", str(folder / "forebay.toml")])
+    with broker, Wire.connect(broker.port, "plc", keepalive=0) as plc:
+        page.wait()
+        for name in ("away", "unlucky"):
+            with Wire.connect(broker.port, name, clean=False) as wire:
+                wire.subscribe("line/#", qos=1)
+        with Wire.connect(broker.port, "historian", clean=False) as historian:
+            historian.subscribe("line/#", qos=1)
+            for number in range(30):
+                plc.publish_done("line/a", b"%d" % number, qos=1)
+                historian.take(1)
+            historian.ping()
+        control(broker, "discard", client_id="unlucky")
+        source = Source("n", plc.publish, utc_ms)
+        source.births()
+        plc.ping()
+        yield Site(broker, f"http://127.0.0.1:{page.port}", source)
+        assert "Traceback" not in broker.log()
+
+
+@pytest.fixture
+def page(browser: Any) -> Iterator[Any]:
+    yield from visit(browser, 360, None, bypass_csp=True)  # for axe
+
+
+def states(page: Any, name: str) -> set[str]:
+    bars = page.get_by_role("img", name=f"Timeline of {name}:").locator("rect")
+    return {bar.get_attribute("class") for bar in bars.all()}
+
+
+def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page: Any, site: Site) -> None:
+    page.goto(f"{site.address}/report")
+    assert "delivered" in states(page, "historian")
+    assert "queued" in states(page, "away")
+    assert "missing" in states(page, "unlucky")
+    assert "missing" not in states(page, "historian") | states(page, "away")
+    page.get_by_role("heading", name="incomplete Messages are missing").wait_for()
+    assert page.evaluate("document.documentElement.scrollWidth") <= 360
+    if not isinstance(axe := chromium.axe(), str):
+        serious(page, axe, page.url)
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download CSV").click()
+    rows = csv.DictReader(Path(download.value.path()).read_text().splitlines())
+    gaps = [row for row in rows if row["type"] == "gap" and row["cause"] == "discarded"]
+    assert {row["destination"] for row in gaps} == {"unlucky"}
+    assert sum(int(row["messages"]) for row in gaps) == 30
+
+    for first, last, text in (
+        ("2020-01-01", "2020-01-02", "There was no persistent"),
+        ("2020-01-03", "2020-01-02", "before the first"),
+    ):
+        page.get_by_label("First day").fill(first)
+        page.get_by_label("Last day").fill(last)
+        page.get_by_role("button", name="Show").click()
+        see(page, text)
+
+
+def test_collectors_show_state_and_backlog_and_link_to_their_queues(page: Any, site: Site) -> None:
+    page.goto(f"{site.address}/collectors")
+    assert re.search(r"scada \(primary host\)\s+\d+ queued", page.locator("li", has_text="ignition").first.inner_text())
+    away = page.locator("li", has_text="line/#").first
+    assert re.search(r"offline\s+away\s+30 queued", away.inner_text())
+    away.get_by_role("link", name="away").click()
+    page.get_by_role("heading", name="away").wait_for()
+
+
+def test_topic_browser_decodes_sparkplug_and_does_not_count_as_delivery(page: Any, site: Site) -> None:
+    before = control(site.broker, "status")["counters"]
+    page.goto(f"{site.address}/topics")
+    see(page, "Watching #")
+    site.source.data()  # it has only an alias, and its birth was earlier
+    page.get_by_role("row", name=f"spBv1.0/g/DDATA/n/plc a = {site.source.made[-1].value}").wait_for()
+    assert page.get_by_text("certificates").count() == 0
+    after = control(site.broker, "status")["counters"]
+    assert [after[name] - before[name] for name in ("received_qos0", "sent_qos0", "sent_bytes_qos0")] == [1, 0, 0]
+
+
+def test_log_is_filtered(page: Any, site: Site) -> None:
+    page.goto(f"{site.address}/log")
+    word = page.locator(".log .text").last.inner_text()
+    for text, expected in (("no such words", "No recent line matches"), (word.upper()[:100], word)):
+        page.get_by_label("Only lines with").fill(text)
+        page.get_by_role("button", name="Filter").click()
+        page.wait_for_url(re.compile(f"text={text[:1]}"))
+        see(page, expected)
