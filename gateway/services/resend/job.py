@@ -21,7 +21,7 @@ from sparkplug._cache.stored_message import Origin, Record
 from sparkplug.topic import Topic, TopicError, parse
 
 READ_BYTES: Final = 262_144
-SLICE: Final = 100  # messages in one event-loop iteration
+SLICE: Final = 25  # messages in one event-loop iteration
 POLL_S: Final = 0.005
 PATIENCE_MS: Final = 10_000  # for room, a read or a commit
 PERIODS_MAX: Final = 100  # beyond it, the last one grows
