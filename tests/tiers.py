@@ -10,7 +10,8 @@ SLOW: Final = (
     "browser/*",
     "conformance/*[tcp*",  # the same cases run in memory in the fast tier
     "crash/*",
-    "drill/test_drill.py*",
+    "drill/outage/test_drill.py*",
+    "drill/plant/test_campaign.py*",
     "fuzz/*",
     "property/test_sessions.py*",
     "system/*",

@@ -1,4 +1,7 @@
-"""``python tests/drill``: only ``tests`` is imported from this tree, so that the drill tests the installed gateway."""
+"""``python tests/drill [SEEDS]`` runs the plant campaign, and ``python tests/drill outage`` the long outage.
+
+Only ``tests`` is imported from this tree, so that the drill tests the installed gateway.
+"""
 
 import importlib.util
 import sys
@@ -10,6 +13,7 @@ if __name__ == "__main__":
     assert spec is not None
     sys.modules["tests"] = importlib.util.module_from_spec(spec)
 
-    from tests.drill.run import main
+    from tests.drill.outage import run as outage
+    from tests.drill.plant import run as plant
 
-    sys.exit(main())
+    sys.exit(outage.main(sys.argv[2:]) if sys.argv[1:2] == ["outage"] else plant.main(sys.argv[1:]))

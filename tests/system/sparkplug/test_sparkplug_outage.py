@@ -17,8 +17,8 @@ from typing import Any, Final, final
 import pytest
 
 from gateway.manage.control import ask
-from tests.drill.drill import Collecting
-from tests.drill.record import digest, first, read
+from tests.drill.outage.drill import Collecting
+from tests.drill.outage.record import digest, first, read
 from tests.support.process.harness import Broker
 from tests.system import drivers, peers
 from tests.system.sparkplug.test_probe import until

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.drill.drill import Drill, Plan
-from tests.drill.table import show
-from tests.drill.verdict import accounts, judge
+from tests.drill.outage.drill import Drill, Plan
+from tests.drill.outage.table import show
+from tests.drill.outage.verdict import accounts, judge
 
 SHORT = Plan(nodes=3, interval_s=200, pace_s=0.02, keep_alive_s=5, keeps_every=3)
 

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 from typing import BinaryIO
 
-from tests.drill.record import LATE, RECORD, digest
+from tests.drill.outage.record import LATE, RECORD, digest
 from tests.support.mqtt import wire_format as mqtt
 
 RETRY_S = 0.05

@@ -17,9 +17,9 @@ from typing import Any, Final, final
 
 from gateway.manage.control import ask
 from gateway.manage.errors import NoBrokerError
-from tests.drill.node import Node, utc_ms
-from tests.drill.record import RECORD, first, read
-from tests.drill.verdict import Observations
+from tests.drill.outage.node import Node, utc_ms
+from tests.drill.outage.record import RECORD, first, read
+from tests.drill.outage.verdict import Observations
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker, beside_env
 
@@ -58,7 +58,7 @@ class Collecting:
     def __init__(self, name: str, port: int, folder: Path) -> None:
         self.file = folder / f"{name}.records"
         self.file.touch()
-        line = [sys.executable, "-m", "tests.drill.collector", str(port), name, str(self.file)]
+        line = [sys.executable, "-m", "tests.drill.outage.collector", str(port), name, str(self.file)]
         self._process = subprocess.Popen(
             line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=beside_env()
         )

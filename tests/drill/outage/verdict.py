@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Any, Final, NamedTuple, final
 
-from tests.drill.record import HISTORICAL, NBIRTH, SKIPPED, Delivered, Sent
+from tests.drill.outage.record import HISTORICAL, NBIRTH, SKIPPED, Delivered, Sent
 
 WILL: Final = -1  # in place of an index
 SLACK_MS: Final = 50  # between two readings of the wall clock

@@ -11,7 +11,7 @@ from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Value
 from sparkplug.node import EdgeNode, Phase
 from sparkplug.topic import NodeId
-from tests.drill.record import HISTORICAL, NBIRTH, SKIPPED, Sent, Session, digest
+from tests.drill.outage.record import HISTORICAL, NBIRTH, SKIPPED, Sent, Session, digest
 from tests.support.mqtt import wire_format as mqtt
 
 GROUP: Final = "Drill"

@@ -6,17 +6,17 @@ import dataclasses
 import tempfile
 from pathlib import Path
 
-from tests.drill.drill import Drill, Plan
-from tests.drill.table import show
-from tests.drill.verdict import accounts, judge
+from tests.drill.outage.drill import Drill, Plan
+from tests.drill.outage.table import show
+from tests.drill.outage.verdict import accounts, judge
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python tests/drill", description=__doc__)
+def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser(prog="python tests/drill outage", description=__doc__)
     for field in dataclasses.fields(Plan):
         name = "--" + field.name.replace("_", "-")
         parser.add_argument(name, type=type(field.default), default=field.default, help="%(default)s")
-    plan = Plan(**vars(parser.parse_args()))
+    plan = Plan(**vars(parser.parse_args(arguments)))
     with tempfile.TemporaryDirectory(prefix="forebay-drill-") as folder:
         drill = Drill(plan, Path(folder), lambda line: print(line, flush=True))
         told = asyncio.run(drill.run())

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rich.console import Console
 from rich.table import Table
 
-from tests.drill.verdict import Account, Line, Observations
+from tests.drill.outage.verdict import Account, Line, Observations
 
 SHOWN_MAX = 5  # faults of a line
 

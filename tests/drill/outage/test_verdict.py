@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from tests.drill.record import HISTORICAL, LATE, NBIRTH, SKIPPED, Delivered, Sent, Session
-from tests.drill.verdict import Observations, accounts, judge
+from tests.drill.outage.record import HISTORICAL, LATE, NBIRTH, SKIPPED, Delivered, Sent, Session
+from tests.drill.outage.verdict import Observations, accounts, judge
 
 T = 1_700_000_000_000
 

@@ -1,0 +1,429 @@
+"""One seed of the plant campaign: phases of traffic and mishaps, hours apart, and the report after each."""
+
+import random
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final, NamedTuple, final
+
+from gateway.manage.errors import RefusedError
+from gateway.manage.operations.queues import requeue
+from gateway.store.admin import backup
+from gateway.store.admin.restore import restore
+from gateway.store.db.connection import DATABASE
+from tests.drill.plant import oracle
+from tests.drill.plant.clock import HOUR_MS, MINUTE_MS, Clock, Moment
+from tests.drill.plant.facts import Incident, Key
+from tests.drill.plant.oracle import Fault, Report
+from tests.drill.plant.receivers import Receiver
+from tests.drill.plant.site import MAX_PAYLOAD, NODES, Site
+
+PHASES: Final = 7
+HARMLESS_EVERY: Final = 5  # such seeds have only mishaps that lose nothing
+RESTARTS_MAX: Final = 3  # they take most of the processor time
+PAUSES_MS: Final = (5 * MINUTE_MS, 20 * MINUTE_MS, HOUR_MS, 3 * HOUR_MS)
+ERRORS_MS: Final = (-400 * 24 * HOUR_MS, -50 * HOUR_MS, -10 * MINUTE_MS, -20_000, 20_000, 2 * HOUR_MS)
+FLOOD_BYTES: Final = 1_400_000  # more than the quota
+WRITEBACK_MS: Final = 5 * MINUTE_MS
+PAGE: Final = 4096
+GRACE_S: Final = 20.0  # for messages at QoS 0 to reach the host
+
+
+class Backup(NamedTuple):
+    """The state of things when a backup was taken."""
+
+    taken: Moment
+    times: dict[Moment, int]  # that a later step of the clock moves
+    values: int
+    confirmed: list[set[Key]]  # by receiver
+    unsubscribed: list[Incident]
+
+
+@final
+class Campaign:
+    """``run`` raises AssertionError at the first fault. ``story`` tells what happened, and ``seen`` counts it."""
+
+    def __init__(self, seed: int, folder: Path) -> None:
+        self.chance = chance = random.Random(seed)
+        self.harmless = seed % HARMLESS_EVERY == 0
+        self.story: list[str] = []
+        self.seen: Counter[str] = Counter()
+        self.clock = Clock(folder / "clock", chance.choice(ERRORS_MS) if chance.random() < 0.4 else 0)
+        self.site = Site(folder, self.clock, chance.random() < 0.5, chance)
+        self.facts = self.site.facts
+        self._backup_file = folder / "backup"
+        self._backup: Backup | None = None
+        self._restarts = 0
+        self._periods: list[tuple[Moment, Moment]] = []
+        self._unsubscribed: list[Incident] = []  # until their collector has subscribed again
+        self._denied = ""  # a client
+        self._configure()
+
+    def _say(self, event: str, detail: object = "") -> None:
+        self.seen[event] += 1
+        self.story.append(f"{self.clock.gateway_ms()} phase {self.facts.phase}: {event} {detail}")
+
+    def _maybe(self, probability: float) -> bool:
+        """Decide on a mishap that can lose values."""
+        return self.chance.random() < probability and not self.harmless
+
+    def _configure(self) -> None:
+        site, causes = self.site, self.facts.causes
+        if self.chance.random() < 0.5:
+            site.settings["collector"] = [
+                {"name": "historian", "client_id": "historian", "product": "other", "topics": ["line/#"]}
+            ]
+        if self.harmless or self.chance.random() < 0.5:
+            site.settings["mqtt.mqueue_store_qos0_persistent"] = True
+        else:
+            causes.add("qos0_offline")
+        if self._maybe(0.3):
+            site.uplink["max_age"] = "30m"
+            causes |= {"expired", "retention"}
+        if self._maybe(0.3):
+            site.uplink |= {"max_bytes": 200_000, "when_full": self.chance.choice(["drop_oldest", "drop_newest"])}
+            causes |= {"queue_full", "retention"}
+        if self._maybe(0.3):
+            site.settings["client_type"] = [{"client_id": "mes", "type": "application", "max_age": "30m"}]
+            causes.add("retention")
+        elif self._maybe(0.4):
+            site.mes.session_expiry_s = site.settings["mqtt.session_expiry_interval"] = 1800
+            causes.add("session_end")
+        self._say("settings", (self.clock.error_ms, site.settings))
+
+    def run(self) -> None:
+        with self.site as site:
+            try:
+                site.open()
+                for self.facts.phase in range(1, PHASES + 1):
+                    self._phase()
+                self.facts.phase += 1
+                self._recover()
+            finally:
+                log = site.gateway.log()
+                assert "Traceback" not in log, log[log.find("Traceback") :][:3000]
+
+    def _phase(self) -> None:
+        site, chance, first = self.site, self.chance, self.clock.moment()
+        for one in site.receivers:
+            one.recent = set()
+        self._outages()
+        self._edit_acl()
+        self._note_subscriptions()
+        if chance.random() < 0.5:  # otherwise the mishaps meet a backlog that is being delivered
+            site.settle()
+        stalled = self._stall()
+        self._traffic()
+        if self._restarts < RESTARTS_MAX and chance.random() < 0.4:
+            self._restart()
+            self._note_subscriptions()
+            self._traffic()
+        site.barrier()
+        stalled()
+        if self._backup is None and self._maybe(0.15):
+            self._take_backup()
+        site.settle()
+        if self.facts.phase == 1 or not self.clock.synchronised:  # the mapping may have begun
+            site.note_births(first)
+        self._periods.append((first, self.clock.moment()))
+        if not self.clock.synchronised and chance.random() < 0.3:
+            self._step_clock()
+            site.skip(1500)
+        for ms in (3000, 70_000, 70_000):  # a gap in a node's sequence is given up, and the replay window passes
+            site.skip(ms)
+        site.skip(chance.choice(PAUSES_MS))
+        self._check()
+
+    def _recover(self) -> None:
+        """End all mishaps. Whatever a receiver lacks then must lie in a gap."""
+        site = self.site
+        site.link.cut = False
+        for one in (site.historian, site.mes, site.host):
+            self._set_online(one, True)
+        self._allow_all()
+        self._note_subscriptions()
+        if self.chance.random() < 0.5:
+            site.uplink["max_payload"] = "unlimited"
+            site.reload()
+            site.settle()
+            try:
+                self._say("requeue", site.ask(lambda: requeue.function(site.manage, "$dead/cloud")))
+            except RefusedError:
+                self._say("no dead letters")
+        site.settle()
+        if not self.clock.synchronised:
+            self._step_clock(0)
+        site.skip(10 * MINUTE_MS)
+        found = self._check(oracle.unsettled)
+        assert not (self.harmless and found["gaps"]), f"nothing was lost, but there are gaps: {found['gaps']}"
+        self.seen.update(f"gap: {gap['cause']}" for gap in found["gaps"])
+        self.seen["values"] = sum(value.taken for value in self.facts.values)
+        self.seen["values that a receiver lacks"] = sum(
+            value.taken and value.key not in inbox.got
+            for inbox in self.facts.inboxes
+            for value in oracle.owed(self.facts, inbox)
+        )
+
+    # Traffic
+
+    def _traffic(self) -> None:
+        """Send a burst. It is still on its way, or not yet on disk, when this returns."""
+        site, chance = self.site, self.chance
+        if self._maybe(0.3):
+            device, size = chance.choice([site.oven, site.camera, *site.nodes]), chance.choice([12_000, 30_000, 30_000])
+            self._say("flood", device.name)
+            self.facts.causes |= {"evicted", "disk"}  # QoS 0 cannot wait for room
+            for _ in range(FLOOD_BYTES // size // 8):
+                for _ in range(8):
+                    device.measure(chance.randbytes(size))
+                device.flush()
+                site.barrier()
+        site.camera.expiry_s = 600 if self._maybe(0.3) else 0
+        if site.camera.expiry_s:
+            self._say("expiry")
+            self.facts.causes.add("expired")
+        if self._maybe(0.15):
+            self._say("oversized")
+            self.facts.causes |= {"refused", "too_large"}
+            site.oven.measure(bytes(MAX_PAYLOAD))
+        if self._maybe(0.1) and self.facts.phase > 1:
+            self._say("garbled")
+            self.facts.causes.add("refused")
+            chance.choice(site.presses).garbled = True
+        if self._maybe(0.15):
+            node = chance.choice(site.nodes)
+            self._say("sequence gap", node.name)
+            self.facts.causes.add("seq_gap")
+            node.skip = 2
+        for _ in range(chance.randrange(4, 12)):
+            for device in site.devices:
+                device.measure()
+        for device in site.devices:
+            device.flush()
+
+    # Mishaps
+
+    def _set_online(self, one: Receiver, online: bool) -> None:
+        if online == one.wanted:
+            return
+        self._say("return" if online else "outage", one.name)
+        one.wanted = online
+        if not online:
+            one.close()
+            self._session_may_end(one)
+
+    def _session_may_end(self, one: Receiver) -> None:
+        if one is self.site.mes and "session_end" in self.facts.causes:
+            self._unsubscribed.append(self._incident("no_session", one.name))
+            self.facts.ended.add(one.name)
+
+    def _note_subscriptions(self) -> None:
+        self.site.barrier()
+        online = {one.name for one in self.site.receivers if one.wanted}
+        self.facts.ended -= online
+        for one in self._unsubscribed:
+            if one.destination in online and (one.cause, one.destination) != ("acl", self._denied):
+                one.last = self.clock.moment()
+        self._unsubscribed = [one for one in self._unsubscribed if one.last is None]
+
+    def _incident(self, cause: str, destination: str = "") -> Incident:
+        self.facts.incidents.append(Incident(cause, self.clock.moment(), None, destination))
+        return self.facts.incidents[-1]
+
+    def _outages(self) -> None:
+        site = self.site
+        for one in (site.historian, site.mes, site.host):
+            if self.chance.random() < 0.35:
+                self._set_online(one, not one.wanted)
+        if self.chance.random() < 0.35:
+            self._say("return" if site.link.cut else "outage", "link")
+            if site.link.cut:
+                site.link.cut = False
+            else:
+                site.link.fail()
+
+    def _stall(self) -> Callable[[], None]:
+        """Perhaps let a receiver or the link hang. Return the function that ends this."""
+        site, chance = self.site, self.chance
+        one, how = chance.choice([site.historian, site.mes, site.host]), chance.choice(["slow", "deaf", "link", "", ""])
+        if how == "link" and not site.link.cut:
+            self._say("stall", how)
+            site.link.silent = True
+            return site.link.fail
+        if how not in ("slow", "deaf") or not one.wanted:
+            return lambda: None
+        self._say("stall", f"{one.name} is {how}")
+        setattr(one, how, True)
+
+        def catch_up() -> None:
+            one.slow = False
+            one.acknowledge()
+
+        return catch_up if how == "slow" else lambda: self._set_online(one, False)
+
+    def _edit_acl(self) -> None:
+        site = self.site
+        if self._denied:
+            if self.chance.random() < 0.6:
+                self._allow_all()
+        elif self._maybe(0.2):
+            self._deny()
+            site.reload()
+
+    def _deny(self) -> None:
+        access, topic, client = self.chance.choice([
+            ("read", "line/#", "historian"), ("read", "line/1/#", "mes"), ("read", NODES, "historian"),
+            ("read", "cell/#", "mes"), ("write", "line/1/#", "oven"), ("write", "cell/#", "press1"),
+        ])  # fmt: skip
+        self._say("ACL edit", f"{client} may not {access} {topic}")
+        self.site.settings["acl"].append({"deny": access, "topic": topic, "client_id": client})
+        self.facts.causes.add("acl")
+        self._denied = client
+        self._unsubscribed.append(self._incident("acl", client))
+
+    def _allow_all(self) -> None:
+        site = self.site
+        if not self._denied:
+            return
+        self._say("ACL edit", "all is allowed")
+        del site.settings["acl"][1:]
+        site.reload()
+        for one in site.receivers:
+            if one.name == self._denied and one.ready:
+                one.subscribe()
+                one.ping()
+        self._denied = ""
+
+    def _step_clock(self, error_ms: int | None = None) -> None:
+        error_ms = self.chance.choice([0, 0, 0, *ERRORS_MS]) if error_ms is None else error_ms
+        step_ms = error_ms - self.clock.error_ms
+        self._say("clock step", step_ms)
+        misleading = self.clock.ambiguous or (error_ms and self._restarts)
+        if abs(step_ms) <= MINUTE_MS or misleading:  # the gateway lists the times by both clocks
+            self.facts.slack_ms += abs(step_ms)
+        self.site.note_births(self.clock.moment())
+        self.clock.step(error_ms)
+
+    def _take_backup(self) -> None:
+        self._say("backup")
+        confirmed = [one.inbox.got - one.recent for one in self.site.receivers]
+        before = Backup(
+            self.clock.moment(), self.clock.provisional(), len(self.facts.values), confirmed, self._unsubscribed[:]
+        )
+        try:
+            backup.take(self.site.data_dir, {}, self._backup_file, "drill", "now", lambda done, total: None)
+            self._backup = before
+        except backup.BackupError:
+            assert self.site.may_exit, "the backup of an intact store has failed"
+
+    def _restart(self) -> None:
+        """Stop or kill the gateway during a burst, and let something happen while it is down."""
+        site, chance, kill = self.site, self.chance, self._maybe(0.65)
+        self._restarts += 1
+        if chance.random() < 0.7:
+            site.network.until(lambda: all(one.idle for one in site.devices), "the devices")
+        self._say("kill" if kill else "stop")
+        crash = self._incident("crash") if kill else None
+        self._session_may_end(site.mes)
+        site.stop(kill)
+        stopped_at = self.clock.moment()
+        for one in site.receivers:
+            one.inbox.unconfirmed |= one.recent
+        if crash is not None:
+            crash.last, self.facts.exact_totals = stopped_at, False
+        self.clock.skip(chance.choice([0, 10 * MINUTE_MS, 2 * HOUR_MS]))
+        self.facts.now_ms = self.clock.gateway_ms()
+        self._fail_on(oracle.missing(self.facts, stopped := site.report()), stopped)
+        restored = self._restore() if self._backup is not None else None
+        if self._maybe(0.3):
+            self._damage()
+        if not (self.clock.synchronised or site.may_exit) and chance.random() < 0.3:
+            self._step_clock()
+        elif chance.random() < 0.3:
+            error_ms = chance.choice(ERRORS_MS) if self._maybe(0.5) else self.clock.error_ms
+            self._say("reboot", error_ms)
+            self.clock.reboot(error_ms)
+            for one in self._unsubscribed:  # they go on by another clock
+                one.last = stopped_at
+            self._unsubscribed = [self._incident(one.cause, one.destination) for one in self._unsubscribed]
+            if crash is not None and site.settings["durability"] == "os":  # as after a power cut
+                crash.last = Moment(stopped_at.ms + WRITEBACK_MS)
+        if not self._denied and self._maybe(0.15):
+            self._deny()
+            self._unsubscribed[-1].first = stopped_at
+        site.start()
+        if restored is not None:
+            restored.last = self.clock.moment()
+
+    def _restore(self) -> Incident:
+        assert self._backup is not None
+        self._say("restore")
+        then, self._backup = self._backup, None
+        restore(self._backup_file, self.site.data_dir, f"old-{self._restarts}", replace=True, files=False)
+        self.clock.freeze()
+        for moment, ms in then.times.items():  # the backup knows no later step of the clock
+            moment.ms = ms
+        for value in self.facts.values[then.values :]:  # so the time of a later value can be by either clock
+            other_ms = value.first.true_ms + then.taken.ms - then.taken.true_ms
+            value.first = Moment(min(value.first.ms, other_ms), value.first.true_ms)
+            value.last = Moment(max(value.last.ms, other_ms), value.last.true_ms)
+        for incident in then.unsubscribed:
+            incident.last = None
+        self._unsubscribed += then.unsubscribed
+        for one, before in zip(self.site.receivers, then.confirmed, strict=True):
+            one.inbox.unconfirmed |= one.inbox.got - before
+        self.facts.exact_totals = False
+        self.facts.incidents.append(Incident("restore", then.taken))
+        return self.facts.incidents[-1]
+
+    def _damage(self) -> None:
+        """Overwrite a page of the database that is in use."""
+        path = self.site.data_dir / DATABASE
+        data = path.read_bytes()
+        starts = [at for at in range(0, len(data), PAGE) if any(data[at : at + PAGE])]
+        at, fill = starts[int(self.chance.random() * len(starts))], self.chance.randbytes(PAGE)
+        self._say("bad page", at // PAGE)
+        with path.open("r+b") as file:
+            file.seek(at)
+            file.write(fill)
+        self._incident("damaged")
+        self.site.may_exit, self.facts.exact_totals = True, False
+        for inbox in self.facts.inboxes:  # a queue whose position is lost starts again
+            inbox.unconfirmed |= inbox.got
+
+    # Checking
+
+    def _fail_on(self, faults: Iterator[Fault] | list[Fault], found: Report) -> None:
+        lines = [f"{one.destination}: {one.text}" for one in faults]
+        rows = [str(row) for row in (*found["destinations"], *found["gaps"])]
+        assert not lines, "\n".join([*lines, f"in the report from {found['from']} to {found['to']}:", *rows])
+
+    def _judge(self, checks: Callable[[Report], list[Fault]], *period: int, **selection: str) -> Report:
+        """Nothing tells when messages at QoS 0 have reached the host, so it is given some time."""
+        site, end = self.site, time.monotonic() + GRACE_S
+        while True:
+            found, self.facts.now_ms = site.report(*period, **selection), self.clock.gateway_ms()
+            faults = checks(found)
+            if {one.destination for one in faults} != {site.host.inbox.destination} or time.monotonic() > end:
+                self._fail_on(faults, found)
+                self.seen[f"verdict: {found['verdict']}"] += 1
+                return found
+            site.network.run_for(0.5)
+
+    def _check(self, *more: Callable[..., Iterator[Fault]]) -> Report:
+        """Check the report of everything, of each phase, and of one phase for one destination and source."""
+        facts, site = self.facts, self.site
+        site.settle()
+        checks = (oracle.missing, oracle.unfounded, *more)
+        whole = self._judge(lambda found: [one for check in checks for one in check(facts, found)], 0, oracle.NO_END)
+        periods = [sorted((first.ms, last.ms)) for first, last in self._periods]
+        for period in periods if more else periods[-2:]:
+            self._judge(lambda found: list(oracle.missing(facts, found)), *period)
+        inbox = self.chance.choice(facts.inboxes)
+        source = self.chance.choice(sorted({value.source for value in oracle.owed(facts, inbox)}))
+        selection = {"destination": inbox.destination, "source": source}
+        self._judge(
+            lambda found: list(oracle.missing(facts, found, **selection)), *self.chance.choice(periods), **selection
+        )
+        return whole

@@ -1,0 +1,157 @@
+"""Compare a completeness report with what the devices sent and the receivers got."""
+
+from collections import Counter
+from collections.abc import Iterator
+from functools import cache
+from typing import Any, Final, NamedTuple
+
+from tests.drill.plant.facts import MAPPING, Facts, Inbox, Value
+
+WIDER_MS: Final = 70_000  # by which a range may be too wide at each end: about a minute
+LAST_VALUES: Final = 2  # of a node's devices, which a replay still knows when their messages are dropped
+GOOD: Final = ("complete", "sent")
+NO_END: Final = 10**13 - 1
+
+Report = dict[str, Any]
+Gap = dict[str, Any]
+
+
+class Fault(NamedTuple):
+    destination: str | None
+    text: str
+
+
+@cache
+def matches(filter: str, topic: str) -> bool:
+    wanted, levels = filter.split("/"), topic.split("/")
+    if wanted[-1] == "#":
+        wanted, levels = wanted[:-1], levels[: len(wanted) - 1]
+    return len(wanted) == len(levels) and all(a in ("+", b) for a, b in zip(wanted, levels, strict=True))
+
+
+def owed(facts: Facts, inbox: Inbox) -> list[Value]:
+    return [value for value in facts.values if any(matches(one, value.topic) for one in inbox.filters)]
+
+
+def covers(gap: Gap, destination: str, value: Value) -> bool:
+    """Tell whether the gap has the destination, the source and the time of a value."""
+    if gap["from"] > value.last.ms or gap["to"] < value.first.ms:
+        return False
+    if value.origin and gap["destination"] in (None, MAPPING) and matches(gap["source"], value.origin):
+        return True
+    named = gap["source"] == value.source or matches(gap["source"], value.topic)
+    return named and gap["destination"] in (None, destination)
+
+
+def _some(values: list[Value]) -> str:
+    one = values[0]
+    return f"{len(values)} values, such as {one.id} of {one.source} at {one.first.ms} in phase {one.phase},"
+
+
+def missing(facts: Facts, report: Report, destination: str = "", source: str = "") -> Iterator[Fault]:
+    """Check that the report of a period, destination and source admits every value that a receiver lacks."""
+    rows = {row["name"]: row for row in report["destinations"]}
+    for inbox in facts.inboxes:
+        name, row = inbox.destination, rows.get(inbox.destination)
+        lacking = [
+            value
+            for value in owed(facts, inbox)
+            if value.taken and value.key not in inbox.got and source in ("", value.source)
+            and report["from"] <= value.first.ms and value.last.ms <= report["to"]
+            and value.first.ms <= facts.now_ms  # while the clock is set back, later values are judged once it is right
+        ]  # fmt: skip
+        if row is not None and row["ended"]:  # it owes nothing after its end, unless it returns
+            lacking = [value for value in lacking if value.last.ms <= row["to"]]
+        if destination not in ("", name) or not lacking or (row is None and name in facts.ended):
+            continue
+        if report["verdict"] in GOOD or row is None or row["verdict"] in GOOD:
+            yield Fault(name, f"{_some(lacking)} are missing, but the verdict is {row and row['verdict']}")
+            continue
+        if not report["running"]:  # it knows only what was saved
+            continue
+        if MAPPING not in rows or report["from"]:  # they may wait there, or count as queued when they were mapped
+            lacking = [value for value in lacking if not value.origin]
+        gaps = {value: [gap for gap in report["gaps"] if covers(gap, name, value)] for value in lacking}
+        outside = [value for value in lacking if not gaps[value]]
+        queued = row["queued"] + (rows[MAPPING]["queued"] if MAPPING in rows else 0)
+        if len(outside) > queued:
+            yield Fault(name, f"{_some(outside)} are in no gap, and {queued} are queued")
+        only = Counter(report["gaps"].index(found[0]) for found in gaps.values() if len(found) == 1)
+        for index, count in only.items():
+            gap = report["gaps"][index]
+            if gap["messages"] is not None and count > gap["messages"] + queued:
+                yield Fault(name, f"{count} values are missing, and {queued} queued, in {gap}")
+
+
+def unfounded(facts: Facts, report: Report) -> Iterator[Fault]:
+    """Check that each gap has a reason, and is neither larger nor wider than the loss."""
+    damaged = any(one.cause == "damaged" for one in facts.incidents)
+    for gap in report["gaps"]:
+        if damaged and gap["cause"] in ("damaged", "no_records"):
+            continue
+        check = _uncounted if gap["messages"] is None else _counted
+        if text := check(facts, gap):
+            yield Fault(gap["destination"], f"{text}: {gap}")
+
+
+def _too_wide(facts: Facts, gap: Gap, times: list[int]) -> str:
+    wider = max(min(times) - gap["from"], gap["to"] - max(times))
+    return f"{wider} ms too wide" if wider > WIDER_MS + facts.slack_ms and not gap["merged"] else ""
+
+
+def _uncounted(facts: Facts, gap: Gap) -> str:
+    ranges = [
+        sorted((one.first.ms, facts.now_ms if one.last is None else one.last.ms))
+        for one in facts.incidents
+        if one.cause == gap["cause"] and one.destination in ("", gap["destination"])
+    ]
+    if ranges:  # the gateway cannot tell when this began or ended
+        ranges += [sorted((one.first.ms, one.last.ms)) for one in facts.incidents if one.cause == "restore"]
+    ranges += [(0, NO_END) for one in facts.incidents if one.cause == "damaged" and gap["cause"] == "no_session"]
+    times = [ms for one in ranges if one[0] - WIDER_MS <= gap["to"] and one[1] + WIDER_MS >= gap["from"] for ms in one]
+    return _too_wide(facts, gap, times) if times else "nothing of this kind has happened then"
+
+
+def _counted(facts: Facts, gap: Gap) -> str:
+    if gap["cause"] not in facts.causes:
+        return "nothing of this kind has happened"
+    shared = gap["destination"] in (None, MAPPING)
+    lost = {
+        value
+        for inbox in facts.inboxes
+        if shared or inbox.destination == gap["destination"]
+        for value in owed(facts, inbox)
+        if covers(gap, inbox.destination, value) and (value.key not in inbox.got or value.key in inbox.unconfirmed)
+    }
+    replayed = any(inbox.destination == gap["destination"] and not inbox.confirms for inbox in facts.inboxes)
+    if gap["messages"] > len(lost) + LAST_VALUES * replayed or not gap["messages"]:
+        return f"at most {len(lost)} messages are lost"
+    if not lost:
+        return ""
+    times = [ms for value in lost for ms in (value.first.ms, value.last.ms)]
+    if gap["cause"] == "seq_gap":  # it begins with the node's previous message
+        times.append(gap["from"])
+    return _too_wide(facts, gap, times)
+
+
+def unsettled(facts: Facts, report: Report) -> Iterator[Fault]:
+    """Check the report of the whole run when all queues have drained."""
+    rows = {row["name"]: row for row in report["destinations"]}
+    for inbox in facts.inboxes:
+        name, row = inbox.destination, rows.get(inbox.destination)
+        if row is None or row["queued"] or row["verdict"] == "pending":
+            yield Fault(name, f"it has not drained: {row}")
+            continue
+        if not report["gaps"] and row["verdict"] not in GOOD:
+            yield Fault(name, f"there is no gap, but the verdict is {row['verdict']}")
+        if strange := inbox.got - {value.key for value in owed(facts, inbox)}:
+            yield Fault(name, f"no device has sent {min(strange)}")
+        if not inbox.confirms and row["verdict"] == "complete":
+            yield Fault(name, "nothing was acknowledged, but the verdict is complete")
+        if facts.exact_totals and inbox.confirms:
+            counted = sum(gap["messages"] or 0 for gap in report["gaps"] if gap["destination"] == name)
+            if counted != row["dropped"] + row["dead_lettered"]:
+                yield Fault(name, f"its gaps have {counted} messages: {row}")
+            others = sum(not value.id for value in owed(facts, inbox))
+            if not len(inbox.got - inbox.unconfirmed) <= row["acknowledged"] + row["sent"] <= len(inbox.got) + others:
+                yield Fault(name, f"it got {len(inbox.got)} values and up to {others} births and deaths: {row}")

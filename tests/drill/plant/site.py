@@ -1,0 +1,254 @@
+"""A gateway process with its devices and destinations, and a mosquitto behind a link."""
+
+import json
+import random
+import signal
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final, Self, final
+from unittest import mock
+
+from gateway.manage.errors import NoBrokerError
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations.report import report
+from gateway.settings.table import Sources
+from gateway.status.sparkplug import AWAITS_CLOCK
+from gateway.store.db.connection import DATABASE
+from gateway.store.db.migrations import create
+from tests.drill.plant.clock import Clock, Moment
+from tests.drill.plant.devices import GROUP, MAPPED_NODE, Device, EdgeNode, MappedSensor, Sensor
+from tests.drill.plant.facts import MAPPING, SPARKPLUG, Facts, Inbox, Value
+from tests.drill.plant.launcher import GatewayProcess
+from tests.drill.plant.network import Client, Link, Network
+from tests.drill.plant.oracle import Report
+from tests.drill.plant.receivers import HOST_ID, Host, Receiver
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.process.harness import Mosquitto, free_port
+
+UPLINK: Final = "$uplink/cloud"
+MAX_PAYLOAD: Final = 40_000  # of the uplink, at first
+NODES: Final = f"{SPARKPLUG}{GROUP}/#"
+
+
+@final
+class Marker(Client):
+    """Finds out when a broker has passed on, and stored, all that it got before."""
+
+    _waiting = False
+
+    @property
+    def idle(self) -> bool:
+        return super().idle and not self._waiting
+
+    def mark(self) -> None:
+        self._waiting = self.connected
+        self.send(mqtt.publish("marker", b"now", 1, True, pid=self.next_pid()))
+
+    def received(self, packet: mqtt.Packet) -> None:
+        self._waiting = False
+
+    def closed(self) -> None:
+        self._waiting = False
+
+
+def _toml(value: Any) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{key} = {_toml(one)}" for key, one in value.items()) + "}"
+    return "[" + ", ".join(map(_toml, value)) + "]" if isinstance(value, list) else json.dumps(value)
+
+
+@final
+class Site:
+    """The Sparkplug host is at the gateway or, if ``central``, behind the uplink. ``reload`` applies ``settings``."""
+
+    def __init__(self, folder: Path, clock: Clock, central: bool, chance: random.Random) -> None:
+        self.clock, self.central, self.facts, self.network = clock, central, Facts(), Network()
+        self.config = folder / "forebay.toml"
+        self.port, self.data_dir = free_port(), folder / "data"
+        self.gateway = GatewayProcess(self.config, clock.file, folder / "gateway.log")
+        self.mosquitto = Mosquitto(folder / "mosquitto")
+        self.link = Link(self.network, self.mosquitto.port)
+        self.may_exit = False  # to salvage its database
+        self.manage = Gateway(Sources(self.config), Caller("drill", "admin"), lambda warning: None)
+        self._launched = 0, 0  # when, and with which database file
+        self._add_clients(chance)
+        self.uplink: dict[str, Any] = {
+            "name": "cloud", "addresses": [f"mqtt://127.0.0.1:{self.link.port}"], "keep_alive": 65_535, "heartbeat": 0,
+            "version": chance.choice(["3.1.1", "5"]), "max_payload": MAX_PAYLOAD,
+            "rules": [{"direction": "out", "filter": "line/#", "live_first": chance.random() < 0.3}],
+        }  # fmt: skip
+        self.settings: dict[str, Any] = {
+            "listen": [f"127.0.0.1:{self.port}"], "data_dir": str(self.data_dir), "board": "none",
+            "safe_mode.crashes": "never", "sys_interval": 0, "durability": chance.choice(["fsync", "os", "os"]),
+            "store.max_bytes": "1MiB", "store.push_back_s": 0,
+            "uplink": [self.uplink], "acl": [{"allow": "readwrite", "topic": "#"}],
+            "mapping": [
+                {"name": "cells", "topic": "cell/+/data", "group": GROUP, "node": MAPPED_NODE, "device": "{2}",
+                 "silence": "never", "types": {"count": "Int64"}},
+            ],
+        }  # fmt: skip
+        history = chance.choice(["live_first", "in_order"])
+        if central:
+            self.uplink["sparkplug"] = {"primary_host": HOST_ID, "history": history}
+        else:
+            self.settings["primary_host"] = {"id": HOST_ID, "history": history}
+
+    def _add_clients(self, chance: random.Random) -> None:
+        network, near, far = self.network, self.port, self.mosquitto.port
+
+        def device(name: str) -> tuple[Network, str, int, Facts, Clock]:
+            return network, name, near, self.facts, self.clock
+
+        self.historian = Receiver(network, "historian", near, Inbox("historian", ("line/#", "meter/#", NODES)), 5)
+        self.mes = Receiver(network, "mes", near, Inbox("mes", ("line/#", "cell/#")), chance.choice([4, 5]))
+        self.cloud = Receiver(network, "cloud", far, Inbox(UPLINK, ("line/#",)))
+        inbox = Inbox("$sparkplug/uplink/cloud" if self.central else "$sparkplug/host", (NODES,), confirms=False)
+        self.host = Host(network, far if self.central else near, inbox, self.clock)
+        self.receivers = [self.historian, self.mes, self.cloud, self.host]
+        self.facts.inboxes = [one.inbox for one in self.receivers]
+        self.oven = Sensor(*device("oven"), topic="line/1/oven")
+        self.camera = Sensor(*device("camera"), topic="line/2/camera", version=5)
+        self.meter = Sensor(*device("meter"), topic="meter/power", qos=0)
+        self.presses = [MappedSensor(*device(name), topic=f"cell/{name}/data") for name in ("press1", "press2")]
+        self.nodes = [EdgeNode(*device(name)) for name in ("n1", "n2")]
+        self.devices: list[Device] = [self.oven, self.camera, self.meter, *self.presses, *self.nodes]
+        self._markers = [Marker(network, "marker", port) for port in (near, far)]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.network.close()
+        self.gateway.close()
+        self.mosquitto.kill9()
+
+    # The gateway
+
+    def open(self) -> None:
+        """Start everything, the receivers before the devices."""
+        create(self.data_dir / DATABASE)
+        self.mosquitto.start()
+        for device in self.devices:
+            device.wanted = False
+        self.start()
+        self.settle()
+        for device in self.devices:
+            device.wanted = True
+        self.settle()
+
+    def write_settings(self) -> None:
+        self.config.write_text("".join(f"{key} = {_toml(value)}\n" for key, value in self.settings.items()))
+
+    def reload(self) -> None:
+        self.write_settings()
+        self.ask(lambda: self.manage.ask("reload"))
+
+    def start(self) -> None:
+        self.write_settings()
+        self.network.supervise = self._supervise
+        self._launch()
+        first = self.clock.moment()
+        self.network.down.discard(self.port)
+        self.barrier()
+        self.note_births(first)
+
+    def _launch(self) -> None:
+        self._launched = self.clock.true_ms(), (self.data_dir / DATABASE).stat().st_ino
+        self.gateway.start()
+
+    def _supervise(self) -> None:
+        if not self.gateway.running():
+            assert self.may_exit, "the gateway has ended"
+            self._launch()
+            self.note_births(self.clock.moment())
+
+    def note_births(self, first: Moment) -> None:
+        """Since ``first``, the gateway may have published the deaths of the nodes, and the births of the mapped one."""
+        nodes = [node.name for node in self.nodes] + [MAPPED_NODE] * (2 + len(self.presses))
+        last = self.clock.moment()
+        self.facts.values += [
+            Value(0, f"{SPARKPLUG}{GROUP}/NBIRTH/{node}", first, last, self.facts.phase) for node in nodes
+        ]
+
+    def stop(self, kill: bool) -> None:
+        self.network.supervise = lambda: None
+        self.network.down.add(self.port)
+        first = self.clock.moment()
+        self.gateway.signal(signal.SIGKILL if kill else signal.SIGTERM)
+        self.network.until(lambda: not self.gateway.running(), "the gateway's end")
+        self.note_births(first)
+        local = [one for one in self.network.clients if one.port == self.port]
+        self.network.until(lambda: not any(one.connected for one in local), "the end of the connections")
+        self._barrier([one for one in self.network.clients if one not in local])
+
+    def ask(self, question: Callable[[], Any]) -> Any:
+        """Use the control socket of a gateway that may be starting."""
+        answer = []
+
+        def answered() -> bool:
+            try:
+                answer.append(question())
+            except NoBrokerError:
+                return False
+            return True
+
+        self.network.until(answered, "the control socket")
+        return answer[0]
+
+    def report(self, since: int = 0, until: int | None = None, **selection: str) -> Report:
+        with mock.patch.object(time, "time_ns", return_value=self.clock.gateway_ms() * 10**6):  # if it is not running
+            return self.ask(lambda: report.function(self.manage, str(since), str(until or ""), **selection))
+
+    # Waiting
+
+    def barrier(self) -> None:
+        """Wait until the clients are connected, and both brokers have handled all that they got."""
+        self._barrier(self.network.clients)
+
+    def _barrier(self, clients: list[Client]) -> None:
+        def wait() -> None:
+            self.network.until(lambda: all(one.idle for one in clients), clients)
+
+        wait()
+        for marker in self._markers:
+            marker.mark()
+        wait()
+        for one in self.receivers:
+            one.ping()
+        wait()
+
+    def skip(self, ms: int) -> None:
+        """Let time pass, and wait until the gateway has done what became due."""
+        self.clock.skip(ms)
+        self.barrier()
+
+    def _reachable(self) -> set[str]:
+        behind_link = [self.cloud, *[self.host] * self.central] if self.link.cut or self.link.silent else []
+        ready = [one for one in self.receivers if one.wanted and not (one.slow or one.deaf or one in behind_link)]
+        return {one.inbox.destination for one in ready}
+
+    def _mapping_awaits_clock(self) -> bool:
+        status = {} if self.clock.synchronised else self.ask(lambda: self.manage.ask("status"))["mapping"]
+        return status.get("error") == AWAITS_CLOCK
+
+    def settle(self) -> None:
+        """Wait until every receiver that can has emptied its queue."""
+        self.barrier()
+        names, rows = {*self._reachable(), MAPPING}, []
+
+        def drained() -> bool:
+            found = self.report()
+            rows[:] = [row for row in found["destinations"] if row["name"] in names]
+            busy = [row["name"] for row in rows if not row["connected"] or row["queued"] or row["backlog"]]
+            if found["running"] and (not busy or (busy == [MAPPING] and self._mapping_awaits_clock())):
+                return True
+            self.network.run_for(0.05)
+            if not all(row["connected"] for row in rows):
+                self.clock.skip(2000)  # shortens the pause before the next attempt
+            return False
+
+        self.network.until(drained, rows)
+        if self._launched[1] != (self.data_dir / DATABASE).stat().st_ino:  # salvaged
+            self.clock.freeze(self._launched[0])
+        self.barrier()
