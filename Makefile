@@ -61,8 +61,9 @@ bench: .venv/.dev .venv/.installed  ## benchmark plant traffic beside mosquitto 
 sparkplug-model: .venv/.dev .venv/.installed  ## check 5,000 seeds of the Sparkplug model, and real hosts with 30,000 values
 	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(INSTALLED) tests/property/sparkplug/test_sparkplug_model.py tests/system/sparkplug/test_sparkplug_backlog.py
 
-drill: .venv/.dev .venv/.installed  ## simulate a ten-hour collector outage with Sparkplug nodes, two crashes and a link failure
-	PYTHONSAFEPATH=1 .venv/bin/python tests/drill
+drill: .venv/.dev .venv/.installed  ## compare forebay report with what receivers got in 100 seeded plants (or SEEDS), then simulate a ten-hour collector outage
+	PYTHONSAFEPATH=1 .venv/bin/python tests/drill $(SEEDS)
+	$(if $(SEEDS),,PYTHONSAFEPATH=1 .venv/bin/python tests/drill outage)
 
 docs: .venv/.dev .venv/.installed  ## regenerate docs/reference/settings.md and the screenshots
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.reference > docs/reference/settings.md
