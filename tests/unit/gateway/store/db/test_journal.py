@@ -20,6 +20,7 @@ from gateway.store.admin.restore import restore
 from gateway.store.db import journal
 from gateway.store.db.connection import DATABASE, beside
 from gateway.store.db.segment_row import BLOCK_LOSS_BYTES
+from gateway.store.db.totals import FROM_BACKUP
 from gateway.store.read_only import ReadOnlyStore
 from tests.support.core.memory import DictStore
 from tests.system.disks import until
@@ -97,6 +98,7 @@ def test_every_way_to_read_the_store_returns_the_committed_data(store: Opened, p
         restore(copy.with_name("backup"), copy.with_name("restored"), "old", False, False)
         for database in (copy, copy.with_name("restored") / DATABASE):
             with closing(Opened(database, durability="os")) as after:
+                assert after.snapshot.meta.pop(FROM_BACKUP, 0) == (database != copy)
                 assert (content(after.snapshot), after.snapshot.damage) == (wanted, [])
                 assert after.read(*ids) == model.read_now(ids)
 
