@@ -1,5 +1,9 @@
-"""Messages of a release get an estimated arrival time, and a rollback reads the messages that were queued since."""
+"""Messages of a release get an estimated arrival time, and a rollback reads the messages that were queued since.
 
+The report has no records of the time in which a release has run.
+"""
+
+import base64
 import json
 import time
 from pathlib import Path
@@ -7,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.stamp import REQUEST
+from gateway.services.report.summary import Query, Stored, summarize
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import assert_receives, put, resume, session, subscribe_and_leave
 from tests.support.process.harness import gateway_root
@@ -43,6 +48,11 @@ def test_times_across_an_upgrade_a_rollback_and_a_restore(released: Path, tmp_pa
     new.cli("restore backup.tar --replace")
     with Gateway(gateway_root(), folder) as new:
         got = assert_receives(resume(new, "historian", user_property=[REQUEST]), [b"1", b"2", b"3", b"4"])
+        live = new.control(cmd="completeness")["result"]
+    rows = {key: base64.b64decode(data) for key, data in live["rows"]}
+    gaps = summarize(Stored(rows, live["now"], []), Query(0))["gaps"]
+    assert {gap["cause"] for gap in gaps} == {"no_records", "restore"}
+    assert max(gap["to"] for gap in gaps if gap["cause"] == "no_records") > spans[2][1]  # the rollback
     sent = [dict(one.props["user_property"]) for one in got]
     for found in (
         [(row["arrived"], row["clock"]) for row in exported],

@@ -95,3 +95,14 @@ def test_uplink_pause_or_gateway_restart_does_not_clear_an_offline_alarm() -> No
 def test_offline_alarm_survives_a_restart() -> None:
     key = Key("collector_offline", "historian")
     assert run(Conditions({key: "offline"}, {}, 0), seen(connected=False), seen()) == [(1, key, False)]
+
+
+def test_the_drops_alarm_names_the_range_of_all_its_drops() -> None:
+    conditions, at = Conditions({}, {}, 0), 1_767_225_600_000
+    for minute in (0, 1):
+        dropped = (at + minute * MINUTE, at + minute * MINUTE + 500)
+        conditions.update(seen(drops={"evicted": 1 + minute})._replace(dropped=dropped), Settings(), minute * MINUTE)
+    assert (
+        "between 2026-01-01T00:00:00.000Z and 2026-01-01T00:01:00.500Z"
+        in conditions.active[Key("messages_dropped", "")]
+    )
