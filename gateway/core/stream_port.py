@@ -14,8 +14,9 @@ from gateway.core.log import outcomes
 from gateway.core.log.durable_queue import release_segment
 from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment, target_of
 from gateway.core.log.write_stall import no_room
+from gateway.core.model.arrival_clock import CLOCK_STATES
 from gateway.core.model.broker_state import STREAM_READ, Core, Reading
-from gateway.core.model.message import PROVISIONAL, Message, Segment
+from gateway.core.model.message import NO_TIME, PROVISIONAL, UNSYNCHRONISED, Message, Segment
 from gateway.core.model.outcomes import ACKNOWLEDGED, SENT
 from gateway.core.model.session import Backlog, Channel
 from gateway.core.model.sparkplug_nodes import COMMAND
@@ -299,14 +300,22 @@ class StreamPort:
         core.commit.put_bridge(MAPPED_KEY + key, b"%d" % bd_seq)
         core.commit_lazily(now)
 
-    def publish_for_node(self, topic: str, payload: bytes, at: int, qos: int, now: int) -> None:
-        """Publish a Sparkplug message of a claimed node, as received at the UTC time ``at``."""
+    def publish_for_node(
+        self, topic: str, payload: bytes, at: int, qos: int, now: int, clock: str = "", offset: int = 0
+    ) -> None:
+        """Publish a Sparkplug message of a claimed node, as received at the UTC time ``at``. If that is the time of a
+        queued message, ``clock`` and ``offset`` are those of that message.
+        """
+        arrivals = self._core.arrivals
+        state = CLOCK_STATES.get(clock, NO_TIME)
+        if state == UNSYNCHRONISED and arrivals.state == PROVISIONAL and offset >= arrivals.first:
+            state = PROVISIONAL
         c = self._node_channel
         if c is None:  # it has no socket; through its session, the bridge sees that the node listens for commands
             c = Channel(None, MAPPING_ID, 0, now)
             self._node_channel = c
         c.session = self._core.sessions.get(MAPPING_ID)
-        publish_mapped(self._core, c, topic, payload, at, qos, now)
+        publish_mapped(self._core, c, topic, payload, at, qos, now, state)
 
     def clear_retained(self, filter: str) -> None:
         for topic, _ in self._core.retained.match(filter):

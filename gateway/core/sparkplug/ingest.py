@@ -109,9 +109,11 @@ def classify(core: Core, c: Channel | None, source: Source, payload: bytes, qos:
     return verdict
 
 
-def publish_mapped(core: Core, c: Channel | None, topic: str, payload: bytes, at: i64, qos: i64, now: i64) -> None:
+def publish_mapped(
+    core: Core, c: Channel | None, topic: str, payload: bytes, at: i64, qos: i64, now: i64, clock: i64 = NO_TIME
+) -> None:
     """Publish a message of a mapped node, which is always in order. It counts as received at the UTC time ``at``, with
-    this QoS.
+    this QoS. ``clock`` is the state of that time, if it is not from the present clock.
     """
     route = route_of(core, topic)
     expiry_ms: i64 = core.limits.message_expiry_s * 1000
@@ -121,6 +123,8 @@ def publish_mapped(core: Core, c: Channel | None, topic: str, payload: bytes, at
         upgraded = for_collectors(core, m, LIVE, now)
         upgraded.received = upgraded.arrived = at
         upgraded.since = 0
+        if clock != NO_TIME:
+            upgraded.clock = clock
         upgraded.due = core.qos0_due(now)
         deliver_durable(core, route, upgraded, None, False, now)
     deliver_rest(core, route, m, None, now)

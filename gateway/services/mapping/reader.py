@@ -66,6 +66,7 @@ class Reader:
         self._position = min(int(position) if position.isdigit() else 0, self._port.end())
         self._read_to = self.stream.start
         self._unreleased: deque[int] = deque()  # offsets of the messages that were read
+        self._taken: Record | None = None  # the last one
         self._horizon = (self.mapper.now, self._port.last_commit())  # all messages up to that time are in that commit
         self._save_at = 0
         self._saving: list[Source] = []
@@ -118,12 +119,13 @@ class Reader:
         return self._port.claim_node(id.group, id.node)
 
     def publish(self, node: Node, messages: list[Message], at: int, qos: int) -> None:
-        now = self._context.turn.time()
+        now, taken = self._context.turn.time(), self._taken
+        origin = (taken.clock, taken.offset) if taken is not None and taken.arrived == at else ("", 0)
         for topic, payload in messages:
             if topic == node.birth_topic:
                 self._port.begin_node(str(node.id), node.bd_seq, node.will(at), now)
                 self._rebirths.discard(node.id)
-            self._port.publish_for_node(topic, payload, at, qos, now)
+            self._port.publish_for_node(topic, payload, at, qos, now, *origin)
         self._context.turn.touch()
 
     def keep(self, key: str, data: bytes | None) -> None:
@@ -206,7 +208,7 @@ class Reader:
         self._set_clock()
 
     def _take(self, record: Record) -> None:
-        self._read_to = record.offset
+        self._read_to, self._taken = record.offset, record
         self._unreleased.append(record.offset)
         is_command = record.topic.startswith(NAMESPACE + "/")
         try:

@@ -22,10 +22,18 @@ REMOVAL_MS: Final = 10_000  # between the steps of removing a collector: its use
 
 @final
 class Destinations:
-    """``changes`` collects the rows that the owner must write, and ``add_gap`` gets each gap that has ended."""
+    """``changes`` collects the rows that the owner must write, and ``add_gap`` gets each gap that has ended.
+
+    ``backdate`` turns the time from which a destination misses messages into the arrival time of the first of them.
+    """
 
     def __init__(
-        self, port: OutcomePort, stored: dict[int, Destination], next_id: int, add_gap: Callable[[Key, int, int], None]
+        self,
+        port: OutcomePort,
+        stored: dict[int, Destination],
+        next_id: int,
+        add_gap: Callable[[Key, int, int], None],
+        backdate: Callable[[int], int],
     ) -> None:
         self.by_id = stored
         self.by_sid: dict[int, Destination] = {}
@@ -33,6 +41,7 @@ class Destinations:
         self.changes: dict[str, bytes | None] = {}
         self._port = port
         self._add_gap = add_gap
+        self._backdate = backdate
         self._checked: dict[int, int] = {}  # by sid: the hash of the session when it was last compared
         self._ended = {one.name: one for one in stored.values() if one.end}
         self._rows = {one.id: pack(one) for one in stored.values()}
@@ -85,7 +94,8 @@ class Destinations:
                 filter, "" if filter in one.missing or restriction == REVOKED else restriction
             )
             if restriction not in ("", accepted):
-                one.missing.setdefault(filter, (ACL, now))
+                if filter not in one.missing:
+                    one.missing[filter] = (ACL, self._backdate(now))
                 current[filter] = accepted
         # A withdrawn subscription keeps its entry, so that it can be recognised as restored.
         one.restrictions = {source: one.restrictions.get(source, "") for source in one.missing} | current
@@ -94,7 +104,7 @@ class Destinations:
     def withdrawn(self, sid: int, filter: str, now: int) -> None:
         """Open a gap for a subscription that the ACL has ended. It lasts until the client subscribes again."""
         if (one := self.by_sid.get(sid)) is not None:
-            one.missing[filter] = (ACL, one.missing.get(filter, (ACL, now))[1])
+            one.missing[filter] = (ACL, one.missing[filter][1] if filter in one.missing else self._backdate(now))
             self._save(one)
 
     def find_ended(self, ended: Ended) -> None:
@@ -128,6 +138,15 @@ class Destinations:
                 self.changes[one.key] = None
         return size
 
+    def clock_restarted(self, latest: int, now: int) -> None:
+        """End the open gaps at the latest time of the previous run, and continue them by a clock that may be behind."""
+        for one in self.by_id.values():
+            one.start = min(one.start, now)
+            for source, (cause, _) in list(one.missing.items()) if now < latest else ():
+                self._close(one, source, latest)
+                one.missing[source] = (cause, now)
+            self._save(one)
+
     def step(self, step: Step) -> None:
         for one in self.by_id.values():
             one.start = one.start and step.range(one.start, one.start)[0]
@@ -144,16 +163,17 @@ class Destinations:
             one = self.by_id[self.next_id] = Destination(self.next_id, name, now)
             self.next_id += 1
         else:
-            self._add_gap((one.id, sources.common(one.topics), NO_SESSION, UNCERTAIN), one.end, max(now, one.end))
+            since = min([one.end, now, *(since for _, since in one.missing.values())])
+            self._add_gap((one.id, sources.common(one.topics), NO_SESSION, UNCERTAIN), since, max(now, one.end))
             one.end, one.missing = 0, {}
         one.sid, self.by_sid[sid] = sid, one
         return one
 
     def _end(self, one: Destination, now: int) -> None:
         now = self._close_all(one, now)
-        one.end, one.sid, one.restrictions = max(now, 1), 0, {}
         if self._port.lacks_session(one.name):
-            one.missing[sources.common(one.topics)] = (NO_SESSION, now)
+            one.missing[sources.common(one.topics)] = (NO_SESSION, self._backdate(now))
+        one.end, one.sid, one.restrictions = max(now, 1), 0, {}
         former = self._ended.pop(one.name, None)  # a session was renamed to the name of one that had ended
         if former is not None:
             del self.by_id[former.id], self._rows[former.id]

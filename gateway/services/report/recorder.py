@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, TypeVar, final
 
+from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.message import PROVISIONAL
 from gateway.core.model.outcomes import (
     ACKNOWLEDGED,
@@ -34,6 +35,7 @@ from gateway.services.report.replays import ReplayProgress, Unconfirmed
 from gateway.services.report.state import (
     CHECKED_REASONS,
     SAVE_MS,
+    SERVICE,
     SPARKPLUG_HOST,
     Destination,
     Previous,
@@ -97,7 +99,9 @@ class Recorder:
         self._archive = Archive(stored_rows(stored), state.next_row)
         self._pending = Records()  # not written yet
         self._drops = state.drops  # as last written
-        self._destinations = Destinations(port, stored_destinations(stored), state.next_destination, self._add_gap)
+        self._destinations = Destinations(
+            port, stored_destinations(stored), state.next_destination, self._add_gap, self._oldest_unpublished
+        )
         self._unconfirmed = Unconfirmed()
         self._unchecked: list[int] = []
         self._collected = self._utc()
@@ -118,7 +122,10 @@ class Recorder:
         if previous.alive is not None:
             replaced = bool(era and state.era) and era.split()[-1] != state.era.split()[-1]
             rebooted = not era or era.split()[:1] != state.era.split()[:1]
-            previous = previous._replace(replaced=replaced, unsynced=previous.unsynced and rebooted)
+            clock_lost = rebooted and self._port.clock_state() == PROVISIONAL and (previous.crashed or utc < alive)
+            previous = previous._replace(
+                replaced=replaced, unsynced=previous.unsynced and rebooted, clock_lost=clock_lost
+            )
             self._pending.update(since_last_run(found, before, previous, alive, utc))
         if not same_boot:
             state.era, state.unsynchronised, state.earlier = era, None, max(previous.alive or 0, state.earlier)
@@ -126,6 +133,8 @@ class Recorder:
         complete = found is not None and not previous.unrecorded and not previous.damaged
         since = utc if previous.alive is None else alive if complete else 0
         self._destinations.resume(self._outcomes.ended, alive, since, previous.damaged)
+        if previous.clock_lost:
+            self._destinations.clock_restarted(alive + SAVE_MS, utc)
         for id, first, last in state.backdated:
             if (one := self._destinations.by_id.get(id)) is not None and one.sid:
                 known = self._outcomes.backdated.get(one.sid, (first, last))
@@ -142,6 +151,12 @@ class Recorder:
 
     def _utc(self) -> int:
         return self._now() + self._port.offset_ms()
+
+    def _oldest_unpublished(self, utc: int) -> int:
+        """Return the arrival time of the oldest message that a service has yet to publish, or else ``utc``."""
+        known = self._destinations.by_sid
+        sids = [sid for sid, one in known.items() if one.name.startswith(STREAM_PREFIX) and one.kind == SERVICE]
+        return min([utc, *(one[0] for queue in self._queues(sids, True) for one in queue.waiting)])
 
     def _add_gap(self, key: Key, first: int, last: int) -> None:
         self._pending.add(key, first, last)
@@ -293,7 +308,9 @@ class Recorder:
         step_ms = self._port.offset_ms() - state.offset_ms
         if state.unsynchronised is None or abs(step_ms) < STEP_MIN_MS:
             return None
-        return Step(step_ms, state.unsynchronised, self._now() + state.offset_ms + 1000, (state.began, state.earlier))
+        return Step(
+            step_ms, state.unsynchronised, self._now() + state.offset_ms + 1000, (state.began, state.earlier + SAVE_MS)
+        )
 
     def _apply(self, step: Step) -> None:
         """Move the records with the arrival times."""

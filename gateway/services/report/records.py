@@ -149,11 +149,13 @@ class Step(NamedTuple):
 
     def range(self, first: int, last: int) -> tuple[int, int]:
         """Move a range. It is widened instead if the step is small, or if the range may be from an earlier clock."""
-        times = [self.time(first), self.time(last)]
-        if abs(self.ms) <= JOIN_MS or first < self.first or (first <= self.earlier[1] and last >= self.earlier[0]):
+        padded = self.first - JOIN_MS <= first < self.first <= last  # it only seems to begin before this clock
+        times = [first + self.ms if padded else self.time(first), self.time(last)]
+        if abs(self.ms) <= JOIN_MS:
             times += [first, last]
-        if first < self.first <= last:
-            times.append(self.first + self.ms)
+        elif first <= self.earlier[1] and last >= self.earlier[0]:
+            times += [first, min(last, self.earlier[1])]
+        times += [edge + self.ms for edge in (self.first, self.last) if first < edge < last]
         return min(times), max(times)
 
 

@@ -23,6 +23,7 @@ STATE_KEY: Final = PREFIX + "state"
 INTERRUPTIONS_KEY: Final = PREFIX + "interruptions"  # the open ones, which change less often
 DESTINATION_PREFIX: Final = PREFIX + "destination "
 WRITEBACK_MS: Final = 300_000  # that a power cut can lose if commits are not synced
+NEVER: Final = 10**15
 SAVE_MS: Final = 65_000  # between two clock stamps, at most
 # Each of these drops is stored with its record, so a higher counter shows that records are missing.
 CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_reasons.DISCARDED, drop_reasons.DAMAGED)
@@ -132,6 +133,7 @@ class Previous(NamedTuple):
     counters: list[tuple[int, str, int]]
     damaged: bool = False
     replaced: bool = False  # the database is another file than it was
+    clock_lost: bool = False  # the machine has started again, and its clock may be behind
     unsynced: bool = False  # its commits were not synced, and the machine has started again since
 
     @property
@@ -154,11 +156,15 @@ def since_last_run(state: State | None, rows: list[Row], previous: Previous, ali
     """Return the gaps and the interruption between the last sign of life of the previous run and now."""
     found = Records()
 
-    def unknown(cause: str, first: int, last: int = now, id: int = ALL) -> None:
-        found.add((id, ANY, cause, UNCERTAIN), first, last)
+    # A clock that may be behind does not show when the previous run has ended at the latest.
+    latest = NEVER if previous.clock_lost else max(now, alive)
+    end = max(now, min(alive + SAVE_MS, latest))
+
+    def unknown(cause: str, first: int, last: int | None = None, id: int = ALL) -> None:
+        found.add((id, ANY, cause, UNCERTAIN), *((min(first, now), end) if last is None else (first, last)))
 
     if state is None:
-        unknown(NO_RECORDS, 0, max(alive, now))
+        unknown(NO_RECORDS, 0)
         return found
     recorded = previous.meta.get(KEY_RECORDED)
     saved = recorded if isinstance(recorded, int) and previous.unrecorded else alive
@@ -169,9 +175,9 @@ def since_last_run(state: State | None, rows: list[Row], previous: Previous, ali
     else:
         found.add((INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN), alive, now)
         for id in state.exposed if previous.crashed else ():
-            unknown(CRASH, saved - 1000, min(saved + SAVE_MS, max(now, alive)), id)
+            unknown(CRASH, saved - 1000, min(saved + SAVE_MS, latest), id)
         if previous.crashed and previous.unsynced:
-            unknown(CRASH, saved - 1000, min(saved + WRITEBACK_MS, max(now, alive)))
+            unknown(CRASH, saved - 1000, min(saved + WRITEBACK_MS, latest))
     if previous.unrecorded:
         unknown(NO_RECORDS, oldest)
     if previous.damaged:
@@ -184,7 +190,7 @@ def since_last_run(state: State | None, rows: list[Row], previous: Previous, ali
     counted = {name.removeprefix(DROPPED): count for sid, name, count in previous.counters if sid == 0}
     for reason in CHECKED_REASONS:
         if (count := counted.get(reason, 0) - drops.get(reason, 0)) > 0:
-            found.add((ALL, ANY, reason, LOST), oldest, now, count)
+            found.add((ALL, ANY, reason, LOST), oldest, end, count)
     if state.unsynchronised is not None and alive < state.earlier - JOIN_MS and now > state.earlier:
         unknown(CLOCK, state.earlier)
     return found

@@ -22,6 +22,7 @@ from gateway.services.report.archive import Row, stored_rows
 from gateway.services.report.records import ALL, INTERRUPTIONS, Interval, Key, Records, joined
 from gateway.services.report.state import (
     ENGINE,
+    NEVER,
     SERVICE,
     SPARKPLUG_HOST,
     Destination,
@@ -50,7 +51,7 @@ from gateway.status.report import (
 )
 
 PADDING_MS: Final = 1000  # a device's own time differs a little from the arrival time
-NO_END: Final = 10**15
+NO_END: Final = NEVER
 _QUEUED: Final = 4  # the index after the stored totals
 
 

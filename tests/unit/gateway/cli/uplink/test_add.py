@@ -98,3 +98,22 @@ def test_running_gateway_applies_the_uplink(forebay: Forebay, tmp_path: Path) ->
         other = tmp_path / "other.toml"
         out = forebay("uplink", "add", "x", "mqtt://h", "--out", "#", "-c", str(other), *data).out
         assert out == f"x: added to {other}, but the running broker reads other settings\n"
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        (("--timestamp",), ("payload", "timestamp", "unix_ms")),
+        (("--timestamp-field", "at", "--timestamp-format", "iso8601"), ("payload", "at", "iso8601")),
+        (("--timestamp-property",), ("property", "timestamp", "unix_ms")),
+        (("--timestamp-field", "value"), None),
+        (("--timestamp-property", "--set", "version=3.1.1"), None),
+    ],
+)
+def test_timestamp_options(forebay: Forebay, tmp_path: Path, options: tuple[str, ...], expected: object) -> None:
+    path = tmp_path / "forebay.toml"
+    code = forebay("uplink", "add", "plant", "mqtt://h", "--out", "#", *options, "-c", str(path)).code
+    assert code == (0 if expected else 2)
+    if expected:
+        [row] = load(Sources(path), {}).uplink
+        assert (row.timestamp, row.timestamp_field, row.timestamp_format) == expected

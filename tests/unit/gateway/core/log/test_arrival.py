@@ -356,3 +356,20 @@ def test_an_uplink_that_trusts_its_remote_keeps_the_times_of_incoming_messages()
     at = put(hub)
     uplink_rig.settle(link)
     assert times(edge) == [(at, "unsynchronised")]
+
+
+def test_a_step_moves_a_mapped_value_only_if_it_has_arrived_in_this_boot():
+    b = site(NO_STAMP)
+    offline(b, filter="spBv1.0/#")
+    offline(b, "other", "line/#")
+    earlier = put(b)
+    b.era = "boot 2"
+    b.crash()
+    at = put(b)
+    for time, offset in ((earlier, 1), (at, 2)):
+        b.router.streams.publish_for_node(
+            "spBv1.0/g/NDATA/n", spb_bytes.data(offset), time, 1, b.now, "unsynchronised", offset
+        )
+    b.advance(1000)
+    step(b, HOUR_MS, True)
+    assert times(b) == [(earlier, "unsynchronised"), (at + HOUR_MS, "synchronised")]

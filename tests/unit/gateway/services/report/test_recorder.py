@@ -544,3 +544,43 @@ def test_messages_of_a_paused_publisher_are_pending_and_keep_their_time():
     connect(site.b, "historian").take_all()
     site.wait(5000)
     assert dict(viewer.take().props["user_property"])["forebay-received"] == str(at)
+
+
+@pytest.mark.parametrize("behind_ms", [0, 1000 * HOUR])
+def test_gaps_cover_a_reboot_with_a_clock_that_is_behind(behind_ms):
+    site = Site(acl=acl())
+    site.collector()
+    site.collector("other", "hall/#").disconnect()
+    site.b.limits.acl = acl("hall/#")
+    site.reload()
+    site.wait(HOUR)
+    site.wait(30_000)
+    sent = site.put(qos=0)
+    site.b.era, site.b.utc_offset_ms = "boot-2 1", site.b.utc_offset_ms - 30_000 - behind_ms
+    site.restart()
+    site.wait(5 * MINUTE)
+    assert ("historian", "#", "crash", None) in gaps(site.report(sent, last=sent))
+    for at in (sent, site.utc - MINUTE):
+        assert ("other", "hall/#", "acl", None) in gaps(site.report(at, last=at))
+
+
+def test_a_queue_that_is_dropped_just_after_the_first_start_moves_with_the_clock():
+    site = Site()
+    site.collector().disconnect()
+    at = site.put() + 9000 * HOUR
+    discard(site)
+    site.b.utc_offset_ms += 9000 * HOUR
+    site.tick()
+    [gap] = site.report()["gaps"]
+    assert spans(gap, at, at)
+
+
+def test_an_acl_gap_includes_the_backlog_that_a_service_has_yet_to_publish():
+    site = Site(acl=acl())
+    site.b.router.streams.open("mapping", ["line/#"], 0, 0, site.b.now)
+    site.collector(filter="spBv1.0/#").disconnect()
+    at = site.put()
+    site.wait(HOUR)
+    site.b.limits.acl = acl("spBv1.0/#")
+    site.reload()
+    assert gaps(site.report(at, last=at)) == [("historian", "spBv1.0/#", "acl", None)]
