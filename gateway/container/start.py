@@ -30,7 +30,8 @@ _FIRST_ADMIN: Final = "admin"
 
 
 def main() -> int:
-    was_set_up = paths.CONFIG.exists() and (paths.OWN / "ready").exists()
+    can_read = os.access(paths.CONFIG, os.R_OK) and os.access(paths.DATA, os.R_OK | os.X_OK)
+    was_set_up = can_read and os.path.exists(paths.OWN / "ready")
     environment = {**os.environ, "TMPDIR": str(_TEMPORARY)}
     for name in [name for name in os.environ if name.startswith(PREFIX)]:
         del os.environ[name]  # the file is written in steps, which the environment's settings may not fit yet
@@ -38,7 +39,7 @@ def main() -> int:
         _prepare(environment)
     except _ERRORS as error:
         is_denied = isinstance(error, PermissionError)
-        hint = f"; the volume must be writable for user {os.getuid()}" if is_denied else ""
+        hint = f"; the volume and its files must belong to user {os.getuid()}" if is_denied else ""
         print(f"forebay: {error}{hint}", file=sys.stderr, flush=True)
         if not was_set_up:  # otherwise management can run, and the admin can repair it
             return 2
@@ -54,9 +55,6 @@ def _prepare(environment: dict[str, str]) -> None:
     stamp = utc_now().replace(":", "").replace("-", "")
     if not paths.CONFIG.exists():
         effects.first_settings(PLACES, stamp)
-    if not (paths.OWN / "ready").exists():
-        # a forwarded port can make any client look local
-        effects.set_keys(PLACES, {"allow_anonymous": "false", "http.login": "always"}, stamp)
     effects.name_machine(PLACES, socket.gethostname())
     hosts = [*environment.get(HOSTS_VARIABLE, "").replace(",", " ").split(), *(one.ip for one in addresses())]
     identity.make_certificate(PLACES, read_clocks().wall_ms, stamp, hosts)

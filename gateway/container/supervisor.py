@@ -18,7 +18,9 @@ from gateway.container import paths
 
 WATCHDOG_S: Final = 30
 STOP_S: Final = 20.0
-RESTART_S: Final = 0.2
+RESTART_S: Final = 0.2  # doubles while the broker ends before it is ready
+RESTART_S_MAX: Final = 10.0
+_PAUSED_S: Final = 5.0  # a longer turn of the loop means that the whole container was paused
 _CANNOT_RUN: Final = 2  # exit status for an error that a restart cannot repair, such as one in the environment
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD)
 
@@ -61,7 +63,8 @@ class Supervisor:
         self._holds: dict[socket.socket, bool] = {}  # stop requests, and whether each was answered
         self._ready = self._stopping = self._ending = False
         self._deadline = 0.0  # of the watchdog or of a stop; 0 = none
-        self._start_at = 0.0
+        self._start_at, self._delay_s = 0.0, RESTART_S
+        self._acted_at = time.monotonic()
         self._status = 0
 
     def run(self) -> int:
@@ -80,6 +83,9 @@ class Supervisor:
 
     def _act(self) -> None:
         now = time.monotonic()
+        if self._deadline and now - self._acted_at > _PAUSED_S:
+            self._deadline = max(self._deadline, now + WATCHDOG_S)
+        self._acted_at = now
         if self._broker and (self._ending or self._holds) and not self._stopping:
             self._stopping, self._deadline = True, now + STOP_S
             os.kill(self._broker, signal.SIGTERM)
@@ -129,7 +135,8 @@ class Supervisor:
         elif pid == self._broker:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(pid, signal.SIGKILL)  # its web process would keep the ports
-            self._broker, self._start_at = 0, time.monotonic() + RESTART_S
+            self._delay_s = RESTART_S if self._ready or self._stopping else min(2 * self._delay_s, RESTART_S_MAX)
+            self._broker, self._start_at = 0, time.monotonic() + self._delay_s
             self._status = 0 if status == -signal.SIGTERM else 128 - status if status < 0 else status
             self._ending |= status == _CANNOT_RUN
             if status < 0 and not self._stopping:

@@ -147,7 +147,7 @@ def load(sources: Sources, environ: Mapping[str, str] | None = None) -> Settings
     environ = os.environ if environ is None else environ
     given = list(_given(sources, environ, settings.notes))
     board = board_of(given)
-    for where, name, value in [*defaults_of(board), *given]:
+    for where, name, value in [*defaults_of(board), *container.defaults(environ), *given]:
         setattr(settings, TABLE[name].field, parsed(where, name, value))
     if sources.folder is not None:
         _resolve_paths(settings, sources.folder)
@@ -217,7 +217,7 @@ def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> It
         elif (plain := variable.removesuffix("_FILE")) in by_env:
             if plain in environ:
                 raise SettingsError(f"{plain} and {variable} are both set: expected only one")
-            yield variable, by_env[plain].name, by_env[plain].kind.from_text(read_secret(variable, text))
+            yield variable, by_env[plain].name, _secret(variable, by_env[plain], text)
         elif near := difflib.get_close_matches(variable, by_env, 1, 0.85):
             notes.append(f"{variable} is not a setting and has no effect; did you mean {near[0]}?")
     for item in sources.sets:
@@ -228,6 +228,16 @@ def _given(sources: Sources, environ: Mapping[str, str], notes: list[str]) -> It
         yield "--set", name, _known(name, text, "--set").kind.from_text(text.strip())
     for name, value in sources.options:
         yield "--" + name.replace("_", "-"), name, value
+
+
+def _secret(variable: str, entry: Entry, path: str) -> object:
+    """Return the TOML value in a secret file. Raises SettingsError, which does not quote it."""
+    value = entry.kind.from_text(read_secret(variable, path))
+    try:
+        entry.kind.parse(value)
+    except ValueError:
+        raise SettingsError(f"{variable}: {path}: {entry.name}: expected {entry.kind.allowed}") from None
+    return value
 
 
 def flat(table: dict[str, Any], where: str, above: str = "") -> Iterator[tuple[str, object]]:

@@ -21,6 +21,12 @@ def is_container(environ: Mapping[str, str] = os.environ) -> bool:
     return bool(environ.get(VARIABLE))
 
 
+def defaults(environ: Mapping[str, str]) -> list[tuple[str, str, object]]:
+    """Return (source, name, value) for each default that differs: a forwarded port can make any client look local."""
+    closed = {"allow_anonymous": "false", "http.login": "always"} if is_container(environ) else {}
+    return [("container", name, value) for name, value in closed.items()]
+
+
 def memory_limit(cgroup: Path = CGROUP) -> int:
     """Return the memory limit in bytes, or 0 if there is none."""
     for name in ("memory.max", "memory/memory.limit_in_bytes"):

@@ -98,3 +98,13 @@ def test_short_admin_password_in_a_secret_file_ends_the_first_start(container, t
     container.serves(1)
     Wire.connect(container.port, "p", username="admin", password=PASSWORD).close()
     assert "Setup code" not in container.log.read_text()
+
+
+def test_volume_that_cannot_be_read_ends_the_start(container, tmp_path):
+    (tmp_path / "etc/container").mkdir(parents=True)
+    (tmp_path / "etc/container/ready").touch()
+    (tmp_path / "etc/forebay.toml").touch()
+    (tmp_path / "lib").symlink_to("lib")  # unlike a permission, this also stops root
+    container.start()
+    assert container.process.wait(120) == 2
+    assert "Traceback" not in container.log.read_text()

@@ -54,6 +54,13 @@ def test_data_that_would_be_lost_with_the_container_is_reported(tmp_path, mount,
     assert (fault in found) if fault else not found
 
 
+def test_nothing_is_anonymous_unless_a_setting_allows_it():
+    settings = load(Sources(), {container.VARIABLE: "1"})
+    assert (settings.allow_anonymous, settings.http_login) == ("false", "always")
+    assert load(Sources(sets=("allow_anonymous=true",)), {container.VARIABLE: "1"}).allow_anonymous == "true"
+    assert load(Sources(), {}).allow_anonymous == "auto"
+
+
 def test_doctor_names_the_missing_volume():
     (finding,) = settings_faults.check([{"source": "container", "text": "/data is in RAM"}])
     assert (finding.code, finding.what) == ("no_volume", "/data is in RAM")
@@ -66,6 +73,10 @@ def test_a_setting_can_come_from_a_secret_file(tmp_path):
     assert load(Sources(), environ).log_level == "debug"
     with pytest.raises(SettingsError, match="are both set"):
         load(Sources(), {**environ, "FOREBAY_LOG_LEVEL": "info"})
+    secret.write_text("hunter2")
+    with pytest.raises(SettingsError, match=r"FOREBAY_LOG_LEVEL_FILE: .* log.level: expected") as raised:
+        load(Sources(), environ)
+    assert "hunter2" not in str(raised.value)
     secret.write_bytes(b"\xff")
     with pytest.raises(SettingsError, match="expected UTF-8"):
         load(Sources(), environ)
