@@ -5,7 +5,6 @@ The file has the keys of forebay.toml, and ``access.rules`` and ``access.roles``
 """
 
 import dataclasses
-import os
 import re
 import tomllib
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ from gateway.core.base.acl import ANONYMOUS, ROLES, Acl, Rule
 from gateway.manage import masked
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
+from gateway.manage.overrides import OVERRIDDEN, from_secret_files, overridden
 from gateway.provisioning import setup_code
 from gateway.settings import sources
 from gateway.settings.kinds import FilePath, quoted
@@ -36,17 +36,6 @@ def _explicit(gateway: Gateway) -> tuple[Settings, list[str]]:
     path = gateway.sources.config
     names = {} if path is None else dict(flat(sources.read(path), str(path)))
     return load(dataclasses.replace(gateway.sources, folder=None)), [name for name in TABLE if name in names]
-
-
-def _overridden(gateway: Gateway) -> set[str]:
-    given = {*dict(gateway.sources.options), *(one.partition("=")[0].strip() for one in gateway.sources.sets)}
-    given |= {name for name, entry in TABLE.items() if {entry.env, entry.foreign_env} & os.environ.keys()}
-    return given | _from_secret_files()
-
-
-def _from_secret_files() -> set[str]:
-    settings = {entry.env for entry in TABLE.values()}  # the name of one may also end in _FILE
-    return {name for name, entry in TABLE.items() if f"{entry.env}_FILE" in os.environ.keys() - settings}
 
 
 def _value(settings: Settings, name: str) -> Any:
@@ -83,7 +72,7 @@ def _lines(name: str, text: str) -> list[str]:
 def exported(gateway: Gateway, with_machine: bool) -> str:
     """Return the settings that are set explicitly, and the ACL rules and roles, as TOML without secrets."""
     settings, names = _explicit(gateway)
-    public = {*names, *_overridden(gateway)} - _from_secret_files()
+    public = {*names, *overridden(gateway.sources)} - from_secret_files()
     names = [name for name in TABLE if name in public]
     own = [] if with_machine else [name for name in names if _is_of_machine(settings, name)]
     lines = ["# For forebay config diff and config apply. *** stands for the secret that a gateway already has."]
@@ -187,8 +176,8 @@ class Plan:
         """Raise RefusedError if the changes cannot be made. The settings are validated when they are saved."""
         if self._missing:
             raise RefusedError(masked.complaint(self._missing))
-        if fixed := [name for name in _overridden(self._gateway) if self.settings.get(name) is not None]:
-            raise RefusedError(f"{', '.join(sorted(fixed))}: set by the gateway's environment or command line")
+        if fixed := [name for name in overridden(self._gateway.sources) if self.settings.get(name) is not None]:
+            raise RefusedError(f"{', '.join(sorted(fixed))}: {OVERRIDDEN}")
         if self._access.damage and (self.roles or self.rules is not None):
             raise RefusedError(f"{self._access.damage[0]}: fix this first")
         users = set(Passwords(self._old.passwords).names())

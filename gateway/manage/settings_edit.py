@@ -11,6 +11,7 @@ from gateway.appliance import facts
 from gateway.doctor import start_check
 from gateway.manage.errors import ForbiddenError, NoBrokerError, NotStartedError, RefusedError
 from gateway.manage.gateway import Gateway
+from gateway.manage.overrides import OVERRIDDEN, overridden
 from gateway.manage.tls_check import TlsCheck
 from gateway.net import served_https
 from gateway.server import last_good, listener_trial
@@ -18,7 +19,8 @@ from gateway.settings.file import changed_lines, check, read, stamp, write
 from gateway.settings.kinds import KEYS, Addresses, listed
 from gateway.settings.lock import settings_lock
 from gateway.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port, ports_of
-from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.settings.sources import parse
+from gateway.settings.table import TABLE, Settings, SettingsError, Sources, flat, load
 from gateway.system.clock import read_clocks
 
 UPLOADS: Final = "certs"  # in the data folder
@@ -34,7 +36,8 @@ def save(
     The caller must hold ``settings_lock`` from before it reads the file, as every audited operation does. In the
     result, ``later`` names the settings that need a restart, and ``fault`` is an error that the broker also reported
     before this change. ``confirm_within_s`` is present if the change reverts unless someone reaches the management
-    listener, and ``retrying`` if the broker could not start and now tries again.
+    listener, ``retrying`` if the broker could not start and now tries again, and ``overridden`` with the changed
+    settings that have no effect.
 
     ``also`` writes another file as the last step; if it fails, the settings change is undone. Without ``reload``, the
     caller must restart the broker.
@@ -52,7 +55,11 @@ def save(
         if not gateway.caller.is_admin:
             _check_rights(gateway, old, new)
         is_remote = old is not None and bool(gateway.caller.address and (gateway.caller.user or gateway.caller.token))
-        _require_startable(gateway, text, is_remote)
+        sources, running = _running(gateway)
+        _require_startable(gateway, text, is_remote, sources, running)
+        if old is not None and (fixed := _without_effect(path, before, text, sources)):
+            gateway.warn(f"{', '.join(fixed)}: {OVERRIDDEN}, which takes precedence over the file")
+            result["overridden"] = fixed
         if dry_run:
             return result
         on_trial = is_remote and old is not None and listener_trial.begin(gateway.data_dir, before, old, new)
@@ -106,10 +113,24 @@ def _refused_before(gateway: Gateway, before: str, text: str) -> bool:
     return False
 
 
-def _require_startable(gateway: Gateway, text: str, can_revert: bool) -> None:
+def _without_effect(path: Path, before: str, text: str, sources: Sources) -> list[str]:
+    """List the settings that the text changes, but that the broker takes from elsewhere with another value."""
+    old, new = (dict(flat(parse(one.encode(), str(path)), str(path))) for one in (before, text))
+    if not (names := sorted(name for name in overridden(sources) if old.get(name) != new.get(name))):
+        return []
+    active = check(path, text, dataclasses.replace(sources, folder=None))
+    return [name for name in names if not is_active(active, name, new.get(name))]
+
+
+def is_active(settings: Settings, name: str, value: object) -> bool:
+    """Tell whether a setting has this TOML value. None stands for its default."""
+    entry = TABLE[name]
+    return bool(getattr(settings, entry.field) == entry.kind.parse(entry.default if value is None else value))
+
+
+def _require_startable(gateway: Gateway, text: str, can_revert: bool, sources: Sources, running: list[Port]) -> None:
     """Raise RefusedError if the change would break the next start, and warn of problems that may be temporary."""
     path = gateway.settings_file
-    sources, running = _running(gateway)
     old, new = _valid(sources), check(path, text, sources)
     own = [*running, *last_good.ports(path), *([] if running or old is None else ports_of(old))]
     if old is not None:  # management may be serving its earlier addresses

@@ -9,9 +9,12 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.options import UsageError, read_password
+from gateway.cli.common.remote import Remote
+from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import print_error
 from gateway.client import Client, LostError, RefusedError
 from gateway.net.tls import TlsError, trusting
+from gateway.net.tls_files import load_trust
 from gateway.util.hostname import is_host
 
 
@@ -41,12 +44,31 @@ def password_of(user: str | None, file: Path | None) -> bytes | None:
     return read_password(file, f"Password for {user}")
 
 
+class _LoginContext(ssl.SSLContext):
+    """Verifies a gateway by the name in its saved login, which can differ from its address."""
+
+    remote: Remote
+
+    def wrap_bio(
+        self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, server_side: bool = False,
+        server_hostname: str | bytes | None = None, session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:  # fmt: skip
+        name = self.remote.server_name if server_hostname == self.remote.host else server_hostname
+        return super().wrap_bio(incoming, outgoing, server_side, name, session)
+
+
 def tls_with(ca: Path | None) -> ssl.SSLContext | None:
     """Return a TLS context that trusts the CA, or None without one. Raises UsageError."""
     if ca is None:
         return None
     try:
-        return trusting(ca)
+        context, remote = trusting(ca), chosen_remote()
+        if remote is None or not remote.server_name or remote.ca != ca:
+            return context
+        named = _LoginContext(ssl.PROTOCOL_TLS_CLIENT)
+        named.remote, named.verify_flags = remote, context.verify_flags
+        load_trust(named, ca)
+        return named
     except TlsError as error:
         raise UsageError(f"{ca}: cannot be used as a CA: {str(error).partition(f'{ca}: ')[2] or error}") from None
 

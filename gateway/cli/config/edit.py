@@ -12,7 +12,7 @@ import typer
 from gateway.cli.common import completion, logins
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 from gateway.cli.common.remote import Remote, first_reachable
-from gateway.cli.common.target import chosen_remote, gateway_at, is_remote
+from gateway.cli.common.target import chosen_remote, for_target, gateway_at, is_remote
 from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import config as operations
@@ -159,8 +159,11 @@ def print_outcome(result: dict[str, Any], err: bool = False) -> None:
     if result.get("running", True):
         later = ", ".join(result["later"])
         outcome = f"saved. Restart to apply {later}; other changes are active." if later else "saved and applied"
+        if fixed := ", ".join(result.get("overridden", ())):
+            outcome = f"{outcome if later else 'saved.'} No effect, because it is overridden: {fixed}"
         typer.echo(f"{result['file']}: {outcome}", err=err)
     elif result.get("retrying"):
-        typer.echo(f"{result['file']}: saved; the broker tries to start again: see forebay status", err=err)
+        hint = for_target("see forebay status")
+        typer.echo(f"{result['file']}: saved; the broker tries to start again: {hint}", err=err)
     else:
         typer.echo(f"{result['file']}: saved; the gateway is not running", err=err)

@@ -7,6 +7,7 @@ from typing import Annotated, Any, BinaryIO, Final
 
 from gateway.auth import trust
 from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Authority
+from gateway.auth.certificates import read_chain
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
@@ -14,6 +15,7 @@ from gateway.manage.operation import Range, operation
 from gateway.manage.settings_edit import UPLOADS, files_of
 from gateway.settings.table import SettingsError
 from gateway.system.clock import read_clocks
+from gateway.util import der
 from gateway.util.files import locked, replace
 from gateway.util.fingerprint import fingerprint
 from gateway.util.pem import PemError, normalized
@@ -32,6 +34,8 @@ def ca(gateway: Gateway) -> dict[str, Any]:
     if not path.exists():
         raise RefusedError(f"{path.parent}: no certificate authority found (forebay cert init)")
     text = path.read_text()
+    if gateway.ca_folder is None and _serves_other_certificate(gateway, path):
+        gateway.warn("this CA did not issue tls.cert: to verify the gateway, clients need the CA of that certificate")
     return {"certificate": text, "fingerprint": fingerprint(ssl.PEM_cert_to_DER_cert(text))}
 
 
@@ -128,6 +132,16 @@ def delete_upload(gateway: Gateway, name: str) -> dict[str, Any]:
         raise RefusedError(f"{path}: the settings use this file")
     path.unlink()
     return {"name": name, "deleted": True}
+
+
+def _serves_other_certificate(gateway: Gateway, authority: Path) -> bool:
+    try:
+        served = gateway.settings.tls_cert
+        chain, own = read_chain(served) if served else [], read_chain(authority)
+    except SettingsError:
+        return False
+    issuers = [der.certificate_fields(one.der)[2].content for one in chain]
+    return bool(chain and own) and der.certificate_fields(own[0].der)[4].content not in issuers
 
 
 def _require_usable(gateway: Gateway, path: Path, text: str) -> None:

@@ -18,7 +18,8 @@ from gateway.imports.table import ImportFileError
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.settings_edit import UPLOADS, save
+from gateway.manage.overrides import OVERRIDDEN, overridden
+from gateway.manage.settings_edit import UPLOADS, is_active, save
 from gateway.settings import file
 from gateway.settings.kinds import Addresses
 from gateway.settings.lock import settings_lock
@@ -48,8 +49,12 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
         gateway.ask("status")  # a broker that cannot start must be repaired first
         hashes = _new_users(gateway, files.get(values.pop("password_file", ""), b""), keep_users)
         with _stored(gateway, values, files, keep=not dry_run) as stored:
-            text = file.planned(path, _changes(old, stored, parse(before.encode(), str(path))))
+            changes = _changes(old, stored, parse(before.encode(), str(path)))
+            text = file.planned(path, changes)
             new = file.check(path, text, gateway.sources)
+            given = overridden(gateway.sources) & changes.keys()
+            if fixed := sorted(name for name in given if not is_active(new, name, changes[name])):
+                raise RefusedError(f"{', '.join(fixed)}: {OVERRIDDEN}, and differs from mosquitto; nothing was changed")
             content = _check_database(gateway, new, files[values[DATABASE]]) if values.get(DATABASE) else None
             _warn_of_lost_access(gateway, old, new, hashes)
             # Settings first: without their ACL, the users would be unrestricted. No reload, because the old listeners

@@ -30,6 +30,7 @@ def gateway(forebay: Forebay) -> Iterator[Managed]:
 def test_clients_of_a_real_mosquitto_get_everything(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
     tls = free_port()
     conf = run_mosquitto(tmp_path / "old", f"{gateway.broker.port} 127.0.0.1", f"{tls} 127.0.0.1")
+    assert not forebay("--gateway", "gw", "cert", "ca").err
     code, out, err = forebay(*IMPORT, str(conf))
     assert code == 0 and out.endswith("3 users, 1 sessions, 200 queued messages and 2 retained messages\n"), err
     assert "stays in use" not in err
@@ -38,6 +39,11 @@ def test_clients_of_a_real_mosquitto_get_everything(gateway: Managed, forebay: F
     assert not (gateway.system.data_dir / "pending-listener.json").exists()
     printed = err.partition("Others need: forebay ")[2].split()
     assert forebay(*printed, "--user", "admin", "--password-file", "-", stdin=PASSWORD.encode()).code == 0
+    assert "did not issue tls.cert" in forebay("--gateway", "gw", "cert", "ca").err
+    published = forebay(
+        "--gateway", "gw", "pub", "line/1", "1", "--user", "plc", "--password-file", "-", stdin=b"old plc"
+    )
+    assert published.code == 0, published.err
     assert "only once" in forebay(*IMPORT, str(conf)).err
 
 
@@ -71,6 +77,7 @@ def test_refusals_change_nothing(gateway: Managed, forebay: Forebay, tmp_path: P
     large, conf = Writer(), good["mosquitto.conf"]
     large.message(1, "line/1", bytes(1 << 20))
     assert "--keep-users" in refused(with_admin)
+    assert "listen: set by the gateway's" in refused({"mosquitto.conf": conf.replace(str(port), str(free_port()))})
     assert "--force" in refused({"mosquitto.db": None})
     assert "damaged" in refused({"mosquitto.db": database.data[:-1]})
     assert "http.listen_tls" in refused(

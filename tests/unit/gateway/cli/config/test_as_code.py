@@ -112,3 +112,11 @@ def test_secret_file_is_neither_exported_nor_overwritten(forebay: Forebay, tmp_p
 def test_empty_file_prunes_nothing(forebay: Forebay, settings: Path, tmp_path: Path) -> None:
     (tmp_path / "plant.toml").write_text("\n")
     assert forebay("config", "apply", "plant.toml", "--yes", "--prune").code == 2 and settings.read_text() == SETTINGS
+
+
+def test_set_says_when_the_environment_overrides_it(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FOREBAY_MQTT_MAX_INFLIGHT", "9")
+    code, out, err = forebay("config", "set", "mqtt.max_inflight=8", "store.max_bytes=2GiB", "--json")
+    assert code == 0 and json.loads(out)["overridden"] == ["mqtt.max_inflight"] and "takes precedence" in err
+    assert "takes precedence" not in forebay("config", "set", "mqtt.max_inflight=9").err
+    assert "takes precedence" in forebay("config", "unset", "mqtt.max_inflight").err
