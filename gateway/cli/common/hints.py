@@ -5,7 +5,7 @@ from typing import Final
 
 _COMMAND: Final = re.compile(
     r"(?<![\w/.-])forebay (?=(?:acl|alarms|backup|cert|collector|config(?! init| import)|doctor|logs|mapping|network|"
-    r"queue|restart|safe-mode|sessions|status|time|token|uplink|user)\b)"
+    r"queue|restart|safe-mode|sessions|sparkplug(?! decode)|status|time|token|uplink|user)\b)"
 )
 
 

@@ -6,8 +6,9 @@ from typing import Annotated, Any, Final, NoReturn
 
 import typer
 
+from gateway.cli.common.remote import Remote
 from gateway.cli.common.summary import ask_all, outcome
-from gateway.cli.common.target import Target
+from gateway.cli.common.target import Target, choose
 from gateway.cli.common.terminal import json_text, print_error
 from gateway.cli.fleet import Member
 from gateway.manage.errors import NoBrokerError, RefusedError
@@ -73,6 +74,7 @@ def roll_out(members: Sequence[Member], change: Callable[[Member], object], as_j
     """Change each gateway in turn until one fails, and exit."""
     outcomes = {}
     for member in members:
+        choose(member.target if isinstance(member.target, Remote) else None)  # for the commands in hints
         outcomes[member.name] = outcome(lambda: change(member))  # noqa: B023 # it runs at once
         if outcomes[member.name]["exit_code"]:
             break

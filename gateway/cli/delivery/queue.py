@@ -30,7 +30,7 @@ from gateway.cli.common.mqtt_options import (
     while_open,
 )
 from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption
-from gateway.cli.common.target import gateway_at
+from gateway.cli.common.target import for_target, gateway_at
 from gateway.cli.common.terminal import YesOption, confirm, json_text, print_error, shown, stdout
 from gateway.cli.common.transfer import create, require_new, with_progress
 from gateway.cli.monitor.status import JsonOption, say, size
@@ -195,7 +195,7 @@ def drop(
     if not positions:
         dropped = gateway.call(queues.drop, client_id)
     elif not (dropped := gateway.call(queues.drop_messages, client_id, positions)):
-        raise QueueError(f"{client_id}: no queued message at these positions: see forebay queue peek")
+        raise QueueError(f"{client_id}: no queued message at these positions: {for_target('see forebay queue peek')}")
     say(as_json, f"{shown(client_id)}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
 
 

@@ -13,7 +13,7 @@ from gateway.cli.common.options import (
     UsageError,
     read_password,
 )
-from gateway.cli.common.target import Local, gateway_at
+from gateway.cli.common.target import Local, for_target, gateway_at
 from gateway.cli.common.terminal import json_text, print_error, shown
 from gateway.cli.monitor.status import JsonOption, say, span
 from gateway.core.base.acl import ROLES
@@ -68,7 +68,7 @@ def remove(
     for client_id in sessions or ():
         print_error(f"session {client_id} keeps its queue but receives no new messages")
     if sessions:
-        print_error("use forebay sessions reassign CLIENT_ID USER, or forebay sessions remove CLIENT_ID")
+        print_error(for_target("use forebay sessions reassign CLIENT_ID USER, or forebay sessions remove CLIENT_ID"))
 
 
 @app.command("list")

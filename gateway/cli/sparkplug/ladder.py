@@ -8,7 +8,7 @@ import typer
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import Target, gateway_at
+from gateway.cli.common.target import Target, for_target, gateway_at
 from gateway.cli.common.terminal import confirm, json_text, shown, stdout
 from gateway.cli.monitor.status import JsonOption, say
 from gateway.commission.guarantee_levels import outcome
@@ -84,7 +84,7 @@ def upgrade(
             continue
         break
     (after,) = gateway.call(nodes.ladder, node)
-    rest = f"to test retransmission, run: forebay sparkplug probe {node}"
+    rest = for_target(f"to test retransmission, run: forebay sparkplug probe {node}")
     if not done:
         rest = f"stays at {after['step']}: {'; '.join(after['why'])}"
     say(as_json, f"{node}: {why}\n{node}: {rest}", node=node, done=bool(done), why=why, step=after["step"])

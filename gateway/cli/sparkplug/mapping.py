@@ -7,7 +7,7 @@ import typer
 from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import gateway_at
+from gateway.cli.common.target import for_target, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, say, shown, stdout, time_of
 from gateway.cli.monitor.status import mapping_summary
 from gateway.core.base.uplink_config import DEAD_PREFIX, MAPPING_ID
@@ -89,7 +89,7 @@ def list_mappings(config: ConfigOption = None, data_dir: DataDirOption = None, a
             typer.echo(f"{name}: last refused {shown(use['last_refusal'])}")
     if status:
         hint = f": forebay queue peek '{DEAD_PREFIX}{MAPPING_ID}'" if status["dead_letters"] else ""
-        typer.echo(mapping_summary(status) + hint)
+        typer.echo(mapping_summary(status) + for_target(hint))
 
 
 @app.command()

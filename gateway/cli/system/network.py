@@ -8,7 +8,7 @@ import typer
 from gateway.cli.common import logins
 from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, read_password
 from gateway.cli.common.remote import Remote, first_reachable
-from gateway.cli.common.target import gateway_at
+from gateway.cli.common.target import for_target, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, print_error, say, shown
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.operations import machine
@@ -108,7 +108,7 @@ def _entries(
     entry = next((e for e in entries if not interface or (e["interface"], e.get("vlan")) == (interface, vlan)), None)
     if given is None:
         if entry is None:
-            raise UsageError("--remove: there is no such entry: see forebay network show")
+            raise UsageError(for_target("--remove: there is no such entry: see forebay network show"))
         return [other for other in entries if other is not entry]
     if entry is None:
         entry = {"interface": interface} | ({} if vlan is None else {"vlan": vlan})
