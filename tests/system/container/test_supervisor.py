@@ -1,5 +1,6 @@
 """The container's processes, run without a container. tests/image/test_container.py tests the image."""
 
+import contextlib
 import json
 import os
 import re
@@ -41,6 +42,15 @@ class Container:
 
         wait_for(is_up, "the web process runs", 120)
 
+    def broker(self) -> int:
+        """Return its process id. The root service is a child too, and can end at any time."""
+        for pid in Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split():
+            with contextlib.suppress(OSError):
+                line = Path(f"/proc/{pid}/cmdline").read_bytes()
+                if line and b"gateway.container" not in line:
+                    return int(pid)
+        raise AssertionError("no broker runs")
+
     def health(self) -> int:
         return subprocess.run([sys.executable, "-m", "gateway.container.health"], env=self.env).returncode
 
@@ -76,8 +86,7 @@ def test_container_is_managed_like_the_appliance(container, tmp_path):
     laptop.run("--gateway box restore box.backup --replace --yes")
     container.serves(2)
 
-    broker = int(Path(f"/proc/{container.process.pid}/task/{container.process.pid}/children").read_text().split()[-1])
-    os.kill(broker, signal.SIGKILL)
+    os.kill(container.broker(), signal.SIGKILL)
     container.serves(3)
     assert "listening on" in laptop.run("--gateway box logs")
     assert json.loads(laptop.run("--gateway box restart --json"))["restarted"]
