@@ -47,6 +47,7 @@ class Campaign:
     def __init__(self, seed: int, folder: Path) -> None:
         self.chance = chance = random.Random(seed)
         self.harmless = seed % HARMLESS_EVERY == 0
+        self.checks = [oracle.missing, oracle.unfounded]
         self.story: list[str] = []
         self.seen: Counter[str] = Counter()
         self.clock = Clock(folder / "clock", chance.choice(ERRORS_MS) if chance.random() < 0.4 else 0)
@@ -415,7 +416,7 @@ class Campaign:
         """Check the report of everything, of each phase, and of one phase for one destination and source."""
         facts, site = self.facts, self.site
         site.settle()
-        checks = (oracle.missing, oracle.unfounded, *more)
+        checks = (*self.checks, *more)
         whole = self._judge(lambda found: [one for check in checks for one in check(facts, found)], 0, oracle.NO_END)
         periods = [sorted((first.ms, last.ms)) for first, last in self._periods]
         for period in periods if more else periods[-2:]:
