@@ -59,6 +59,8 @@ class Supervised:
             answer = self.page.ask(method, f"/api/v1{path}", None if body is None else json.dumps(body), headers)
         except (OSError, http.client.HTTPException) as error:
             return 0, repr(error)
+        if answer.status == 200 and not answer.text.startswith("{"):  # a download
+            return 200, answer.text
         found = json.loads(answer.text)
         return answer.status, found.get("result", found.get("error"))
 
