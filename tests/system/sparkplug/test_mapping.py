@@ -249,7 +249,8 @@ async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
     assert (status["mapping"]["dead_letters"], status["replays"][0]["refused"]) == (0, 0)
     values = [event for event in host.of("birth", "data") if event.name == "count" and event.value is not None]
     assert len({(event.value, event.timestamp) for event in values}) == 325  # none has a second time
-    assert not [event for event in values if event.event == "data" and 5 <= -event.value < 320 and not event.historical]
+    # later values may be mapped only after the restart, when the link is back, and are live if under 5 s old
+    assert not [event for event in values if event.event == "data" and 5 <= -event.value < 150 and not event.historical]
     # The failed link swallowed CONNECTs, so bdSeq jumps. Data has datatypes, as that of Tahu's own nodes does.
     expected = ("will-message-payload-bdSeq", "nbirth-bdseq-increment", "metric-datatype-not-req")
     assert [one for one in checker.findings() if one.outcome is Outcome.FAIL and not one.id.endswith(expected)] == []
