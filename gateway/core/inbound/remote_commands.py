@@ -29,8 +29,8 @@ def is_fresh(core: Core, c: Channel, remote: Remote, p: Publish, now: i64) -> bo
     scan = core.nodes.scan
     if not scan.read(p.payload, False) or scan.timestamp <= 0:
         return False
-    earliest: i64 = max(c.opened, now - expiry) + core.nodes.utc_offset_ms
-    return earliest <= scan.timestamp <= now + core.nodes.utc_offset_ms + AHEAD_MS
+    earliest: i64 = max(c.opened, now - expiry) + core.arrivals.offset_ms
+    return earliest <= scan.timestamp <= now + core.arrivals.offset_ms + AHEAD_MS
 
 
 def begin_proof(core: Core, c: Channel, remote: Remote, now: i64) -> bool:

@@ -138,7 +138,7 @@ def _forget_smallest(corrections: list[Correction]) -> None:
 def load(core: Core, snapshot: Snapshot, era: str, now: i64) -> None:
     """Restore the clock after the log, and before any message is published."""
     arrivals = core.arrivals
-    utc_ms: i64 = now + core.nodes.utc_offset_ms
+    utc_ms: i64 = now + core.arrivals.offset_ms
     end: int = core.log.next_seq  # the offsets of messages that were never written are used again
     arrivals.load(snapshot.meta)
     arrivals.first = min(arrivals.first, end)

@@ -250,7 +250,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
         include_deferred(core, open)
     if open.staged or core.nodes.ingested:
         core.nodes.ingested = False
-        came: int = now + core.nodes.utc_offset_ms
+        came: int = now + core.arrivals.offset_ms
         open.meta[ALIVE_KEY] = came
     messages: list[Message] = []
     whole = core.limits.log_keep_bytes != 0  # replay needs settled messages too

@@ -320,7 +320,6 @@ class Nodes:
         self.ids_end: i64 = 0  # ids below it are never reused
         self.ids_wanted: i64 = 0
         self.ingested: bool = False  # since ALIVE_KEY was last set
-        self.utc_offset_ms: i64 = 0  # UTC minus monotonic time
         self.utc_exact: bool = False  # the wall clock is synchronised
 
     def take_full(self) -> bool:

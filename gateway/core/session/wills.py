@@ -82,7 +82,7 @@ def publish_will(
     source = route.source
     if source is not None and source.kind < COMMAND:
         if core.limits.bridge_death_time and source.kind == NDEATH:
-            m.payload = stamp_death(source.topic, m.payload, now + core.nodes.utc_offset_ms)
+            m.payload = stamp_death(source.topic, m.payload, now + core.arrivals.offset_ms)
         ingest(core, None, s, route, source, None, m, now)
     else:
         deliver_own(core, route, m, s, now)

@@ -39,7 +39,7 @@ def store_birth(core: Core, source: Source, payload: bytes, id: i64, now: i64) -
 
     [tck-id-conformance-mqtt-aware-store, tck-id-conformance-mqtt-aware-nbirth-mqtt-retain]
     """
-    birth = Birth(id, now + core.nodes.utc_offset_ms, payload)
+    birth = Birth(id, now + core.arrivals.offset_ms, payload)
     birth.cost = quota.row_cost(len(row_key(source, birth)) + 8 + len(payload))
     births = source.births
     if not make_room(core, source, birth.cost, now):

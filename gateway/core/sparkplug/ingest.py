@@ -102,7 +102,7 @@ def classify(core: Core, c: Channel | None, source: Source, payload: bytes, qos:
     if verdict == LATE:
         source.late += 1
     else:
-        node.heard = now + core.nodes.utc_offset_ms
+        node.heard = now + core.arrivals.offset_ms
         tap = node.tap
         if tap is not None:
             tap.note(source.kind, source.device, payload)
@@ -150,7 +150,7 @@ def displace(core: Core, node: Node, now: i64) -> None:
     """End a mapped node for good, because a real node uses its id."""
     if node.born and len(node.will):
         topic = f"spBv1.0/{node.group}/NDEATH/{node.edge}"
-        publish_mapped(core, None, topic, node.will, now + core.nodes.utc_offset_ms, 0, now)
+        publish_mapped(core, None, topic, node.will, now + core.arrivals.offset_ms, 0, now)
     node.mapped = node.born = False
     core.commit.put_bridge(MAPPED_KEY + node.key, None)
     core.commit_lazily(now)

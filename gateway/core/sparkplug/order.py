@@ -42,7 +42,7 @@ RESUME_MS: Final = 60_000  # after a birth, within which a backlog begins
 
 
 def emit(core: Core, kind: int, node: Node, source: Source | None, now: i64, a: i64, b: i64) -> None:
-    at: int = now + core.nodes.utc_offset_ms
+    at: int = now + core.arrivals.offset_ms
     first: int = a
     second: int = b
     core.nodes.events.append(Event(kind, node, source, at, first, second))
@@ -166,7 +166,7 @@ def on_mapped(core: Core, c: Channel | None, source: Source, payload: bytes, now
         node.expected = 0
         emit(core, BORN, node, source, now, 0, node.bd_seq)
     node.expected = (node.expected + 1) % SEQ
-    node.heard = now + core.nodes.utc_offset_ms
+    node.heard = now + core.arrivals.offset_ms
     tap = node.tap
     if tap is not None:
         tap.note(source.kind, source.device, payload)

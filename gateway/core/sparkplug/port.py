@@ -78,13 +78,11 @@ class BridgePort:
 
     def set_utc(self, utc_ms: int, exact: bool, now: int) -> None:
         """Set the wall-clock time and whether it is synchronised."""
-        nodes = self._core.nodes
-        nodes.utc_offset_ms = utc_ms - now
-        nodes.utc_exact = exact
+        self._core.nodes.utc_exact = exact
         arrival.observe(self._core, utc_ms, exact, now)
 
     def utc_ms(self, now: int) -> int:
-        return now + self._core.nodes.utc_offset_ms
+        return now + self._core.arrivals.offset_ms
 
     def healthy(self) -> bool:
         """Tell whether the store accepts messages."""

@@ -373,3 +373,14 @@ def test_a_step_moves_a_mapped_value_only_if_it_has_arrived_in_this_boot():
     b.advance(1000)
     step(b, HOUR_MS, True)
     assert times(b) == [(earlier, "unsynchronised"), (at + HOUR_MS, "synchronised")]
+
+
+def test_death_timestamp_equals_its_arrival_time_when_the_clock_reading_jitters():
+    b = site(bridge_death_time=True)
+    host = connect(b, "host", expiry=10**6)
+    host.subscribe("spBv1.0/#", qos=1)
+    edge = connect(b, "edge", version=4, clean=True, will=("spBv1.0/g/NDEATH/e", spb_bytes.ndeath(0), 1, False))
+    step(b, 1)
+    edge.drop()
+    (got,) = host.take_all()
+    assert got.payload == spb_bytes.ndeath(0, int(dict(got.props["user_property"])["forebay-received"]))
