@@ -30,6 +30,7 @@ pytestmark = pytest.mark.timeout(2400)
 REPO = Path(__file__).parents[2]
 GUEST = "10.0.2.15"  # the first address that QEMU's DHCP gives
 CLOUD = "10.0.2.100"  # the remote broker, as the guest sees it
+CLOCK_ERROR_S = 20  # the guest has no time server; a value stays queued for minutes
 PLC_PASSWORD = "plc-password"
 COLLECT = "collect 'line4/#' --into line4.jsonl --id historian --user historian --password-file historian.pw"
 
@@ -44,6 +45,7 @@ class Plant:
     bundle: Path
     acknowledged: list[str] = field(default_factory=list)
     sent: int = 0
+    times: dict[str, float] = field(default_factory=dict)  # at which the values were published
 
     def cli(self, line: str) -> str:
         return self.laptop.run(f"--gateway line-4 {line}")
@@ -57,6 +59,7 @@ class Plant:
         with self.plc() as wire:
             for _ in range(count):
                 self.sent += 1
+                self.times[str(self.sent)] = time.time()
                 wire.publish_done("line4/count", str(self.sent).encode(), qos=1)
                 self.acknowledged.append(str(self.sent))
 
@@ -108,10 +111,16 @@ def flash_and_log_in(plant: Plant, gateway: Machine, image: Path, options: str, 
     return console
 
 
-def collected(plant: Plant) -> list[str]:
+def collected(plant: Plant) -> dict[str, int]:
+    """Return the values in their order, each with its timestamp."""
     path = plant.laptop.folder / "line4.jsonl"
     lines = path.read_text().splitlines(keepends=True) if path.exists() else []
-    return [json.loads(line)["payload"] for line in lines if line.endswith("\n")]
+    return dict(stamped(json.loads(line)["payload"]) for line in lines if line.endswith("\n"))
+
+
+def stamped(payload: str | bytes) -> tuple[str, int]:
+    found = json.loads(payload)
+    return str(found["value"]), found["timestamp"]
 
 
 def test_five_commands_set_up_a_flashed_gateway_and_collect_data(plant: Plant, built: Built) -> None:
@@ -121,7 +130,7 @@ def test_five_commands_set_up_a_flashed_gateway_and_collect_data(plant: Plant, b
     (plant.laptop.folder / "ca.crt").write_bytes(plant.first.read("ca.crt"))
     port = plant.first.ports[8883]
     plant.cli("user add plc --role device --password-file plc.pw")
-    password = json.loads(plant.cli("collector add other historian --topic 'line4/#' --json"))["password"]
+    password = json.loads(plant.cli("collector add other historian --topic 'line4/#' --timestamp --json"))["password"]
     (plant.laptop.folder / "historian.pw").write_text(password)
     with plant.laptop.start(f"--gateway line-4 {COLLECT} --port {port} --count 1") as collector:
         try:
@@ -130,7 +139,7 @@ def test_five_commands_set_up_a_flashed_gateway_and_collect_data(plant: Plant, b
             assert collector.wait(BOOT_S) == 0
         finally:
             collector.kill()
-    assert collected(plant) == ["21.5"]
+    assert list(collected(plant)) == ["21.5"]
 
 
 def test_setup_code_is_invalid_after_setup_and_ssh_is_off(plant: Plant) -> None:
@@ -148,7 +157,7 @@ def test_uplink_forwards_messages_with_a_client_certificate(plant: Plant) -> Non
     with plant.in_the_cloud(present=0) as reader:
         reader.subscribe("line4/#", qos=1)
     plant.cli(
-        f"uplink add cloud mqtts://{CLOUD}:8883 --out 'line4/#' "
+        f"uplink add cloud mqtts://{CLOUD}:8883 --out 'line4/#' --timestamp "
         "--tls-ca cloud-ca.crt --tls-cert line-4.crt --tls-key line-4.key"
     )
     plant.publish(20)
@@ -203,13 +212,15 @@ def test_every_acknowledged_message_is_collected_and_forwarded(plant: Plant) -> 
             time.sleep(0.5)
         collector.terminate()
     expected = set(plant.acknowledged)
-    assert [payload for payload in dict.fromkeys(collected(plant)) if payload in expected] == plant.acknowledged
+    times = collected(plant)
+    assert [value for value in times if value in expected] == plant.acknowledged
+    assert max(abs(times[value] / 1000 - plant.times[value]) for value in expected) < CLOCK_ERROR_S
     forwarded: set[str] = set()
     with plant.in_the_cloud(present=1) as reader:
         while plant.acknowledged[-1] not in forwarded:
             packet = reader.expect(mqtt.PUBLISH)
             reader.puback(packet["pid"])
-            forwarded.add(packet["payload"].decode())
+            forwarded.add(stamped(packet["payload"])[0])
     assert forwarded >= expected
     print(f"{len(expected)} acknowledged, {len(collected(plant)) - 1} collected, {len(forwarded)} forwarded")
 
