@@ -128,6 +128,15 @@ def parse(topic: str) -> Topic | StateTopic:
     return Topic(type, NodeId(levels[1], levels[3]), device)
 
 
+def node_topic(topic: str) -> Topic | None:
+    """Parse the topic of a node or device. Return None for any other topic."""
+    try:
+        found = parse(topic) if topic.startswith(NAMESPACE) else None
+    except TopicError:
+        return None
+    return found if isinstance(found, Topic) else None
+
+
 def _fits(topic: str) -> str:
     length = len(topic.encode())
     if length > _TOPIC_BYTES_MAX:

@@ -12,7 +12,7 @@ from sparkplug._codec import compression
 from sparkplug._metrics.birth import Birth
 from sparkplug._metrics.named_values import Dictionary
 from sparkplug.model import PayloadError
-from sparkplug.topic import COMMANDS, NodeId, Topic, TopicError, parse
+from sparkplug.topic import COMMANDS, NodeId, Topic, node_topic
 
 COLUMNS: Final = (
     "time", "topic", "metric", "value", "datatype", "unit", "quality", "historical", "arrived", "clock", "id", "note",
@@ -48,12 +48,12 @@ class ValueTable:
 
     def learn(self, topic: str, payload: bytes, time: int) -> None:
         """Take the names and aliases from a birth that is not part of the output."""
-        if (parsed := _sparkplug(topic)) is not None and parsed.type in BIRTHS:
+        if (parsed := node_topic(topic)) is not None and parsed.type in BIRTHS:
             self._decode(parsed, Entry(topic, payload, time))
 
     def lines(self, entry: Entry) -> list[bytes]:
         """Return the encoded rows of the next message; at least one."""
-        topic = _sparkplug(entry.topic)
+        topic = node_topic(entry.topic)
         if topic is None:
             return [_line(entry, _plain(entry.payload))]
         values, fault = self._decode(topic, entry)
@@ -90,14 +90,6 @@ class ValueTable:
 
 def _cost(birth: Record) -> int:
     return len(birth.topic) + len(birth.payload) + _BIRTH_OVERHEAD
-
-
-def _sparkplug(name: str) -> Topic | None:
-    try:
-        topic = parse(name) if name.startswith("spBv1.0/") else None
-    except TopicError:
-        return None
-    return topic if isinstance(topic, Topic) else None
 
 
 def _self_described(entry: Entry) -> list[Values]:

@@ -7,7 +7,7 @@ from typing import Any, Final, final
 from gateway.services.nodes.metric_names import Names
 from sparkplug._codec.json_values import plain
 from sparkplug.model import PayloadError
-from sparkplug.topic import CERTIFICATES, MessageType, Topic, TopicError, parse
+from sparkplug.topic import CERTIFICATES, MessageType, Topic, TopicError, node_topic
 
 BIRTH_BYTES_MAX: Final = 8_388_608  # of one topic browser; beyond it, the oldest births are forgotten
 PAYLOAD_BYTES_MAX: Final = 262_144  # a larger one is not decoded
@@ -67,12 +67,7 @@ def _names(birth: Birth) -> Names:
 
 
 def _topic(name: str) -> Topic | None:
-    name = name.removeprefix(CERTIFICATES)
-    try:
-        found = parse(name) if name.startswith("spBv1.0/") else None
-    except TopicError:
-        return None
-    return found if isinstance(found, Topic) else None
+    return node_topic(name.removeprefix(CERTIFICATES))
 
 
 def _cost(birth: Birth | None) -> int:

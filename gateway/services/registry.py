@@ -5,7 +5,13 @@ import importlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, final
 
-from gateway.core.base.uplink_config import MAPPING_ID, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
+from gateway.core.base.uplink_config import (
+    DECODED_ID,
+    HOST_STREAM_ID,
+    MAPPING_ID,
+    REPLAY_PREFIX,
+    SESSION_PREFIX,
+)
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.services.base import Context, Service
 from gateway.settings.table import Settings
@@ -35,12 +41,12 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
     Registration(
         "replays", "gateway.services.replay.service:Replays",
         lambda settings: settings.sparkplug_uplinks or settings.primary_host_id, [],
-        sessions=(REPLAY_PREFIX, STREAM_PREFIX + "host"), rows=("replay ",),
+        sessions=(REPLAY_PREFIX, HOST_STREAM_ID), rows=("replay ",),
     ),
     Registration(
         "decoded", "gateway.services.decoded.service:DecodedTopics",
         lambda settings: settings.decoded_enabled and settings.bridge_enabled,
-        sessions=(STREAM_PREFIX + "decoded",), rows=("decoded ",),
+        sessions=(DECODED_ID,), rows=("decoded ",),
     ),
     Registration(
         "mapping", "gateway.services.mapping.service:Mappings", lambda settings: settings.mapping,

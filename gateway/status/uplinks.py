@@ -1,9 +1,11 @@
 """The rows of ``forebay uplink list``."""
 
-from typing import NotRequired, TypedDict, overload
+from typing import Final, NotRequired, TypedDict, overload
 
 from gateway.status.sessions import SessionFields, SessionRow
 from gateway.status.sparkplug import ReplayRow
+
+UPLINK_UP: Final = ("connected", "forwarding")  # the states of a working uplink
 
 
 class DeliveryFields(TypedDict):

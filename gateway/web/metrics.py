@@ -21,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from gateway.status.broker import Report
 from gateway.status.drop_reasons import DROP_REASONS
+from gateway.status.uplinks import UPLINK_UP
 
 PREFIX: Final = "forebay_"
 ACKS: Final = ("puback", "pubrec", "pubrel", "pubcomp")
@@ -101,7 +102,6 @@ PACING_GAUGES: Final = (
     ("store_wear_reserve_bytes", "Wear allowance that is reserved for outages.", "reserve_bytes"),
     ("disk_expected_life_seconds", "Remaining rated disk life at the write rate of the last ten minutes.", "life_s"),
 )
-UPLINK_UP: Final = ("connected", "forwarding")
 UPLINK_GAUGES: Final = (
     ("uplink_queue_messages", "Messages queued for the uplink.", "queue_messages", 1),
     ("uplink_queue_bytes", "Size of the uplink's queue.", "queue_bytes", 1),

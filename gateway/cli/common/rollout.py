@@ -14,11 +14,11 @@ from gateway.cli.fleet import Member
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import broker
 from gateway.status.broker import Status
+from gateway.status.uplinks import UPLINK_UP
 
 WaitOption = Annotated[
     float, typer.Option("--wait", min=0, metavar="SECONDS", help="Time for each gateway to become healthy.")
 ]
-UPLINK_UP: Final = ("connected", "forwarding")
 _POLL_S: Final = 1.0
 
 

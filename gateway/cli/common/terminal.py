@@ -5,15 +5,14 @@ import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any
 
 import typer
 from rich.console import Console
 
 from gateway.manage.errors import UsageError
+from gateway.util.safe_csv import utc_text
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NOT_ASCII = re.compile(r"[^\x00-\x7e]")
 _PIPE_COLUMNS = 1000
 
@@ -36,12 +35,7 @@ def metric_value(metric: dict[str, Any]) -> str:
 
 def time_of(ms: int | None) -> str:
     """Format a timestamp in UTC, or as a number if it is out of range."""
-    if ms is None:
-        return "no time"
-    try:
-        return (_EPOCH + timedelta(milliseconds=ms)).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-    except OverflowError:
-        return str(ms)
+    return utc_text(ms) or "no time"
 
 
 def shown(text: str) -> str:

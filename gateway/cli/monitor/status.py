@@ -8,7 +8,7 @@ from rich.table import Table
 
 from gateway.cli import fleet
 from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.rollout import UPLINK_UP, faults
+from gateway.cli.common.rollout import faults
 from gateway.cli.common.summary import summarize
 from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import JsonOption as JsonOption
@@ -22,7 +22,7 @@ from gateway.status.broker import DelayedStatus, DrainStatus, Status
 from gateway.status.engine import ExternalEngine
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
 from gateway.status.store import WearStatus
-from gateway.status.uplinks import UplinkStatus
+from gateway.status.uplinks import UPLINK_UP, UplinkStatus
 from gateway.util.units import hours
 from gateway.util.units import size as size
 from gateway.util.units import span as span

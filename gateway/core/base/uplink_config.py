@@ -10,6 +10,8 @@ from gateway.core.base.topics import matches, overlap
 
 SESSION_PREFIX: Final = "$uplink/"  # client id prefix of uplink sessions; refused for clients
 STREAM_PREFIX: Final = "$sparkplug/"  # likewise, of the sessions that Sparkplug services read
+HOST_STREAM_ID: Final = STREAM_PREFIX + "host"  # of the Sparkplug replay of the local primary host
+DECODED_ID: Final = STREAM_PREFIX + "decoded"
 MAPPING_ID: Final = STREAM_PREFIX + "mapping"  # the stream of plain messages that become Sparkplug
 REPLAY_PREFIX: Final = STREAM_PREFIX + "uplink/"  # of the Sparkplug replay of an uplink
 DEAD_PREFIX: Final = "$dead/"  # client id prefix of dead-letter sessions
@@ -35,7 +37,7 @@ DENIED: Final = "denied"  # SUBACK: the remote does not grant the filter in ``te
 
 def is_replay(client_id: str) -> bool:
     """Tell whether a session holds the Sparkplug messages for a host, which gets them at QoS 0."""
-    return client_id == STREAM_PREFIX + "host" or client_id.startswith(REPLAY_PREFIX)
+    return client_id == HOST_STREAM_ID or client_id.startswith(REPLAY_PREFIX)
 
 
 @final

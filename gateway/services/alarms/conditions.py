@@ -12,6 +12,7 @@ from gateway.status.broker import Status
 from gateway.status.drop_reasons import (
     drop_reason,
 )
+from gateway.status.uplinks import UPLINK_UP
 from gateway.system.commit_pacer import life_text
 from gateway.util.safe_csv import utc_text
 from gateway.util.units import size, span
@@ -130,7 +131,7 @@ class Conditions:
 
     def _offline(self, seen: Observed, settings: AlarmSettings, now: int) -> Iterator[tuple[Key, str]]:
         away = [Key(COLLECTOR, name) for name, rows in seen.collectors.items() if not any(r["connected"] for r in rows)]
-        down = {row["name"] for row in seen.status["uplinks"] if row["state"] not in ("connected", "forwarding")}
+        down = {row["name"] for row in seen.status["uplinks"] if row["state"] not in UPLINK_UP}
         away += [
             Key(COLLECTOR, row["primary_host"]) if row["primary_host"] else Key(UPLINK, row["uplink"] or "")
             for row in seen.status["replays"]

@@ -9,13 +9,12 @@ from collections.abc import Iterator
 from typing import Final, final
 
 from gateway.core.base.topics import overlap
-from gateway.core.base.uplink_config import MAPPING_ID, STREAM_PREFIX
+from gateway.core.base.uplink_config import DECODED_ID, MAPPING_ID
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.services.base import Context
 from gateway.settings.groups.mapping import LEVEL, MappingRow
 from sparkplug.topic import NAMESPACE
 
-DECODED_ID: Final = STREAM_PREFIX + "decoded"  # no receiver itself: those of the decoded topics count
 CHECK_MS: Final = 200  # between two searches for receivers during the wait
 SESSIONS_PER_MS: Final = 5  # lengthens that interval, to bound the cost of searching
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import Final, NamedTuple, final
 
-from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
+from gateway.core.base.uplink_config import HOST_STREAM_ID, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
 from gateway.core.model.outcomes import (
     CONFIRMED,
     DEAD,
@@ -227,7 +227,7 @@ class _Summary:
         if not name:
             return everyone
         aliases = {SESSION_PREFIX + name, REPLAY_PREFIX + name, STREAM_PREFIX + name}
-        aliases |= {STREAM_PREFIX + "host"} if name == self._query.host_id else set()
+        aliases |= {HOST_STREAM_ID} if name == self._query.host_id else set()
         exact = [one for one in everyone if one.name == name or one.name in aliases]
         found = exact or [one for one in everyone if one.user == name and one.kind == "session"]
         if not found:

@@ -18,7 +18,7 @@ from gateway.services.resend.history import History, data_topic
 from gateway.status.resend import Period, Resend
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug._cache.stored_message import Origin, Record
-from sparkplug.topic import Topic, TopicError, parse
+from sparkplug.topic import node_topic
 
 READ_BYTES: Final = 262_144
 SLICE: Final = 25  # messages in one event-loop iteration
@@ -125,7 +125,7 @@ class Job:
     async def _copy(self, entry: Entry, history: History) -> None:
         state, port, m = self.state, self._port, entry.message
         name, payload, arrived = m.topic.decode(), m.payload, port.time_of(m)
-        topic = _sparkplug(name)
+        topic = node_topic(name)
         wanted = state["from"] <= arrived <= state["to"] and not name.startswith(_STATES)
         targets = {queue: t for queue in state["queues"] if wanted and (t := port.target(queue, name, entry))}
         if is_command(m.topic):
@@ -165,14 +165,6 @@ class Job:
             return why
 
         await self._wait(obstacle)
-
-
-def _sparkplug(name: str) -> Topic | None:
-    try:
-        found = parse(name) if name.startswith("spBv1.0/") else None
-    except TopicError:
-        return None
-    return found if isinstance(found, Topic) else None
 
 
 def periods(ranges: list[tuple[int, int]], since: int, until: int) -> list[Period]:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any, Final, final
 
-from gateway.core.base.uplink_config import DEAD_PREFIX, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
+from gateway.core.base.uplink_config import DEAD_PREFIX, HOST_STREAM_ID, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
 from gateway.net.control import CommandError
 from gateway.services.base import Context, Service
 from gateway.services.resend.job import Job
@@ -12,7 +12,6 @@ from gateway.settings.table import Settings
 from gateway.status.resend import Resend
 from gateway.util.times import parse_time
 
-HOST_ID: Final = STREAM_PREFIX + "host"
 NOTHING_KEPT: Final = (
     "the log keeps no delivered messages, so there is nothing to resend. To keep future ones, set a size, such as "
     "`forebay config set application_log.keep_bytes=500MiB`; application_log.keep_age can limit their age too. "
@@ -70,10 +69,10 @@ class Resends(Service):
     def _queues(self, name: str) -> list[str]:
         """Return the queues of a client id, a shared group, an uplink, the primary host or a collector's user."""
         port = self.context.turn.router.resends
-        is_service = name.startswith(STREAM_PREFIX) and name != HOST_ID and not name.startswith(REPLAY_PREFIX)
+        is_service = name.startswith(STREAM_PREFIX) and name != HOST_STREAM_ID and not name.startswith(REPLAY_PREFIX)
         if is_service or name.startswith(DEAD_PREFIX):
             raise CommandError(f"{name} is an internal queue: name the collector, uplink or host that lacks the data")
-        host = [HOST_ID] if name and name == self._settings.primary_host_id else []
+        host = [HOST_STREAM_ID] if name and name == self._settings.primary_host_id else []
         for names in ([name], [SESSION_PREFIX + name, REPLAY_PREFIX + name], host, port.sessions_of(name)):
             if found := [one for one in names if port.has_queue(one)]:
                 return found
