@@ -8,7 +8,9 @@ from mypy_extensions import i64
 HOUR_MS: Final = 3_600_000
 JOIN_MS: Final = 60_000  # losses this close together are one interval
 LATE_MS: Final = 30_000  # a message that is committed later than this after its arrival is backdated
-LOSSES_MAX: Final = 20_000  # between two collections; further ones lose their topics
+LOSSES_MAX: Final = 20_000  # between two collections; further ones are joined, however far apart
+SOURCES_MAX: Final = 4000  # pairs of destination and topic between two saves, and as many with prefixes
+TOPIC_BYTES_MAX: Final = 1024  # of a source; the records keep less
 CUT_OFF_MAX: Final = 1000
 EXPOSED_MAX: Final = 200  # with more exposed destinations, all count as exposed
 NOW: Final = -1  # in place of a time: since the last collection
@@ -61,7 +63,7 @@ class Tally:
 
 @final
 class Loss:
-    """Messages on one topic (b"" = unknown) that arrived from ``first`` to ``last``, in UTC ms."""
+    """Messages on one topic or filter (b"" = unknown) that arrived from ``first`` to ``last``, in UTC ms."""
 
     def __init__(self, sid: int, cause: str, kind: int, topic: bytes, first: i64, last: i64) -> None:
         self.sid = sid  # 0 = before any queue
@@ -71,6 +73,14 @@ class Loss:
         self.first = first
         self.last = last
         self.count: int = 0
+
+
+def _wider(topic: bytes) -> bytes:
+    """Return one topic for all those of a Sparkplug node, or a filter for the first one or two levels."""
+    levels = topic.split(b"/", 4)
+    if levels[0] == b"spBv1.0" and len(levels) >= 4:
+        return b"/".join([levels[0], levels[1], b"NDATA", levels[3]])
+    return b"/".join([*levels[: min(2, len(levels) - 1)], b"#"])
 
 
 @final
@@ -97,6 +107,7 @@ class Outcomes:
         self.tallies: dict[int, Tally] = {}
         self.losses: list[Loss] = []
         self._latest: dict[tuple[int, str, int, bytes], Loss] = {}
+        self.sources: set[tuple[int, bytes]] = set()  # of the losses since the last save, with their sids
         self.changed: dict[int, bool] = {}  # that have subscribed
         self.withdrawn: list[tuple[int, str]] = []  # subscriptions that the ACL has ended
         self.ended: list[Ended] = []
@@ -117,7 +128,7 @@ class Outcomes:
 
     def add_loss(self, sid: int, cause: str, kind: int, topic: bytes, first: i64, last: i64, n: int) -> None:
         crowded = len(self.losses) >= LOSSES_MAX
-        key = (sid, cause, kind, b"" if crowded else topic)
+        key = (sid, cause, kind, self._source(sid, topic[:TOPIC_BYTES_MAX]))
         loss = self._latest.get(key)
         joins = loss is not None and (last == NOW) == (loss.last == NOW)
         if loss is not None and joins and (crowded or (first <= loss.last + JOIN_MS and last >= loss.first - JOIN_MS)):
@@ -128,6 +139,16 @@ class Outcomes:
             self._latest[key] = loss
             self.losses.append(loss)
         loss.count += n
+
+    def _source(self, sid: int, topic: bytes) -> bytes:
+        """Widen a topic once there are too many, since some plants use a new one for each message."""
+        if (sid, topic) not in self.sources:
+            if len(self.sources) >= SOURCES_MAX:
+                topic = _wider(topic)
+            if len(self.sources) >= 2 * SOURCES_MAX and (sid, topic) not in self.sources:
+                return b""
+            self.sources.add((sid, topic))
+        return topic
 
     def take_losses(self) -> list[Loss]:
         losses = self.losses

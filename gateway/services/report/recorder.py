@@ -371,6 +371,7 @@ class Recorder:
                 self._pending = self._pending.coarser(DETAILS[3])
             return
         self._outcomes.exposed.pop(ALL, None)
+        self._outcomes.sources = set()
         self._destinations.check_ended(self._collected)
         self._fold(self._take_pending())
         if self._put_rows():

@@ -7,6 +7,7 @@ from gateway.core.base.limits import Collector
 from gateway.core.base.stamp import REQUEST
 from gateway.core.base.uplink_config import OUT
 from gateway.core.base.uplink_config import Rule as UplinkRule
+from gateway.core.model.outcomes import SOURCES_MAX
 from gateway.services.nodes.bridge import Bridge
 from gateway.services.report.summary import UnknownDestinationError
 from tests.support.core.core_rig import connect, core_of
@@ -110,6 +111,26 @@ def test_evicted_messages_are_listed_by_source_with_their_arrival_times(crash):
     assert [gap["source"] for gap in site.report(source="Plant/n1")["gaps"]] == ["Plant/n1"]
     assert [gap["source"] for gap in site.report(source="line")["gaps"]] == ["line/a", "line/b"]
     assert site.report(source="elsewhere")["verdict"] == "complete"
+
+
+@pytest.mark.parametrize("topic", ["line/a/part/{}", "line/{}/result", "spBv1.0/Plant/DDATA/n1/{}"])
+def test_a_new_topic_for_each_lost_message_makes_a_bounded_number_of_gaps(topic):
+    site, names = Site(), [f"collector-{number}" for number in range(20)]
+    collectors = [site.collector(name, "#") for name in names]
+    for collector in collectors:
+        collector.disconnect()
+    plc, count = connect(site.b, "plc", clean=True, expiry=0), 3 * SOURCES_MAX // len(names)
+    for number in range(count):
+        plc.put(topic.format(number), bytes(100), 1)
+    for name in names:
+        connect(site.b, name, maximum_packet_size=100).ping()
+    found = site.report()["gaps"]
+    assert len(found) <= 2 * SOURCES_MAX + len(names) and sum(gap["messages"] for gap in found) == count * len(names)
+    last = site.report(destination=names[-1], source="Plant/n1" if "spBv1.0" in topic else topic.format(count - 1))
+    assert {gap["source"] for gap in last["gaps"]} <= {"line/a/#", "#", "Plant/n1"} and last["verdict"] == "incomplete"
+    site.wait(MINUTE)
+    site.put("line/later", bytes(100))
+    assert "line/later" in {gap["source"] for gap in site.report()["gaps"]}
 
 
 def test_a_message_that_is_acknowledged_after_its_eviction_is_no_gap():
