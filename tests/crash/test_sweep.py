@@ -91,7 +91,7 @@ def check(broker: Broker, sent: Sent, risk: Risk, bounded: bool) -> None:
 def test_destroyed_block_loses_only_the_messages_stored_in_it(tmp_path: Path, stop: str, format: str) -> None:
     base, settings, chance = tmp_path / "base", {"store.format": format, "sys_interval": 0}, random.Random(SEED)
     with Broker(base, settings) as broker:
-        sent = populate(broker)
+        sent = populate(broker, small=format == "compatible")  # which needs many more blocks for the same data
         until(lambda: status(broker)["queue"]["messages"] == sum(map(len, sent.queues.values())), "all are queued")
         getattr(broker, stop)()
     (base / "control.sock").unlink(missing_ok=True)
