@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from gateway.system.clock import read_clocks
 from tests.image.conftest import Built
 from tests.image.laptop import READY, Laptop, boot, fingerprint_on, setup_code_on
 from tests.image.machine import BOOT_S, Machine, free_port
@@ -30,7 +31,7 @@ pytestmark = pytest.mark.timeout(2400)
 REPO = Path(__file__).parents[2]
 GUEST = "10.0.2.15"  # the first address that QEMU's DHCP gives
 CLOUD = "10.0.2.100"  # the remote broker, as the guest sees it
-CLOCK_ERROR_S = 20  # the guest has no time server; a value stays queued for minutes
+CLOCK_ERROR_MS = 20_000  # the guest has no time server; a value stays queued for minutes
 PLC_PASSWORD = "plc-password"
 COLLECT = "collect 'line4/#' --into line4.jsonl --id historian --user historian --password-file historian.pw"
 
@@ -45,7 +46,7 @@ class Plant:
     bundle: Path
     acknowledged: list[str] = field(default_factory=list)
     sent: int = 0
-    times: dict[str, float] = field(default_factory=dict)  # at which the values were published
+    times: dict[str, int] = field(default_factory=dict)  # at which the values were published
 
     def cli(self, line: str) -> str:
         return self.laptop.run(f"--gateway line-4 {line}")
@@ -59,7 +60,7 @@ class Plant:
         with self.plc() as wire:
             for _ in range(count):
                 self.sent += 1
-                self.times[str(self.sent)] = time.time()
+                self.times[str(self.sent)] = read_clocks().wall_ms
                 wire.publish_done("line4/count", str(self.sent).encode(), qos=1)
                 self.acknowledged.append(str(self.sent))
 
@@ -214,7 +215,7 @@ def test_every_acknowledged_message_is_collected_and_forwarded(plant: Plant) -> 
     expected = set(plant.acknowledged)
     times = collected(plant)
     assert [value for value in times if value in expected] == plant.acknowledged
-    assert max(abs(times[value] / 1000 - plant.times[value]) for value in expected) < CLOCK_ERROR_S
+    assert max(abs(times[value] - plant.times[value]) for value in expected) < CLOCK_ERROR_MS
     forwarded: set[str] = set()
     with plant.in_the_cloud(present=1) as reader:
         while plant.acknowledged[-1] not in forwarded:
