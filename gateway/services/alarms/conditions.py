@@ -1,5 +1,6 @@
 """Decide from the gateway's status which alarms are active."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Final, NamedTuple, final
@@ -15,6 +16,7 @@ from gateway.status.drop_reasons import (
 from gateway.status.uplinks import UPLINK_UP
 from gateway.system.commit_pacer import life_text
 from gateway.util.safe_csv import utc_text
+from gateway.util.times import parse_time
 from gateway.util.units import size, span
 
 BUFFER: Final = "buffer_filling"
@@ -43,6 +45,7 @@ RECOVERED: Final = {
     CERTIFICATE: "the certificate {subject} no longer expires soon",
 }
 QUIET_MS: Final = {DROPS: 300_000, DISK: 60_000}  # before a recovery, since these come in bursts
+_RANGE: Final = re.compile(r"; the gaps are between (\S+Z) and (\S+Z) ")
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
 
 
@@ -68,7 +71,7 @@ class Conditions:
         self.dropped = dropped
         self._true_at = dict.fromkeys(active, now)
         self._offline_since: dict[Key, int] = {}
-        self._range: tuple[int, int] | None = None  # of all drops since the alarm was raised
+        self._range = _range_in(active.get(Key(DROPS, ""), ""))  # of all drops since the alarm was raised
         self._started: int | None = now  # until the first update
 
     def update(self, seen: Observed, settings: AlarmSettings, now: int) -> list[tuple[Key, bool, str]]:
@@ -81,8 +84,16 @@ class Conditions:
         for key in [key for key in self.active if key not in true]:
             if now - self._true_at[key] >= QUIET_MS.get(key.alarm, 0):
                 del self.active[key], self._true_at[key]
-                changes.append((key, False, RECOVERED[key.alarm].format(subject=key.subject)))
+                text = RECOVERED[key.alarm].format(subject=key.subject)
+                if key.alarm == DROPS:  # the first notice could name only the first drops
+                    text, self._range = text + self._range_text(), None
+                changes.append((key, False, text))
         return changes
+
+    def _range_text(self) -> str:
+        if self._range is None:
+            return ""
+        return f"; the gaps are between {utc_text(self._range[0])} and {utc_text(self._range[1])} (see forebay report)"
 
     def _buffers(self, seen: Observed, settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
         store = seen.status["store"]
@@ -109,10 +120,9 @@ class Conditions:
         new = {} if known is None else {why: count - known.get(why, 0) for why, count in self.dropped.items()}
         if told := ", ".join(f"{count} {why}" for why, count in sorted(new.items()) if count > 0):
             if seen.dropped is not None:
-                early = self._range if Key(DROPS, "") in self.active and self._range else seen.dropped
-                first, last = self._range = min(early[0], seen.dropped[0]), max(early[1], seen.dropped[1])
-                told += f"; the gaps are between {utc_text(first)} and {utc_text(last)} (see forebay report)"
-            yield Key(DROPS, ""), f"messages were dropped: {told}"
+                early = self._range or seen.dropped
+                self._range = min(early[0], seen.dropped[0]), max(early[1], seen.dropped[1])
+            yield Key(DROPS, ""), f"messages were dropped: {told}{self._range_text()}"
         store = status["store"]
         if error := status["read_only"] or store["error"] or ("read errors" if store["read_errors"] else ""):
             yield Key(DISK, ""), f"the disk is failing: {error}"
@@ -158,3 +168,12 @@ class Conditions:
             key, stuck_s = Key(UPLINK, name), row["no_progress_s"] or 0
             if after_s and (stuck_s >= after_s or (key in self.active and not row["has_progressed"])):
                 yield key, f"the uplink {name} has been offline for at least {span(1000 * max(stuck_s, after_s))}"
+
+
+def _range_in(text: str) -> tuple[int, int] | None:
+    """Read the range back from the stored text of the drops alarm."""
+    try:
+        found = _RANGE.search(text)
+        return None if found is None else (parse_time(found[1], 0), parse_time(found[2], 0))
+    except ValueError:
+        return None

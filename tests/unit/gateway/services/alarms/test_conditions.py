@@ -106,3 +106,20 @@ def test_the_drops_alarm_names_the_range_of_all_its_drops() -> None:
         "between 2026-01-01T00:00:00.000Z and 2026-01-01T00:01:00.500Z"
         in conditions.active[Key("messages_dropped", "")]
     )
+
+
+def test_the_recovery_names_the_range_of_all_drops_also_across_a_restart() -> None:
+    conditions, at = Conditions({}, {}, 0), 1_767_225_600_000
+
+    def update(minute, count, dropped=None):
+        return conditions.update(seen(drops={"evicted": count})._replace(dropped=dropped), Settings(), minute * MINUTE)
+
+    update(0, 1, (at, at))
+    update(1, 2)  # its receiver had this one
+    conditions = Conditions(conditions.active, conditions.dropped, MINUTE)
+    update(2, 3, (at + MINUTE, at + MINUTE))
+    [(_, active, text)] = update(8, 3)
+    assert not active
+    assert "between 2026-01-01T00:00:00.000Z and 2026-01-01T00:01:00.000Z" in text
+    [(_, _, text)] = update(9, 4, (at + 9 * MINUTE, at + 9 * MINUTE))
+    assert "between 2026-01-01T00:09:00.000Z and" in text
