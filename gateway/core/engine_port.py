@@ -204,6 +204,13 @@ class EnginePort:
         if s is not None:
             engine_reader.deliver(self._core, s, arrived, now)
 
+    def caught_up(self, client_id: str, now: int) -> None:
+        """Note that the engine has no unread message for this client."""
+        s = self._core.sessions.get(client_id)
+        o = None if s is None else s.external
+        if o is not None:
+            o.caught_up = now
+
     def taken(self, client_id: str, now: int) -> None:
         """Disconnect a client whose session another gateway has taken over."""
         s = self._core.sessions.get(client_id)

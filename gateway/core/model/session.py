@@ -227,6 +227,7 @@ class EngineReader:
         self.backlog = backlog  # a placeholder that marks deliveries from the engine
         self.waiting: i64 = 0  # received and not settled
         self.behind: bool = False  # the local backlog must drain first
+        self.caught_up: i64 = 0  # when a read last found the end of the engine's log; 0 = not on this connection
         self.targets: dict[bytes, Target | None] = {}  # by topic, of this generation of subscriptions
         self.generation: int = -1
 

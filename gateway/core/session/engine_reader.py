@@ -62,6 +62,7 @@ def connected(core: Core, s: Session, p: Connect) -> None:
     if o is not None:
         b = s.backlog
         o.behind = b is not None and b.count > 0
+        o.caught_up = 0
         core.engine.tell(OPENED, s.client_id, filters_of(core, s), p.clean_start)
     elif p.clean_start and s.backlog is None:
         rule = rule_of(core.limits, s.client_id, s.user or None)

@@ -11,12 +11,13 @@ from gateway.core.log.durable_queue import online
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Segment
 from gateway.core.model.outcomes import LATE_MS
-from gateway.core.model.session import Backlog
+from gateway.core.model.session import Backlog, EngineReader, Session
 from gateway.core.outbound.client_policy import of_session
 
 LIVE_MS: Final = 2000  # a message that has waited longer is backlog
 BATCH_LIVE_MS: Final = 15_000  # likewise, for a collector that acknowledges in batches
 BATCH_WINDOW: Final = 1000  # the inflight window of such a collector
+ENGINE_READ_MS: Final = 1000  # that a read from an idle engine takes
 REVOKED: Final = "revoked"
 
 
@@ -119,8 +120,9 @@ class OutcomePort:
             if sid not in core.outcomes.read_to:
                 backlog = len(b.gaps) > 0 or (b.count > 0 and not (connected and _is_live(b, since))) or backlog
         if s is not None and core.engine.on and (s.external is not None or of_session(core, s) is not None):
-            if not connected or (s.external is not None and s.external.waiting >= s.inflight.used + 1):
-                waiting.append((0, utc_ms, 0))  # only the engine knows how much waits there
+            o = s.external
+            if not connected or (o is not None and _engine_has_backlog(core, s, o, since)):
+                waiting.append((0, utc_ms, 0 if o is None else int(o.waiting)))  # only the engine knows the rest
                 backlog = True
         return Queue(connected, backlog, waiting, handled)
 
@@ -186,6 +188,16 @@ def _is_live(b: Backlog, since: i64) -> bool:
         return False
     m = b.ram.head().message
     return _queued_at(m.since, m.single, m.segment) >= since
+
+
+def _engine_has_backlog(core: Core, s: Session, o: EngineReader, since: i64) -> bool:
+    """Tell whether a connected application has not acknowledged all that the engine had for it at ``since``."""
+    if o.waiting > s.inflight.used:
+        return True
+    if any(d.backlog is o.backlog and 0 < d.sent_at < since for d in s.inflight.by_id.values()):
+        return True
+    reads = core.engine.client is not None and o.caught_up != 0 and o.caught_up >= since - ENGINE_READ_MS
+    return not reads and any(not filter.startswith(SHARE) for filter in s.subscriptions)
 
 
 def _queued_at(arrived: i64, copy: bool, segment: Segment | None) -> i64:

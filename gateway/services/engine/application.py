@@ -206,6 +206,8 @@ class Application:
             return
         rate = self._port.drain_rate(self.client_id)
         entries = await cursor.read(min(room, max(1, rate // 50)) if rate else room, READ_S)
+        if cursor.at_end():
+            self._port.caught_up(self.client_id, self._turn.now())
         if not entries:
             return
         self._starved = 0

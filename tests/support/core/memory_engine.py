@@ -146,6 +146,9 @@ class MemoryCursor:
             raise CursorTaken("reads elsewhere")
         self.broken = False
 
+    def at_end(self) -> bool:
+        return self.at == len(self._engine.log)
+
     async def lag(self) -> int:
         return len(self._engine.log) - self.at
 

@@ -79,6 +79,9 @@ class Cursor(Protocol):
         Some may match no filter. Raises EngineDown and CursorTaken.
         """
 
+    def at_end(self) -> bool:
+        """Tell whether the last ``read`` has left no entry unread."""
+
     def ack(self, position: int) -> None:
         """Acknowledge an entry, in any order."""
 

@@ -126,6 +126,7 @@ class KafkaCursor:
         self._given = Uncommitted(place.position)
         self._committed = 0  # offset
         self._next = -1  # next offset to read, -1 = unknown
+        self._at_end = False
         self._told = asyncio.Event()  # set on each acknowledgement
         self._writing = asyncio.Lock()
         self._epoch = place.epoch
@@ -163,6 +164,7 @@ class KafkaCursor:
             raise EngineDown("no consumer")
         if self._epoch != self._place.epoch:
             raise EngineDown(f"topic {self._partition.topic} was recreated")
+        self._at_end = False
         room = self._room()
         if room <= self._options.pack // 2 and self._given.end >= 0:
             await self.committed()
@@ -192,6 +194,8 @@ class KafkaCursor:
                 self._given.settle(position)
             else:
                 entries.append(Entry(position, mine))
+        end, records = consumer.highwater(self._partition), found.get(self._partition)
+        self._at_end = not records or (end is not None and records[-1].offset + 1 >= end)
         return entries
 
     async def _skip_deleted(self, consumer: AIOKafkaConsumer, wait_s: float) -> None:
@@ -264,6 +268,9 @@ class KafkaCursor:
     async def resume(self) -> None:
         await self._leave()
         await self.open()
+
+    def at_end(self) -> bool:
+        return self._at_end
 
     async def lag(self) -> int:
         consumer = self._consumer

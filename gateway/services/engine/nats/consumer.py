@@ -266,6 +266,7 @@ class NatsCursor:
         self._came: deque[Msg] = deque()
         self._left = 0  # messages left in the current pull
         self._heard = 0.0
+        self._at_end = False
         self._event = asyncio.Event()
         self._trouble: EngineError | None = None
 
@@ -380,12 +381,16 @@ class NatsCursor:
             if self._left <= 0:
                 await self._pull(most)
             if loop.time() >= end:
+                self._at_end = True
                 return []
             try:
                 async with asyncio.timeout(min(end - loop.time(), SILENCE_S)):
                     await self._event.wait()
             except TimeoutError:
                 continue
+
+    def at_end(self) -> bool:
+        return self._at_end
 
     async def _pull(self, most: int) -> None:
         connection = self._consumers.connection
@@ -418,6 +423,7 @@ class NatsCursor:
                 self._came.clear()
                 break
             self._given = max(self._given, given)
+            self._at_end = fields[8 if len(fields) == 9 else 10] == "0"  # the number of pending messages
             if position in self._handed:
                 self._handed[position] = message.reply
             elif position <= self._last or position in self._done:

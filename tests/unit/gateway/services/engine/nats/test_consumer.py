@@ -63,6 +63,15 @@ async def test_another_gateway_resumes_after_the_acknowledged_messages(
         await cursor.read(10, 1)
 
 
+async def test_cursor_tells_whether_it_has_read_all(engines: tuple[NatsEngine, NatsEngine]) -> None:
+    here, _ = engines
+    cursor = await here.open("a", ["plant/#"], False, False)
+    await put(here, 1, 4)
+    for at_end in (False, True):
+        await got(cursor, 2)
+        assert cursor.at_end() == at_end
+
+
 async def test_new_consumer_starts_at_the_end_or_at_the_earliest_message(
     engines: tuple[NatsEngine, NatsEngine],
 ) -> None:
