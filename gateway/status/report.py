@@ -17,6 +17,9 @@ MEANINGS: Final = {
     SENT: "everything was sent, but some of it at QoS 0, which nothing confirms",
     COMPLETE: "every message was acknowledged",
 }
+INEXACT_TOTALS: Final = (
+    "A crash has lost up to a minute of the totals, so they can be too low. The gaps are unaffected."
+)
 
 # causes of gaps besides the drop reasons, and of interruptions; these names are stored
 SEQ_GAP: Final = "seq_gap"
@@ -76,7 +79,7 @@ InterruptionRow = TypedDict("InterruptionRow", {"source": str, "from": int, "to"
 Report = TypedDict(
     "Report",
     {
-        "verdict": str, "from": int, "to": int, "running": bool, "merged_before": int | None,
+        "verdict": str, "from": int, "to": int, "running": bool, "merged_before": int | None, "totals_exact": bool,
         "destinations": list[DestinationRow], "gaps": list[GapRow], "interruptions": list[InterruptionRow],
     },
 )  # fmt: skip

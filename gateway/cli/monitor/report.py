@@ -1,5 +1,6 @@
 """``forebay report``."""
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Final, TypeVar
 
@@ -13,6 +14,7 @@ from gateway.cli.common.terminal import JsonOption, json_text, shown, time_of
 from gateway.manage.operations import report as operations
 from gateway.status.report import (
     COMPLETE,
+    INEXACT_TOTALS,
     MEANINGS,
     SENT,
     VERDICTS,
@@ -27,14 +29,29 @@ from gateway.util.times import is_relative, parse_time
 T = TypeVar("T")
 
 ROWS_MAX: Final = 200  # of one table; JSON and CSV have all
+_DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _TOTALS: Final = ("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped")
 _COLUMNS: Final[dict[str, Callable[[Report], str]]] = {
     "destinations": lambda found: str(len(found["destinations"])),
     "queued": lambda found: str(sum(row["queued"] for row in found["destinations"])),
     "gaps": lambda found: str(len(found["gaps"])),
-    "missing": lambda found: str(sum(gap["messages"] or 0 for gap in found["gaps"])),
+    "missing": lambda found: _missing(found["gaps"]),
     "verdict": lambda found: found["verdict"],
 }
+
+
+def _missing(gaps: list[GapRow]) -> str:
+    known = sum(gap["messages"] or 0 for gap in gaps)
+    if all(gap["messages"] is not None for gap in gaps):
+        return str(known)
+    return f"at least {known}" if known else "unknown"
+
+
+def period_arguments(since: str, until: str) -> tuple[str, str]:
+    """Convert --since and --until. One date for both is refused: it looks like a day, but is its first moment."""
+    if since == until and _DATE.fullmatch(since):
+        raise UsageError(f"--until {until}: a date means 00:00: expected the next day, or a time such as {until}T23:59")
+    return time_argument(since), time_argument(until)
 
 
 def time_argument(text: str) -> str:
@@ -63,7 +80,7 @@ def report(
     """Tell whether the data is complete, and what is missing. Exit code 1 unless all was sent or acknowledged."""
     if as_csv and (as_json or hours or summary):
         raise UsageError("--csv: expected none of --json, --hours and --summary")
-    query = (time_argument(since), time_argument(until), destination, source, strict, hours)
+    query = (*period_arguments(since, until), destination, source, strict, hours)
     if summary:
         members = fleet.members(config, data_dir)
         summarize(members, lambda one: one.target.call(operations.report, *query), _COLUMNS, as_json, 0, _exit_code)
@@ -73,7 +90,7 @@ def report(
     elif as_csv:
         typer.echo(b"".join(operations.csv_lines(found)), nl=False)
     else:
-        _print(found)
+        _print(found, source)
     raise typer.Exit(_exit_code(found))
 
 
@@ -81,12 +98,13 @@ def _exit_code(found: Report) -> int:
     return int(found["verdict"] not in (SENT, COMPLETE))
 
 
-def _print(found: Report) -> None:
+def _print(found: Report, source: str) -> None:
     state = "" if found["running"] else "; the broker is not running"
     typer.echo(f"{found['verdict']}: {MEANINGS[found['verdict']]}")
     typer.echo(f"from {_time(found['from'])} to {_time(found['to'])}{state}")
     if not found["destinations"]:
-        typer.echo("There was no persistent session, uplink or Sparkplug host in this period.")
+        subject = f" for {shown(source)}" if source else ""
+        typer.echo(f"There was no persistent session, uplink or Sparkplug host{subject} in this period.")
     headings = [name.replace("_", "-") for name in _TOTALS]
     worst_last = sorted(found["destinations"], key=lambda row: -VERDICTS.index(row["verdict"]))
     _table("Destinations", ("destination", "verdict", *headings), worst_last, _destination)
@@ -101,6 +119,8 @@ def _print(found: Report) -> None:
         typer.echo(f"{shown(cause)}: {describe(cause)}")
     if found["merged_before"] is not None:
         typer.echo(f"Records before {_time(found['merged_before'])} were merged to save room: their ranges are wider.")
+    if not found["totals_exact"]:
+        typer.echo(INEXACT_TOTALS)
     typer.echo("An acknowledgement does not prove that the historian has stored the value.")
 
 

@@ -4,13 +4,16 @@ import base64
 from collections.abc import Iterator
 
 from gateway.auth.tokens import READ_ONLY
+from gateway.core.base.topics import SHARE
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, operation
 from gateway.services.report.archive import PREFIX
 from gateway.services.report.state import Previous, Queued
-from gateway.services.report.summary import NO_END, Query, Stored, UnknownDestinationError, summarize
-from gateway.status.report import Report
+from gateway.services.report.summary import NO_END, Declared, Query, Stored, UnknownDestinationError, summarize
+from gateway.settings.groups.collector import is_sparkplug
+from gateway.settings.table import Settings
+from gateway.status.report import INEXACT_TOTALS, Report
 from gateway.store.admin.report_reader import read_rows
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.system.clock import read_clocks
@@ -34,8 +37,10 @@ def report(
         raise UsageError(str(error)) from None
     if first > last:
         raise UsageError(f"the period ends ({utc_text(last)}) before it begins ({utc_text(first)})")
+    settings = gateway.active
+    query = Query(first, last, destination, source, strict, hours, settings.primary_host_id, _declared(settings))
     try:
-        return summarize(stored, Query(first, last, destination, source, strict, hours, gateway.active.primary_host_id))
+        return summarize(stored, query)
     except UnknownDestinationError:
         raise RefusedError(f"{destination} is not a known destination: forebay report lists them") from None
 
@@ -52,20 +57,36 @@ def csv(
 
 def csv_lines(found: Report) -> Iterator[bytes]:
     totals = ("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped")
-    columns = ("type", "destination", "source", "from", "to", "cause", "messages", "verdict", *totals)
+    columns = ("type", "destination", "source", "from", "to", "cause", "messages", "verdict", *totals, "note")
     yield csv_line(columns)
-    rows: list[dict[str, object]] = [{"type": "report", **found}]
+    rows: list[dict[str, object]] = [
+        {"type": "report", **found, "note": "" if found["totals_exact"] else INEXACT_TOTALS}
+    ]
     rows += [{"type": "destination", "destination": row["name"], **row} for row in found["destinations"]]
     rows += [
-        {"type": "gap", **row, "dead_lettered": row["messages"] if row["dead_lettered"] else None}
+        {"type": "gap", **row, "note": "merged" * row["merged"]}
+        | {"dead_lettered": row["messages"] if row["dead_lettered"] else None}
         for row in found["gaps"]
     ]
-    rows += [{"type": "interruption", **row} for row in found["interruptions"]]
+    rows += [{"type": "interruption", **row, "note": "ongoing" * row["ongoing"]} for row in found["interruptions"]]
     for row in rows:
         cells = [(name, cell if isinstance(cell := row.get(name), str | int) else None) for name in columns]
         yield csv_line(
             utc_text(cell) if name in ("from", "to") and isinstance(cell, int) else cell for name, cell in cells
         )
+
+
+def _declared(settings: Settings) -> tuple[Declared, ...]:
+    """Return the collectors that need a session of their own. A group or a primary host has another queue."""
+    found = []
+    for rule in settings.collector:
+        topics = [
+            topic
+            for topic in rule.queued_topics()
+            if not topic.startswith(SHARE) and not (settings.primary_host_id and is_sparkplug(topic))
+        ]
+        found += [Declared(rule.name, rule.client_id, topics)] if topics else []
+    return tuple(found)
 
 
 def _stored(gateway: Gateway) -> Stored:

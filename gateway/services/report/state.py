@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from gateway.core.base.counters import DROPPED
 from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX, is_replay
 from gateway.core.model.engine_state import ENGINE_ID
-from gateway.core.model.outcomes import JOIN_MS, LATE_MS, LOST, UNCERTAIN
+from gateway.core.model.outcomes import HOUR_MS, JOIN_MS, LATE_MS, LOST, UNCERTAIN
 from gateway.services.report.archive import PREFIX, Row
 from gateway.services.report.records import ALL, INTERRUPTIONS, Records
 from gateway.services.report.sources import ANY
@@ -176,6 +176,10 @@ def since_last_run(state: State | None, rows: list[Row], previous: Previous, ali
         found.add((INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN), alive, now)
         for id in state.exposed if previous.crashed else ():
             unknown(CRASH, saved - 1000, min(saved + SAVE_MS, latest), id)
+        if previous.crashed:  # no interruption: it marks the hours whose totals were not saved
+            first = min([saved - LATE_MS, *(one[0] for queue in state.queues for one in queue.waiting if one[0])])
+            hours = first // HOUR_MS * HOUR_MS, (min(saved + SAVE_MS, latest) // HOUR_MS + 1) * HOUR_MS - 1
+            found.add((INTERRUPTIONS, ANY, CRASH, UNCERTAIN), *hours)
         if previous.crashed and previous.unsynced:
             unknown(CRASH, saved - 1000, min(saved + WRITEBACK_MS, latest))
     if previous.unrecorded:

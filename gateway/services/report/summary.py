@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import Final, NamedTuple, final
 
+from gateway.core.base.name_patterns import matches
 from gateway.core.base.uplink_config import HOST_STREAM_ID, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
 from gateway.core.model.outcomes import (
     CONFIRMED,
@@ -36,9 +37,11 @@ from gateway.services.report.state import (
 from gateway.status.report import (
     COMPLETE,
     CONNECTION,
+    CRASH,
     GATEWAY_DOWN,
     INCOMPLETE,
     NO_RECORDS,
+    NO_SESSION,
     PENDING,
     SENT,
     UNKNOWN,
@@ -53,10 +56,19 @@ from gateway.status.report import (
 PADDING_MS: Final = 1000  # a device's own time differs a little from the arrival time
 NO_END: Final = NEVER
 _QUEUED: Final = 4  # the index after the stored totals
+_DECLARED_ID: Final = 2**53  # above those of all stored destinations
 
 
 class UnknownDestinationError(LookupError):
     """No destination has that name."""
+
+
+class Declared(NamedTuple):
+    """A collector in the settings that needs a persistent session."""
+
+    user: str
+    client_id: str  # a pattern
+    topics: list[str]
 
 
 @dataclass(frozen=True)
@@ -68,6 +80,7 @@ class Query:
     strict: bool = False
     hours: bool = False
     host_id: str = ""  # another name for the destination of the local Sparkplug host
+    collectors: tuple[Declared, ...] = ()
 
 
 class Stored(NamedTuple):
@@ -108,6 +121,7 @@ class _Summary:
         found = stored_state(stored.rows)
         self._state = found or State()
         self._destinations = stored_destinations(stored.rows)
+        self._add_declared()
         self._totals: dict[int, dict[int, list[int]]] = {}  # by destination and hour
         self._intervals: dict[Key, list[Interval]] = {}
         rows = stored_rows(stored.rows)
@@ -124,6 +138,15 @@ class _Summary:
         self._upstream = [one for one in self._destinations.values() if one.kind in (SERVICE, ENGINE)]
         self._from_source: Callable[[int, str], bool] = cache(self._may_be_from_source)
         self._feeds_service: Callable[[str], bool] = cache(self._is_service_input)
+
+    def _add_declared(self) -> None:
+        """Add the collectors that have never had a persistent session, and so have no records."""
+        known = list(self._destinations.values())
+        for id, (user, client_id, topics) in enumerate(self._query.collectors, _DECLARED_ID):
+            if not any(one.user == user or matches(one.name, client_id) for one in known):
+                since = min(self._state.began, self._now)
+                missing = {sources.common(topics): (NO_SESSION, since)}
+                self._destinations[id] = Destination(id, client_id, since, user=user, topics=topics, missing=missing)
 
     def _touches(self, first: int, last: int) -> bool:
         return first - PADDING_MS <= self._query.last and last + PADDING_MS >= self._query.first
@@ -213,6 +236,12 @@ class _Summary:
             return False
         return self._feeds_service(gap.source) or any(sources.concerns(gap.source, topic) for topic in one.topics)
 
+    def _may_get_source(self, one: Destination) -> bool:
+        """Tell whether a destination subscribes to the query's source, or a service may pass that on to it."""
+        name = self._query.source
+        readers = [one, *(other for other in self._upstream if other.kind == SERVICE)]
+        return not name or any(sources.selected_by(topic, name) for reader in readers for topic in reader.topics)
+
     def _ongoing(self) -> Iterator[_Gap]:
         offline = [(source, cause, since) for source, (cause, since) in self._state.offline.items()]
         offline += [(sources.common(topics), CONNECTION, since) for topics, since in self._state.cut_off.values()]
@@ -237,7 +266,7 @@ class _Summary:
     def report(self) -> Report:
         query, selected = self._query, self._selected()
         found, ongoing = list(self._gaps()), list(self._ongoing())
-        interruptions = [gap for gap in found if gap.id == INTERRUPTIONS] + ongoing
+        interruptions = [gap for gap in found if gap.id == INTERRUPTIONS and gap.cause != CRASH] + ongoing
         gaps = [gap for gap in found if gap.id != INTERRUPTIONS]
         own: dict[int, list[_Gap]] = {}
         for gap in gaps:
@@ -265,6 +294,7 @@ class _Summary:
             "to": max(self._now, query.first) if query.last == NO_END else query.last,
             "running": self._running,
             "merged_before": self._merged_before,
+            "totals_exact": not any(gap.id == INTERRUPTIONS and gap.cause == CRASH for gap in found),
             "destinations": sorted(rows, key=lambda row: row["name"]),
             "gaps": [self._gap_row(gap) for gap in sorted(gaps, key=lambda gap: (gap.first, gap))],
             "interruptions": [
@@ -277,7 +307,7 @@ class _Summary:
         return queue is not None and queue.backlog and any(self._touches(*one[:2]) for one in queue.waiting)
 
     def _row(self, one: Destination, gaps: list[_Gap]) -> DestinationRow | None:
-        """Return a destination's row, or None if the period is outside its lifetime."""
+        """Return a destination's row, or None if the period or the source is not its own."""
         query, hours, queue = self._query, self._totals.get(one.id, {}), self._queues.get(one.id)
         if queue is not None:
             done = 1 if one.kind == SPARKPLUG_HOST else 0
@@ -288,7 +318,8 @@ class _Summary:
                         hours.setdefault(hour, [0, 0, 0, 0, 0])[index] += count
         end = one.end if one.end and not one.missing else NO_END
         backlog = self._has_backlog(one.id) or (not one.end and self._has_backlog(ALL))
-        if not (gaps or backlog or (one.start <= query.last and end >= query.first)):
+        existed = one.start <= query.last and min(end, self._now + PADDING_MS) >= query.first
+        if not gaps and not ((backlog or existed) and self._may_get_source(one)):
             return None
         first = min(max(query.first, one.start), query.last)
         totals = _totals(first, [sum(column) for column in zip([0] * 5, *hours.values(), strict=True)])

@@ -1,9 +1,9 @@
 """Template values for the state and backlog of the declared collectors."""
 
 from collections.abc import Sequence
-from fnmatch import fnmatchcase
 from typing import Any, Final
 
+from gateway.core.base.name_patterns import matches
 from gateway.settings.groups.collector import is_sparkplug
 from gateway.status.sessions import SessionRow
 from gateway.status.sparkplug import ReplayRow
@@ -31,7 +31,7 @@ def with_queues(rows: list[Values], sessions: Sequence[SessionRow], hosts: Seque
 
 
 def _is_collector(session: SessionRow, row: Values) -> bool:
-    return any(fnmatchcase(session["client_id"], row.get(key, "")) for key in ("client_id", "failover_client_id"))
+    return any(matches(session["client_id"], row.get(key, "")) for key in ("client_id", "failover_client_id"))
 
 
 def _is_host(host: ReplayRow, row: Values, rows: list[Values]) -> bool:

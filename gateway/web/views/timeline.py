@@ -5,7 +5,18 @@ from datetime import date, datetime, time, timedelta
 from itertools import groupby
 from typing import Any, Final
 
-from gateway.status.report import COMPLETE, INCOMPLETE, MEANINGS, SENT, DestinationRow, GapRow, Report, describe
+from gateway.status.report import (
+    COMPLETE,
+    INCOMPLETE,
+    INEXACT_TOTALS,
+    MEANINGS,
+    SENT,
+    UNKNOWN,
+    DestinationRow,
+    GapRow,
+    Report,
+    describe,
+)
 from gateway.util.units import count
 from gateway.web.views.times import clock_of
 
@@ -51,6 +62,7 @@ def report(found: Report, now_ms: int) -> Values:
     return {
         "verdict": found["verdict"], "meaning": MEANINGS[found["verdict"]], "level": _level(found["verdict"]),
         "since": clock_of(since), "until": clock_of(until), "columns": COLUMNS, "legend": list(STATES.items()),
+        "running": found["running"], "inexact": "" if found["totals_exact"] else INEXACT_TOTALS,
         "merged_before": found["merged_before"] and clock_of(found["merged_before"]),
         "destinations": [
             _destination(row, [gap for gap in found["gaps"] if _concerns(gap, row, upstream)], since, until)
@@ -74,7 +86,8 @@ def _concerns(gap: GapRow, row: DestinationRow, upstream: set[str | None]) -> bo
     """Tell whether a gap is the destination's own, or lies before it and has counted for its verdict."""
     if gap["destination"] == row["name"]:
         return True
-    return gap["destination"] in upstream and row["verdict"] not in (COMPLETE, SENT)
+    counted = row["verdict"] == INCOMPLETE or (row["verdict"] == UNKNOWN and gap["messages"] is None)
+    return gap["destination"] in upstream and counted
 
 
 def _destination(row: DestinationRow, gaps: list[GapRow], since: int, until: int) -> Values:

@@ -54,9 +54,12 @@ def test_report_across_a_drop_a_crash_and_a_restore(tmp_path):
             ("'=line/#", "1"),
             ("g/n", "3"),
         ]
+        assert "too low" in rows[0]["note"]
         gateway.run("restore", "gateway.backup", "--replace")
         gateway.start()
         found = report()
         assert (found["verdict"], causes(found)) == ("unknown", [(None, "#", "restore", None)])
+        assert gateway.call("report", "--summary").stdout.split()[-2:] == ["unknown", "unknown"]
         assert gateway.call("report", "--since", "yesterday").returncode == 2
+        assert gateway.call("report", "--since", "2026-01-31", "--until", "2026-01-31").returncode == 2
         assert "not a known destination" in gateway.call("report", "--destination", "nobody").stderr

@@ -9,7 +9,7 @@ from gateway.core.base.uplink_config import OUT
 from gateway.core.base.uplink_config import Rule as UplinkRule
 from gateway.core.model.outcomes import SOURCES_MAX
 from gateway.services.nodes.bridge import Bridge
-from gateway.services.report.summary import UnknownDestinationError
+from gateway.services.report.summary import Declared, UnknownDestinationError
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.report_rig import Site
 from tests.support.sparkplug import spb_bytes
@@ -605,3 +605,40 @@ def test_an_acl_gap_includes_the_backlog_that_a_service_has_yet_to_publish():
     site.b.limits.acl = acl("spBv1.0/#")
     site.reload()
     assert gaps(site.report(at, last=at)) == [("historian", "spBv1.0/#", "acl", None)]
+
+
+def test_totals_of_the_hour_of_a_crash_are_marked_as_inexact():
+    site = Site()
+    collector = site.collector()
+    site.wait(2 * HOUR)
+    at = site.put(count=3)
+    collector.take_all()
+    site.stop()
+    site.restart()
+    assert site.report()["totals_exact"]
+    site.put(count=3)
+    connect(site.b, "historian").take_all()
+    site.restart()
+    site.wait(2 * HOUR)
+    report = site.report(at + 10 * MINUTE)
+    assert (report["verdict"], report["totals_exact"], report["interruptions"]) == ("complete", False, [])
+    assert site.report(at + 90 * MINUTE)["totals_exact"]
+    assert site.report(last=at - 90 * MINUTE)["totals_exact"]
+
+
+def test_nothing_is_known_of_the_future_or_of_a_source_without_a_destination():
+    site = Site()
+    site.collector()
+    site.put("press/1")
+    assert [site.report(source=name)["verdict"] for name in ("line/1", "press/1")] == ["complete", "unknown"]
+    assert [site.report(site.utc + ms)["verdict"] for ms in (0, MINUTE)] == ["complete", "unknown"]
+
+
+def test_declared_collector_that_never_had_a_session_is_not_complete():
+    site, declared = Site(), (Declared("historian", "hist*", ["line/#"]),)
+    site.collector("other")
+    site.collector(clean=True, expiry=0)
+    report = site.report(collectors=declared)
+    assert (report["verdict"], gaps(report)) == ("unknown", [("hist*", "line/#", "no_session", None)])
+    site.collector()
+    assert site.report(collectors=declared)["verdict"] == "complete"

@@ -2,7 +2,7 @@ from datetime import date
 
 import pytest
 
-from gateway.web.views.timeline import COLUMNS, arguments, bars, period
+from gateway.web.views.timeline import COLUMNS, arguments, bars, period, report
 
 TODAY = date(2026, 1, 31)
 
@@ -35,3 +35,15 @@ def test_default_period_is_the_last_week_in_whole_days():
 def test_bad_days_are_refused(days):
     with pytest.raises(ValueError, match=r"day|dates"):
         period(*days, TODAY)
+
+
+@pytest.mark.parametrize(("verdict", "states"), [("pending", []), ("unknown", []), ("incomplete", ["missing"])])
+def test_gap_before_the_queues_is_drawn_only_if_it_has_counted_for_the_destination(verdict, states):
+    totals = dict.fromkeys(("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped"), 0)
+    row = {"name": "historian", "kind": "session", "verdict": verdict, "ended": False, "hours": [], **totals}
+    gap = {"destination": None, "source": "g/n", "cause": "seq_gap", "messages": 3, "dead_lettered": False}
+    found = {
+        "verdict": "incomplete", "from": 0, "to": 9999, "running": True, "merged_before": None, "totals_exact": True,
+        "destinations": [row], "gaps": [gap | {"from": 1000, "to": 2000}], "interruptions": [],
+    }  # fmt: skip
+    assert [bar["state"] for bar in report(found, 9999)["destinations"][0]["bars"]] == states
