@@ -26,6 +26,7 @@ from gateway.core.sparkplug.ingest import ID_BLOCK, reserve
 from gateway.core.sparkplug.origin import stored_origin
 
 FILL_PERCENT: Final = 92  # of the quota: above the share of the retained log, and below eviction
+RELEASE_PERCENT: Final = 96  # of the quota: above it, the pinned segments must make room for live traffic
 QUEUE_PERCENT: Final = 90  # of a queue's own limit; the rest is left to live traffic
 UNCOMMITTED_BYTES: Final = 262_144  # more copies than this would delay the publishers' acknowledgements
 SKIP_MIN: Final = ID_BLOCK // 2  # a restart can skip at least this many offsets, although no message is missing
@@ -47,6 +48,13 @@ class ResendPort:
             return s.backlog is not None and s.external is None
         g = self._core.groups.get(name)
         return g is not None and g.backlog is not None
+
+    def reads_engine(self, name: str) -> bool:
+        s = self._core.sessions.get(name)
+        return s is not None and s.external is not None
+
+    def next_offset(self) -> int:
+        return int(self._core.log.next_seq)
 
     def sessions_of(self, user: str) -> list[str]:
         return [name for name, s in self._core.sessions.items() if user and s.user == user]
@@ -75,10 +83,11 @@ class ResendPort:
     def unpin(self, segment: Segment, now: int) -> None:
         unpin(self._core, segment, now)
 
-    def missing(self, segments: list[Segment], end: int) -> list[tuple[int, int]]:
+    def missing(self, segments: list[Segment], start: int, end: int) -> list[tuple[int, int]]:
         """Return the UTC ranges between these segments from which messages were deleted or never written.
 
-        ``end`` is the result of ``flush``. A range that has no segment before or after it begins or ends with 0.
+        ``start`` is the first offset of this run, and ``end`` the result of ``flush``. A range that has no segment
+        before or after it begins or ends with 0.
         """
         found: list[tuple[int, int]] = []
         row = 0
@@ -87,14 +96,14 @@ class ResendPort:
         for segment in segments:
             first_ms, last_ms = self._core.arrivals.range_of(segment)
             skipped = segment.first - offset - 1
-            if (row and segment.id > row + 1) or (skipped > 0 and (not row or skipped < SKIP_MIN)):
+            if (row and segment.id > row + 1) or _were_used(skipped, not row or segment.first > start):
                 found.append((since, int(first_ms)))
-            if 0 < segment.last - segment.first + 1 - segment.messages < SKIP_MIN or segment.holes:
+            if lacks_messages(segment, start):
                 found.append((since or int(first_ms), int(last_ms)))
             row = segment.upto
             offset = max(offset, segment.last)
             since = int(last_ms)
-        if end - 1 > offset and (not row or end - 1 - offset < SKIP_MIN):
+        if _were_used(end - 1 - offset, not row or end > start):
             found.append((since, 0))
         return found
 
@@ -160,6 +169,12 @@ class ResendPort:
                 return True
         return False
 
+    def needs_room(self) -> bool:
+        """Tell whether queued messages could soon be evicted in place of the kept ones, which a resend has pinned."""
+        core = self._core
+        quota: i64 = core.limits.store_bytes_max
+        return quota != 0 and core.quota.fill(quota) - core.commit.freed > quota * RELEASE_PERCENT // 100
+
     def obstacle(self, t: Target, size: int, now: int) -> str:
         """Return why a copy of this size has to wait, or "". A copy must never displace a queued message."""
         core = self._core
@@ -195,6 +210,16 @@ class ResendPort:
             s.matched += 1
         append_copy(core, t, made).promised = True
         pump_owner(core, b, now)
+
+
+def _were_used(offsets: int, certain: bool) -> bool:
+    """Tell whether so many absent offsets belonged to messages, rather than being skipped by a restart."""
+    return offsets > 0 and (certain or offsets < SKIP_MIN)
+
+
+def lacks_messages(segment: Segment, start: int) -> bool:
+    """Tell whether messages within a segment were never written, or removed by compaction."""
+    return segment.holes != 0 or _were_used(segment.last - segment.first + 1 - segment.messages, segment.first >= start)
 
 
 def is_addressed(e: Entry, s: Session) -> bool:

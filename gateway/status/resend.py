@@ -2,6 +2,8 @@
 
 from typing import TypedDict
 
+from gateway.status.report import GapRow
+
 Period = TypedDict("Period", {"from": int, "to": int})
 
 
@@ -17,5 +19,6 @@ class Resend(Period):
     expired: int
     unnamed: int  # Sparkplug messages with values that no stored birth names; those values were left out
     not_stored: list[Period]
+    gaps: list[GapRow]  # of the report, whose messages may never have entered the log
     error: str
-    stopped_at: int | None  # the arrival time of the message at which an error ended it
+    stopped_at: int | None  # after an error: the earliest arrival time that may not have been queued

@@ -7,8 +7,9 @@ import typer
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, shown, time_of
-from gateway.cli.monitor.report import time_argument
+from gateway.cli.monitor.report import period_arguments
 from gateway.manage.operations import resend as operations
+from gateway.status.report import RESTORE, GapRow
 from gateway.status.resend import Resend
 
 
@@ -23,11 +24,17 @@ def resend(
     as_json: JsonOption = False,
 ) -> None:
     """Queue a period again from what the log keeps. Exit code 1 if part of it could not be queued."""
-    times = time_argument(since), time_argument(until)
+    times = period_arguments(since, until)
     found = gateway_at(config, data_dir).call(operations.resend, destination, *times)
     typer.echo(json_text(found, indent=2) if as_json else "\n".join(_lines(found)))
-    if found["not_stored"] or found["expired"] or found["unnamed"] or found["error"]:
+    lacking = found["not_stored"] or any(map(_is_certain, found["gaps"]))
+    if lacking or found["expired"] or found["unnamed"] or found["error"]:
         raise typer.Exit(1)
+
+
+def _is_certain(gap: GapRow) -> bool:
+    """Tell whether the log lacks a gap's messages. It can have those of the others, for another subscriber."""
+    return gap["messages"] is not None or gap["cause"] == RESTORE
 
 
 def _lines(found: Resend) -> list[str]:
@@ -46,6 +53,17 @@ def _lines(found: Resend) -> list[str]:
     lines += [f"no longer stored: {time_of(one['from'])} to {time_of(one['to'])}" for one in found["not_stored"]]
     if found["not_stored"]:
         lines.append("application_log.keep_bytes and keep_age set how far the log reaches back")
+    lines += [
+        f"{'not' if _is_certain(gap) else 'possibly not'} in the log: {shown(gap['source'])} from "
+        f"{time_of(gap['from'])} to {time_of(gap['to'])} ({gap['cause']})"
+        for gap in found["gaps"]
+    ]
     if found["stopped_at"] is not None:
-        lines.append(f"stopped: {shown(found['error'])}; continue later with --since {found['stopped_at']:011d}")
+        rest = f"--since {found['stopped_at']:011d} --until {found['to']:011d}"
+        lines.append(f"stopped: {shown(found['error'])}; continue later with {rest}")
+    elif not found["messages"] and len(lines) == 1:
+        lines.append(
+            "the log has nothing of this period that the destination's subscriptions and ACL include; "
+            "it normally takes no plain QoS 0 messages"
+        )
     return lines

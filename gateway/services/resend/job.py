@@ -13,6 +13,7 @@ from gateway.core.base.ingest_properties import is_late
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.record_format import Entry
+from gateway.core.resend_port import lacks_messages
 from gateway.services.base import Context
 from gateway.services.resend.history import History, data_topic
 from gateway.status.resend import Period, Resend
@@ -35,20 +36,22 @@ class StoppedError(Exception):
 
 @final
 class Job:
-    def __init__(self, context: Context, id: int, queues: list[str], since: int, until: int) -> None:
+    """``start`` is the first log offset of the broker's present run."""
+
+    def __init__(self, context: Context, id: int, queues: list[str], since: int, until: int, start: int) -> None:
         self.state: Resend = {
             "id": id, "queues": queues, "from": since, "to": until, "done": False, "percent": 0, "messages": 0,
-            "pending": 0, "own": 0, "commands": 0, "expired": 0, "unnamed": 0, "not_stored": [], "error": "",
-            "stopped_at": None,
+            "pending": 0, "own": 0, "commands": 0, "expired": 0, "unnamed": 0, "not_stored": [], "gaps": [],
+            "error": "", "stopped_at": None,
         }  # fmt: skip
         self._context = context
         self._turn = context.turn
         self._port = context.turn.router.resends
         self._pinned: deque[Segment] = deque()
         self._missing: list[tuple[int, int]] = []
+        self._start = start
         self._end = 0
         self._steps = 0
-        self._at = since
 
     async def run(self) -> None:
         state = self.state
@@ -61,10 +64,10 @@ class Job:
                 self._turn.touch()
             await self._commit()
         except StoppedError as error:
-            state["error"], state["stopped_at"] = str(error), self._at
+            state["error"], state["stopped_at"] = str(error), state["from"]
         except Exception as error:  # the caller waits for an answer
             self._context.log.defect("resend", error)
-            state["error"], state["stopped_at"] = f"internal error: {type(error).__name__}", self._at
+            state["error"], state["stopped_at"] = f"internal error: {type(error).__name__}", state["from"]
         state["not_stored"] = periods(self._missing, state["from"], state["to"])
         state["done"] = True
 
@@ -72,7 +75,7 @@ class Job:
         self._end = await self._commit()
         segments = self._port.pin(self._turn.now())
         pinned = self._pinned = deque(segments)
-        self._missing = self._port.missing(segments, self._end)
+        self._missing = self._port.missing(segments, self._start, self._end)
         history = History(self._turn.router.bridge.nodes())
         while pinned:
             chunk: list[Segment] = []
@@ -83,7 +86,9 @@ class Job:
                 if size >= READ_BYTES:
                     break
             parts = await self._read(chunk)
-            for _ in chunk:  # first, so that they can make room for their copies
+            for segment in chunk:  # first, so that they can make room for their copies
+                if lacks_messages(segment, self._start):  # compaction continues during a resend
+                    self._missing.append(self._port.range_of(segment))
                 self._port.unpin(pinned.popleft(), self._turn.now())
             for part in parts:
                 await self._copy_part(part, history)
@@ -119,7 +124,7 @@ class Job:
             if self._steps % SLICE == 0:
                 self._turn.touch()
                 await asyncio.sleep(0)
-        if part.damaged or part.unreadable or part.segment.holes:
+        if part.damaged or part.unreadable:
             self._missing.append(self._port.range_of(part.segment))
 
     async def _copy(self, entry: Entry, history: History) -> None:
@@ -148,8 +153,18 @@ class Job:
             else:
                 state["unnamed"] += unnamed
                 if topic is None or payload:
-                    self._at = arrived
-                    await self._queue(queue, entry, name, payload)
+                    await self._queue_or_skip(queue, entry, name, payload, arrived)
+
+    async def _queue_or_skip(self, queue: str, entry: Entry, topic: str, payload: bytes, arrived: int) -> None:
+        """Queue a copy. After a stop, only look for the earliest time left: the log is not in order of arrival."""
+        state = self.state
+        if state["stopped_at"] is not None:
+            state["stopped_at"] = min(state["stopped_at"], arrived)
+            return
+        try:
+            await self._queue(queue, entry, topic, payload)
+        except StoppedError as error:
+            state["error"], state["stopped_at"] = str(error), arrived
 
     async def _queue(self, queue: str, entry: Entry, topic: str, payload: bytes) -> None:
         port, size = self._port, len(topic) + len(payload) + len(entry.message.props)
@@ -157,6 +172,8 @@ class Job:
         def obstacle() -> str:
             if not port.has_queue(queue):
                 raise StoppedError(f"{queue} was removed")
+            if port.needs_room():
+                raise StoppedError("the store is nearly full")
             target = port.target(queue, topic, entry)  # the ACL may change during a wait
             why = "" if target is None else port.obstacle(target, size, self._turn.now())
             if target is not None and not why:

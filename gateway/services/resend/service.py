@@ -1,6 +1,7 @@
 """The control commands that start a resend and report its progress. One resend runs at a time."""
 
 import asyncio
+from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final, final
 
@@ -12,6 +13,7 @@ from gateway.settings.table import Settings
 from gateway.status.resend import Resend
 from gateway.util.times import parse_time
 
+RESULTS_MAX: Final = 16  # a caller may ask for its result after the next resend has begun
 NOTHING_KEPT: Final = (
     "the log keeps no delivered messages, so there is nothing to resend. To keep future ones, set a size, such as "
     "`forebay config set application_log.keep_bytes=500MiB`; application_log.keep_age can limit their age too. "
@@ -25,7 +27,8 @@ class Resends(Service):
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
         self._settings = settings
-        self._job: Job | None = None  # the last one
+        self._first_offset = context.turn.router.resends.next_offset()
+        self._states: deque[Resend] = deque(maxlen=RESULTS_MAX)
         self._task: asyncio.Task[None] | None = None
 
     def configure(self, settings: Settings) -> None:
@@ -38,9 +41,10 @@ class Resends(Service):
     def command(self, name: str, request: Mapping[str, Any]) -> Resend:
         if name == "resend":
             return self._start(*(str(request.get(key, "")) for key in ("destination", "since", "until")))
-        if self._job is None or self._job.state["id"] != request.get("id"):
-            raise CommandError("the resend's result is lost: the broker has restarted, or another resend has begun")
-        return self._job.state
+        for state in self._states:
+            if state["id"] == request.get("id"):
+                return state
+        raise CommandError("the broker has restarted")
 
     def _start(self, destination: str, since: str, until: str) -> Resend:
         now = self.context.utc()
@@ -60,11 +64,14 @@ class Resends(Service):
                 "copies would lose their times in the store's earlier format: "
                 'wait until the update is confirmed, and do not set store.format = "compatible"'
             )
-        if self._job is not None and not self._job.state["done"]:
-            raise CommandError(f"a resend to {', '.join(self._job.state['queues'])} is in progress: try again")
-        self._job = Job(self.context, now, queues, first, last)
-        self._task = asyncio.get_running_loop().create_task(self._job.run())
-        return self._job.state
+        previous = self._states[-1] if self._states else None
+        if previous is not None and not previous["done"]:
+            raise CommandError(f"a resend to {', '.join(previous['queues'])} is in progress: try again")
+        id = now if previous is None else max(now, previous["id"] + 1)
+        job = Job(self.context, id, queues, first, last, self._first_offset)
+        self._states.append(job.state)
+        self._task = asyncio.get_running_loop().create_task(job.run())
+        return job.state
 
     def _queues(self, name: str) -> list[str]:
         """Return the queues of a client id, a shared group, an uplink, the primary host or a collector's user."""
@@ -76,4 +83,6 @@ class Resends(Service):
         for names in ([name], [SESSION_PREFIX + name, REPLAY_PREFIX + name], host, port.sessions_of(name)):
             if found := [one for one in names if port.has_queue(one)]:
                 return found
+        if any(map(port.reads_engine, [name, *port.sessions_of(name)])):
+            raise CommandError(f"{name} reads from {self._settings.application_log_engine}: rewind it there")
         raise CommandError(f"{name} is no destination with a queue on this gateway: forebay report lists them")
