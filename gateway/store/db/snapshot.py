@@ -122,7 +122,7 @@ def _count_missing(snapshot: Snapshot, bridge_rows: int, large_rows: int, repair
             repairs.lost += missing
             snapshot.damage.append(f"{missing} {table} message(s) were on damaged pages and are lost")
         elif missing > 0 and has_format(snapshot.meta, JOURNALED):  # version 0.2.0 does not update this count
-            snapshot.damage.append(f"{missing} Sparkplug record(s) were on damaged pages and are lost")
+            snapshot.damage.append(f"{missing} Sparkplug or report record(s) were on damaged pages and are lost")
         if expected.get(table, 0) != rows:
             repairs.add(SET_COUNTER, ROWS_SID, table, rows)
 

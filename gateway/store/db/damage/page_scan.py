@@ -2,7 +2,8 @@
 
 The file's pointer map (present because of auto_vacuum) names the parent of every page except free pages, so a leaf's
 table is known even when no path from the root leads to it. Each leaf in turn replaces the root page and so becomes the
-whole table: no record has to be decoded here.
+whole table: no record has to be decoded here. In a table without a rowid the inner pages hold rows too, so they are
+read as leaves.
 """
 
 import os
@@ -15,6 +16,7 @@ from typing import BinaryIO, Final
 from gateway.store.db.connection import PAGE_BYTES
 
 _LEAF_KINDS: Final = (0x0D, 0x0A)  # of a table, and of one without a rowid
+_INNER_WITH_ROWS: Final = 0x02
 _TREE_PAGE: Final = 5  # in the pointer map: a page of a b-tree that is not its root
 _MAPPED: Final = PAGE_BYTES // 5  # pages that one page of the map describes
 _LOCK_PAGE: Final = 0x40000000 // PAGE_BYTES + 1
@@ -39,7 +41,7 @@ def each_leaf(copy: Path, roots: dict[int, str]) -> Generator[tuple[str, sqlite3
         try:
             for page in sorted(parents):
                 root = _root_of(page, parents)
-                leaf = _read(file, page)
+                leaf = _as_leaf(_read(file, page))
                 if root not in roots or leaf[0] not in _LEAF_KINDS:
                     continue
                 counter += 1
@@ -50,6 +52,16 @@ def each_leaf(copy: Path, roots: dict[int, str]) -> Generator[tuple[str, sqlite3
                 _write(file, (root - 1) * PAGE_BYTES, originals[root])
         finally:
             connection.close()
+
+
+def _as_leaf(page: bytes) -> bytes:
+    """Turn an inner page that holds rows into a leaf. Its header and each cell have four more bytes, for a child."""
+    count = int.from_bytes(page[3:5], "big")
+    if page[0] != _INNER_WITH_ROWS or 12 + 2 * count > PAGE_BYTES:
+        return page
+    cells = [(at + 4) % PAGE_BYTES for at in struct.unpack_from(f">{count}H", page, 12)]
+    head = bytes(_LEAF_KINDS[1:]) + page[1:8] + struct.pack(f">{count}H", *cells)
+    return head + page[len(head) :]
 
 
 def _parents(file: BinaryIO, pages: int) -> dict[int, int]:

@@ -213,15 +213,17 @@ def test_damaged_root_of_a_without_rowid_table_loses_only_the_rows_in_that_page(
     opened: Open, path: Path, table: str
 ) -> None:
     before = filled(opened)
-    leaves = len(pages_of(path, table, "leaf"))
-    overwrite(path, pages_of(path, table, "interior")[0], bytes(PAGE))
+    root, *below = pages_of(path, table, "interior")
+    assert below or table in ("subscription", "counter"), "the inner pages below the root hold rows too"
+    rows = int.from_bytes(path.read_bytes()[(root - 1) * PAGE :][3:5])
+    overwrite(path, root, bytes(PAGE))
     after = opened().snapshot
     assert_nothing_invented(before, after)
     lost = total(before) - total(after)
     if table == "counter":  # some of its rows are the store's own
-        assert 0 < lost < leaves
+        assert 0 < lost <= rows
     else:
-        assert lost == leaves - 1  # one row stands between any two leaves
+        assert lost == rows
     if table in ("retained", "will"):
         assert (0, "dropped.damaged", lost) in after.counters
 
