@@ -8,6 +8,7 @@ import errno
 import os
 import sqlite3
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -21,6 +22,7 @@ from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.snapshot import load
 from gateway.store.failure import Failure
 from gateway.store.reader import OnRead, SegmentReader
+from gateway.store.salvage.write_ahead_log import hidden_commits
 from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone
 
@@ -81,6 +83,8 @@ class ReadOnlyStore:
             snapshot.sessions = [(1, UNREADABLE, 0, NEVER, 0)]
             snapshot.subscriptions = [(1, "#", _QOS2, 0)]
             snapshot.damage.append(f"{self._path}: cannot be read: {one_line(e)}; QoS 1 and 2 messages are refused")
+        with suppress(ReadError):
+            snapshot.damage += hidden_commits(self._path)
         snapshot.damage.insert(0, f"{self._reason}: nothing can be stored until this is fixed")
         return snapshot
 

@@ -22,6 +22,7 @@ from gateway.store.db.damage.read_errors import reading, retrying
 from gateway.store.db.journal import JournalContent, Position, apply_replay, read_position
 from gateway.store.db.migrations import SCHEMA, versions
 from gateway.store.db.totals import FROM_BACKUP
+from gateway.store.salvage.write_ahead_log import hidden_commits
 from gateway.store.space import NoRoomError, Room
 from gateway.util.files import lock_now, sync_folder
 
@@ -161,6 +162,8 @@ def is_backup(file: Path) -> bool:
 def _copy(source: Path, copy: Path, progress: Progress, warn: Callable[[str], None]) -> tuple[int, int]:
     """Copy a consistent snapshot, and return its schema and minimum reader versions."""
     try:
+        for line in retrying(lambda: hidden_commits(source)):
+            warn(f"{line}; take another backup then")
         with closing(retrying(lambda: connect_read_only(source))) as origin:
             schema, min_reader = retrying(lambda: versions(origin))
         _check_version(source, schema, min_reader)

@@ -25,6 +25,7 @@ from gateway.store.db.damage.read_errors import reading, retrying
 from gateway.store.db.journal import JournalContent, read_position
 from gateway.store.db.pending import Pending
 from gateway.store.db.records import intact, read_records
+from gateway.store.salvage.write_ahead_log import hidden_commits
 
 GROUP: Final = 1
 _STEP_SEGMENTS: Final = 256
@@ -63,6 +64,8 @@ def waiting(
     if not database.is_file():
         raise QueueError(f"{database}: there is no database")
     try:
+        for line in retrying(lambda: hidden_commits(database)):
+            warn(line)
         journal = retrying(lambda: JournalContent(database))
         with closing(retrying(lambda: connect_read_only(database))) as db:
             state, pending = retrying(lambda: _read_state(db, journal))

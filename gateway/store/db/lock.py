@@ -28,6 +28,8 @@ class DirectoryLock:
             raise StoreError(
                 f"the data directory {path.parent} is in use by another broker (pid {holder or 'unknown'})"
             ) from error
+        with contextlib.suppress(OSError):  # for ``is_served``: a flock cannot be tested without taking it
+            os.lockf(self._fd, os.F_TLOCK, 0)
         with contextlib.suppress(OSError):  # a full disk: the lock holds without the pid
             os.ftruncate(self._fd, 0)
             os.pwrite(self._fd, f"{os.getpid()}\n".encode("ascii"), 0)
@@ -35,3 +37,13 @@ class DirectoryLock:
     def release(self) -> None:
         """Unlock. The file stays, since removing it would race with the next holder."""
         os.close(self._fd)
+
+
+def is_served(data_dir: Path) -> bool:
+    """Tell whether another process is known to hold the directory's lock. This never keeps one from taking it."""
+    with contextlib.suppress(OSError), (data_dir / "forebay.lock").open("rb") as file:
+        try:
+            os.lockf(file.fileno(), os.F_TEST, 0)
+        except (BlockingIOError, PermissionError):
+            return True
+    return False

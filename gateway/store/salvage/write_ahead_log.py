@@ -1,7 +1,7 @@
 """Tells a damaged write-ahead log from one that ends in a torn write, and recovers the frames behind the damage.
 
 SQLite stops at the first bad frame and silently drops every later commit. See https://sqlite.org/fileformat2.html#walformat.
-Use only while this process has no connection to the database.
+Use ``apply`` only while this process has no connection to the database.
 """
 
 import os
@@ -11,7 +11,9 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from gateway.store.db.connection import PAGE_BYTES
+from gateway.store.db.connection import PAGE_BYTES, beside, file_bytes
+from gateway.store.db.damage.read_errors import ReadError
+from gateway.store.db.lock import is_served
 
 _MAGIC: Final = (0x377F0682, 0x377F0683)  # the low bit is the byte order of the checksums
 _HEADER_BYTES: Final = 32
@@ -36,6 +38,24 @@ class Recovery(NamedTuple):
     offsets: dict[int, int]  # of the latest intact content of each page
     pages: int
     frames: int  # 0 if only the header is bad, as after a power cut while the log was begun again
+
+
+def hidden_commits(database: Path) -> list[str]:
+    """Return a line if a crash has left a damaged log, of which a reader sees only the beginning. Raises ReadError."""
+    log = beside(database, "-wal")
+
+    def is_damaged() -> bool:
+        try:
+            return file_bytes(log) > 0 and (recovery_of(log) is not None or not has_good_header(log))
+        except (FileNotFoundError, PermissionError):  # SQLite reports the latter
+            return False
+        except OSError as error:
+            raise ReadError(error.errno) from error
+
+    # Damage must show twice, since an older release may be writing the log.
+    if is_served(database.parent) or not (is_damaged() and is_damaged()):
+        return []
+    return [f"{log.name}: it is damaged, and commits may be missing until the gateway has started and recovered them"]
 
 
 def has_good_header(log: Path) -> bool:

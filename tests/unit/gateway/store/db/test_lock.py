@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.store.db.connection import StoreError
-from gateway.store.db.lock import DirectoryLock
+from gateway.store.db.lock import DirectoryLock, is_served
 
 HOLD = """
 import sys
@@ -32,7 +32,9 @@ def test_lock_error_names_the_holding_process_and_its_exit_frees_the_lock(tmp_pa
         assert process.stdout.readline() == b"held\n"
         with pytest.raises(StoreError, match=rf"pid {process.pid}\)"):
             DirectoryLock(path)
+        assert is_served(tmp_path)
         process.kill()
+    assert not is_served(tmp_path)
     lock = DirectoryLock(path)
     assert path.read_text() == f"{os.getpid()}\n"
     lock.release()

@@ -9,10 +9,12 @@ import pytest
 
 from gateway.core.base.store_batch import Batch
 from gateway.core.model.record_format import SessionState, pack_state
+from gateway.store.admin.backup import take
+from gateway.store.admin.queue_reader import waiting
 from gateway.store.db.connection import beside
 from gateway.store.salvage.write_ahead_log import recovery_of
 from tests.unit.gateway.store.opened import Opened
-from tests.unit.gateway.store.plant import query, readings
+from tests.unit.gateway.store.plant import on_disk, query, readings
 from tests.unit.gateway.store.salvage.test_rebuild import PAGE, overwrite
 
 IDS = range(1, 41)
@@ -68,3 +70,19 @@ def test_damaged_header_alone_loses_no_data(opened: Callable[..., Opened], path:
     with closing(Opened(copy, durability="os")) as one:
         assert one.read(*IDS) == [(id, readings(id).records) for id in IDS]
         assert len(one.snapshot.damage) == (not checkpointed)
+
+
+@pytest.mark.parametrize("block", [None, 0, 30])
+def test_readers_of_a_crashed_store_report_a_damaged_log_and_leave_it_for_the_next_start(
+    opened: Callable[..., Opened], path: Path, block: int | None
+) -> None:
+    copy, backup, export = crashed(opened, path), [], []
+    if block is not None:
+        overwrite(beside(copy, "-wal"), block + 1, bytes(PAGE))
+    log = beside(copy, "-wal").read_bytes()
+    take(copy.parent, {}, copy.with_name("backup"), "", "", lambda *_: None, warn=backup.append)
+    found = list(waiting(copy, "collector", warn=export.append))
+    assert (len(found) == len(IDS)) == (block is None)
+    for lines in (backup, export, on_disk(copy.parent).damage[1:]):
+        assert ["-wal: it is damaged" in line for line in lines] == [True] * (block is not None)
+    assert beside(copy, "-wal").read_bytes() == log
