@@ -64,6 +64,8 @@ class Maintenance:
             self._db.checkpoint()
         grown = self._db.meter.last - self._space.gauged_bytes
         if grown >= _GAUGE_BYTES or time.monotonic() - self._space.gauged_at >= _GAUGE_S:
+            if self._db.wal_held and self._db.journal.is_open:  # the reader may have left
+                self._db.checkpoint()
             self._space.gauge()
         self._leave_lost_journal()
         self.open_journal()

@@ -112,6 +112,9 @@ class WriteConnection:
             # With a journal the log should hold one transaction at most, which SQLite takes whole or not at all.
             wait_ms = _READERS_MS if self.journal.is_open and not self.wal_held else 0
             frames, copied = checkpoint(self.connection, wait_ms)
+            if self.wal_held and frames == copied and self.journal.is_open:
+                # After a crash, damage to a log of several transactions would bring back outdated pages.
+                checkpoint(self.connection, _READERS_MS, truncate=True)
             self.wal_held = frames * PAGE_BYTES if copied < frames else 0
             self._wal_mark = self.meter.read() - self.journal.written
             if not self._flush_failed or not self.committer.pending.commits:

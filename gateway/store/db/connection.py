@@ -63,11 +63,12 @@ def _opening(name: str, uri: bool) -> Iterator[sqlite3.Connection]:
         raise
 
 
-def checkpoint(connection: sqlite3.Connection, wait_ms: int) -> tuple[int, int]:
+def checkpoint(connection: sqlite3.Connection, wait_ms: int, truncate: bool = False) -> tuple[int, int]:
     """Checkpoint, and return the number of frames in the write-ahead log and how many are now in the database. Raises
     sqlite3.Error.
 
     With ``wait_ms``, wait that long for readers, so that the next transaction restarts the log from its beginning.
+    ``truncate`` then also empties the log.
     """
     with reading():
         if not wait_ms:
@@ -75,7 +76,8 @@ def checkpoint(connection: sqlite3.Connection, wait_ms: int) -> tuple[int, int]:
             return frames, copied
         connection.execute(f"PRAGMA busy_timeout = {wait_ms}")
         try:
-            [(_, frames, copied)] = connection.execute("PRAGMA wal_checkpoint(RESTART)").fetchall()
+            mode = "TRUNCATE" if truncate else "RESTART"
+            [(_, frames, copied)] = connection.execute(f"PRAGMA wal_checkpoint({mode})").fetchall()
         finally:
             connection.execute(f"PRAGMA busy_timeout = {_BUSY_S * 1000:.0f}")
         return frames, copied

@@ -316,3 +316,14 @@ def test_loss_of_a_large_commit_in_the_write_ahead_log_is_counted(store: Opened,
         with closing(Opened(database)) as after:
             assert [row[0] for row in after.snapshot.segments] == ids
             assert damaged(after.snapshot) == lost and bool(after.snapshot.damage) == bool(lost)
+
+
+def test_write_ahead_log_that_a_reader_has_held_is_emptied_once_it_leaves(store: Opened, path: Path) -> None:
+    """Otherwise a bad block in it would replace intact pages of the database by outdated ones."""
+    with closing(sqlite3.connect(path, isolation_level=None)) as reader:
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM meta").fetchall()
+        commit(store, *(segment(id, [os.urandom(300_000)]) for id in (1, 2)), readings(3))
+    until(lambda: beside(path, "-wal").stat().st_size == 0, "the log is empty")
+    with closing(Opened(crashed(path))) as after:
+        assert len(after.snapshot.segments) == 3 and not after.snapshot.damage
