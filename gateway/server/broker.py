@@ -44,6 +44,7 @@ from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.status.process import ProcessStatus
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import JOURNALED
+from gateway.store.db.totals import DAMAGE_FOUND
 from gateway.store.driver import StoreDriver
 from gateway.store.read_only import ReadOnlyStore, read_only_reason
 from gateway.store.sqlite import Store
@@ -282,9 +283,8 @@ class Broker:
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
         self._router.bridge.begin_era(snapshot.meta, era, now)
         alive = snapshot.meta.get(ALIVE_KEY)
-        previous = Previous(
-            snapshot.meta, snapshot.counters, bool(snapshot.damage), unsynced=settings.durability != "fsync"
-        )
+        damaged = bool(snapshot.damage or snapshot.meta.get(DAMAGE_FOUND))
+        previous = Previous(snapshot.meta, snapshot.counters, damaged, unsynced=settings.durability != "fsync")
         self._recorder = Recorder(self._router.outcomes, self.now, snapshot.bridge, previous, era)
         self._recorder.on_defect = lambda error: self._log.defect("report", error)
         self._driver.before_stamp = self._recorder.save

@@ -9,7 +9,7 @@ from typing import Final, final
 from gateway.core.base.store_batch import Batch, ReadRow
 from gateway.core.router import Router
 from gateway.store.db.migrations import JOURNALED
-from gateway.store.db.totals import FROM_BACKUP, KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
+from gateway.store.db.totals import DAMAGE_FOUND, FROM_BACKUP, KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
 from gateway.store.failure import Failure, Fatal
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
@@ -101,6 +101,7 @@ class StoreDriver:
             if self.before_stamp is not None:
                 unsaved_ms = now + STAMP_MS - self._stamp_at
                 batch.meta.update({KEY_RECORDED: batch.meta[KEY_WALL_MS], KEY_UNSAVED_MS: unsaved_ms, FROM_BACKUP: 0})
+                batch.meta[DAMAGE_FOUND] = 0
             batch.meta[KEY_RUNNING] = self._running
             batch.meta[KEY_EXACT] = int(self.exact)
         if batch is None:

@@ -17,6 +17,7 @@ from gateway.store.db.journal import JournalContent, Replay, apply_replay, read_
 from gateway.store.db.migrations import migrate
 from gateway.store.db.pending import Pending
 from gateway.store.db.snapshot import load
+from gateway.store.db.totals import DAMAGE_FOUND
 from gateway.store.reserve_file import is_full
 from gateway.store.salvage import rebuild
 from gateway.store.space import can_salvage
@@ -159,6 +160,8 @@ class Startup:
         """Move the journal's commits to the database, and return the commits that remain in the journal."""
         position = read_position(connection)
         replay = JournalContent(self._path, self._skip_journal_sectors).replay(position)
+        if self._damage or replay.damage:
+            _note_damage(connection)
         if not replay.pending.commits and not replay.damage:
             return replay
         try:
@@ -186,3 +189,12 @@ class Startup:
         with reading():
             repairs.apply(connection, self._path.parent)
         return snapshot
+
+
+def _note_damage(connection: sqlite3.Connection) -> None:
+    """Store that there was damage, in case this start ends before it has recorded the gap. The next one sees none."""
+    try:
+        connection.execute("INSERT OR REPLACE INTO meta (key, value) VALUES (?, 1)", (DAMAGE_FOUND,))
+    except sqlite3.Error as error:
+        if not is_full(error):
+            raise

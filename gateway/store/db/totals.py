@@ -14,6 +14,7 @@ KEY_RUNNING: Final = "broker.running"  # in meta: 1 from the first commit to the
 KEY_RECORDED: Final = "report.stamp"  # in meta: the last clock stamp of a version that records for the report
 KEY_UNSAVED_MS: Final = "report.unsaved_ms"  # in meta: how long before that stamp the records were last saved
 FROM_BACKUP: Final = "report.from_backup"  # in meta: 1 in a backup, until its first start
+DAMAGE_FOUND: Final = "store.damage_found"  # in meta: 1 from a start that found damage until the report has recorded it
 ROWS_SID: Final = -1  # counter rows of this sid: the number of rows of the table that they name
 SET_COUNTER: Final = "INSERT OR REPLACE INTO counter (sid, name, value) VALUES (?, ?, ?)"
 

@@ -2,14 +2,20 @@
 
 import csv
 import json
+import subprocess
+import sys
 import time
 
 import pytest
 
+from gateway.store.db.totals import DAMAGE_FOUND
 from tests.support.mqtt.wire import Wire
 from tests.support.process.cli_gateway import Installed
+from tests.support.process.harness import Broker
 from tests.support.process.status_page import wait_for
 from tests.support.sparkplug import spb_bytes
+from tests.unit.gateway.store.opened import Opened
+from tests.unit.gateway.store.plant import on_disk
 
 
 @pytest.mark.slow
@@ -63,3 +69,24 @@ def test_report_across_a_drop_a_crash_and_a_restore(tmp_path):
         assert gateway.call("report", "--since", "yesterday").returncode == 2
         assert gateway.call("report", "--since", "2026-01-31", "--until", "2026-01-31").returncode == 2
         assert "not a known destination" in gateway.call("report", "--destination", "nobody").stderr
+
+
+@pytest.mark.slow
+def test_damage_is_reported_although_the_start_that_found_it_was_cut_short(tmp_path):
+    with Broker(tmp_path / "data") as broker:
+        journal = broker.data_dir / "forebay.db.journal"
+        with Wire.connect(broker.port, "historian", clean=False) as historian:
+            historian.subscribe("t", qos=1)
+        assert broker.sigterm() == 0
+        broker.start()
+        with Wire.connect(broker.port, "plc") as plc:
+            plc.publish_done("t", b"1", qos=1)
+        broker.kill9()
+        journal.unlink()
+        Opened(broker.data_dir / "forebay.db").close()
+        broker.start()
+        line = [sys.executable, "-m", "gateway", "report", "--json", "--data-dir", str(broker.data_dir)]
+        found = json.loads(subprocess.run(line, env=broker.environment(), capture_output=True, check=False).stdout)
+        assert (found["verdict"], [gap["cause"] for gap in found["gaps"]]) == ("unknown", ["damaged"])
+        assert broker.sigterm() == 0
+    assert not on_disk(broker.data_dir).meta[DAMAGE_FOUND], "it is recorded once"
