@@ -49,11 +49,11 @@ def row_of(number: int, records: Records, written: int, detail: int = 0) -> Row:
 
 
 def stored_rows(rows: Mapping[str, bytes]) -> list[Row]:
-    """Return the rows of records in the order in which they were written."""
+    """Return the rows of records in the order in which they were written. No checksum covers their keys."""
     return sorted(
         Row(int(key.removeprefix(ROW_PREFIX)), *_HEAD.unpack_from(data), data[_HEAD.size :])  # type: ignore[call-arg]
         for key, data in rows.items()
-        if key.startswith(ROW_PREFIX) and len(data) > _HEAD.size
+        if key.startswith(ROW_PREFIX) and key.removeprefix(ROW_PREFIX).isdecimal() and len(data) > _HEAD.size
     )
 
 

@@ -105,3 +105,11 @@ def test_times(text, expected):
 def test_invalid_times(text):
     with pytest.raises(ValueError, match="expected a duration"):
         parse_time(text, 0)
+
+
+def test_row_with_a_damaged_key_is_left_out():
+    archive, records = Archive([], 1), Records()
+    records.add((1, "t", "evicted", LOST), 0, 1, 1)
+    archive.fold(records, 0)
+    [(key, data)] = archive.changes.items()
+    assert stored_rows({key: data, key[:-1] + "q": data}) == archive.rows
