@@ -21,7 +21,10 @@ class Birth:
     ``earlier``: the source's other births that late data may refer to. A ``late`` birth was never in force.
     """
 
-    __slots__ = ("_meanings", "at", "by_alias", "by_name", "data", "earlier", "late", "offset", "shape", "templates")
+    __slots__ = (
+        "_datatypes", "_meanings", "at", "by_alias", "by_name", "data", "earlier", "late", "offset", "shape",
+        "templates",
+    )  # fmt: skip
 
     def __init__(self, message: Pb, offset: int, of_node: bool, received: int = 0, late: bool = False) -> None:
         """Index a birth. Metrics without a timestamp get the payload's timestamp, or else ``received``; this modifies
@@ -31,6 +34,7 @@ class Birth:
         self.at = message.timestamp = message.timestamp or received
         self.late = late
         self.earlier: list[Birth] = []
+        self._datatypes: list[int] | None = None
         self._meanings: dict[int, tuple[str, int]] | None = None
         self.by_name: dict[str, int] = {}
         self.by_alias: dict[int, int] = {}
@@ -101,6 +105,20 @@ class Birth:
         unknown = [_label(metric) for metric, index in zip(message.metrics, indexes, strict=True) if index == UNKNOWN]
         keep_metrics(message, [index >= 0 for index in indexes])
         return [index for index in indexes if index >= 0], unknown
+
+    def add_datatypes(self, message: Pb) -> None:
+        """Give the metrics of data their datatypes, in place."""
+        if self._datatypes is None:
+            self._datatypes = [metric.datatype for metric in self.message().metrics]
+        datatypes, by_alias = self._datatypes, self.by_alias
+        for metric in message.metrics:
+            if not metric.datatype:
+                alias = metric.alias
+                index = by_alias.get(alias) if alias else None
+                if index is None:
+                    index = self.index(metric)
+                if index >= 0 and datatypes[index]:
+                    metric.datatype = datatypes[index]
 
     def complete(self, metric: PbMetric) -> None:
         """Give the members of a template instance their datatypes."""

@@ -80,6 +80,8 @@ class NodeReplay:
         self._dying = False  # the source died while live, which the host is told at once
         self._end = 0  # of the backlog of a live session
         self._in_order_until = 0
+        self._lagging = False  # the last message was too old to be live
+        self._resumed_at = 0  # when the session last went live in that state
         self._asked: int | None = None  # the position whose confirmation is awaited
         self._confirmed = 0
         self._rewinds = 0
@@ -171,7 +173,8 @@ class NodeReplay:
                 self.stop_holding(now)
             return
         self.seen = record.offset
-        if record.received and now - record.received > LIVE_MS:
+        self._lagging = record.received > 0 and now - record.received > LIVE_MS
+        if self._lagging:
             self.suspend()
         self._count()
         self.tally.taken += 1
@@ -305,7 +308,9 @@ class NodeReplay:
         session = self._session
         if session is None or self._dying:
             return
-        if not session.live and self._may_go_live():
+        # A source whose every message is old would otherwise cause births for each of them.
+        if not session.live and self._may_go_live() and (not self._lagging or due(self._resumed_at, LIVE_MS, now)):
+            self._resumed_at = now if self._lagging else 0
             self._go_live(session, now)
         session.history_sent(self.position, now)
         if self.position >= self.backlog_end:
@@ -327,7 +332,7 @@ class NodeReplay:
     def end(self) -> bool:
         """End the session without scheduling any resend; return whether the host has seen the session's birth."""
         session, self._session = self._session, None
-        self._dying, self._probes = False, len(PROBES_MS)
+        self._dying, self._probes, self._resumed_at = False, len(PROBES_MS), 0
         self._overtaken.clear()
         return session is not None and session.announcer.is_born
 
@@ -545,6 +550,9 @@ class NodeReplay:
             self._in_order_until = max(self._in_order_until, sources[device].last)
         if message is None or (record.offset in session.told and not always):
             return
+        # Eclipse Tahu drops data without datatypes that it decodes before it has processed the birth, and requests no
+        # rebirth if an NBIRTH or NDEATH follows.
+        birth.add_datatypes(message)
         self._send(session, record, device, message, now)
         self.sent_history += 1
         if session.live:
@@ -562,6 +570,7 @@ class NodeReplay:
         for device, message in self._overtaken.take(self.cache):
             if not session.is_current(device):
                 continue
+            self.cache.sources[device].values.birth.add_datatypes(message)
             if self.keep_timestamps or not session.announcer.data(device, message, now):  # or it is too large
                 for metric in message.metrics:
                     session.announcer.data(device, Pb(timestamp=metric.timestamp, metrics=[metric]), now)

@@ -375,3 +375,35 @@ def test_a_requeued_message_never_gets_the_names_of_a_later_birth(historical, ch
     rig.sent()
     assert [one.name for one in rig.host.got if one.value == 777] == ["a"] * named
     assert len(rig.node.refused) == (not named)
+
+
+@pytest.mark.parametrize("live_first", [False, True])
+def test_history_has_datatypes_and_live_data_is_unchanged(live_first: bool) -> None:
+    rig = Rig(live_first).after_delivery()
+    rig.source.data(times=2)
+    rig.source.death("plc")
+    rig.source.birth("plc")
+    rig.node.start(1, T0)
+    start = rig.replay.history_start()
+    rig.replay.recall(rig.log[start:], start, len(rig.log), T0)
+    rig.node.advance(T0)
+    rig.source.data()
+    data = [Pb.FromString(payload) for topic, payload in rig.node.drain() if "DATA" in topic]
+    assert {(one.is_historical, one.datatype) for each in data for one in each.metrics} == {(True, 4), (False, 0)}
+
+
+def test_source_whose_messages_are_all_old_causes_no_storm_of_births() -> None:
+    rig = Rig().after_delivery()
+    rig.node.start(1, T0)
+    rig.catch_up()
+    kinds = []
+    for now in range(T0 + 10_000, T0 + 20_000, 100):
+        rig.source.publish = lambda *message: rig.log.append(Record(len(rig.log) + 1, *message, T0))
+        rig.source.data()
+        rig.replay.take(rig.log[-1], now)
+        rig.replay.head = len(rig.log)
+        rig.replay.recall(rig.log[-1:], len(rig.log) - 1, len(rig.log), now)
+        rig.node.advance(now)
+        kinds += rig.sent()
+    assert (kinds.count("NBIRTH"), kinds.count("DDATA")) == (2, 0)
+    assert rig.host.got == set(rig.source.made)
