@@ -6,6 +6,7 @@ import time
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -213,5 +214,7 @@ def _properties(one: Delivery) -> tuple[dict[str, Any], str]:
     if found.message_expiry_interval >= 0:
         said["expiry_s"] = found.message_expiry_interval
     id, received = user.get(_ID, ""), user.get(_RECEIVED, "")
-    is_ours = all(one.isdecimal() and len(one) <= _DIGITS for one in (id, received))
+    # A later gateway passes the id on, but appends a time of its own. That pair is not unique among the first gateways.
+    together = ((_ID, id), (_RECEIVED, received)) in pairwise(found.user_properties)
+    is_ours = together and all(one.isdecimal() and len(one) <= _DIGITS for one in (id, received))
     return said, f"{id}/{received}" if is_ours else ""

@@ -66,7 +66,8 @@ class CsvFile:
     def _lines_of(self, row: Row) -> list[bytes]:
         user = dict(row.properties.get("user", ()))
         time = row.received if row.arrived is None else row.arrived
-        if user.get("forebay-repeated") == "1":  # an earlier birth, which the gateway sends on every connection
+        # The gateway repeats earlier births on every connection. On other topics, the property is a publisher's.
+        if user.get("forebay-repeated") == "1" and row.topic.startswith("spBv1.0/"):
             self._table.learn(row.topic, row.payload, time)
             return []
         late = user.get("forebay-late") == "1"

@@ -164,6 +164,19 @@ async def test_row_carries_the_message_fields_and_properties() -> None:
     assert rig.collector.totals.lag_ms == first.received - 1000
 
 
+async def test_id_of_an_earlier_gateway_is_no_ingest_id() -> None:
+    said = Properties()  # the last gateway has replaced the time
+    said.user_properties = [
+        ("forebay-id", "12"), ("forebay-late", "0"), ("forebay-received", "1000"), ("forebay-clock", "synchronised"),
+    ]  # fmt: skip
+    rig = Rig()
+    rig.come(1, encode_properties(said, packets.PUBLISH)[1:])
+    await rig.until(1)
+    await rig.stop()
+    (row,) = rig.file.batches[0]
+    assert (row.ingest, row.arrived) == ("", 1000)
+
+
 @pytest.mark.parametrize(("id", "received"), [("x", "1000"), ("1", "x"), ("1", "9" * 5000), ("9" * 21, "1")])
 async def test_malformed_ingest_id_properties_are_ignored(id: str, received: str) -> None:
     said = Properties()

@@ -77,6 +77,11 @@ def test_repeated_birth_names_the_data_and_adds_no_rows(tmp_path: Path) -> None:
     assert [(row["metric"], row["historical"]) for row in rows] == [("temp", "false"), ("'=name", "false")]
 
 
+def test_plain_message_that_claims_to_be_repeated_is_written(tmp_path: Path) -> None:
+    (row,) = write(tmp_path / "m.csv", Row("t", b"1", 1, False, T, {"user": [["forebay-repeated", "1"]]}))
+    assert row["value"] == "1"
+
+
 @pytest.mark.parametrize("tail", [1 << 20, 700])
 def test_redelivery_completes_a_file_that_was_cut_anywhere(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, tail: int
