@@ -121,7 +121,8 @@ def apply_timestamps(core: Core, s: Session, c: Channel) -> None:
         realm = limits.realms.get(s.realm)
         verified = s.proof == CERTIFICATE or (s.proof == PASSWORD and (realm is None or not realm.foreign_users))
         c.stamp = collector_stamp(limits, s)
-        c.trusts_time = verified and s.user in limits.trusted_time_users
+        # Only the CONNACK can ask a gateway to replace its publishers' claims, so a reload grants no trust.
+        c.trusts_time = verified and s.user in limits.trusted_time_users and (c.trusts_time or not c.connected)
     c.stamped = c.asks_time or c.stamp.place != OFF
     c.set_quick()
 

@@ -4,7 +4,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
 from gateway.core.base.ingest_properties import envelope, with_clock
-from gateway.core.base.stamp import PAYLOAD, PROPERTY, is_sparkplug, time_properties, with_time
+from gateway.core.base.stamp import CLOCK_KEY, PAYLOAD, PROPERTY, RECEIVED_KEY, is_sparkplug, time_properties, with_time
 from gateway.core.log.arrival import reveal
 from gateway.core.model.arrival_clock import CLOCK_NAMES
 from gateway.core.model.broker_state import Core
@@ -15,7 +15,8 @@ from gateway.mqtt.packets import V5
 
 def versions(core: Core, c: Channel, d: Delivery, now: i64) -> list[Delivery | None]:
     """Return the forms of a delivery in order of preference: the configured one, or None if it cannot be made, and then
-    any fallback. The caller sends the first that fits the receiver's limit.
+    any fallback. The caller sends the first that fits the receiver's limit. No fallback has a publisher's own claim
+    of a time, which the receiver would take for the gateway's.
     """
     m = d.message
     if m.clock == NO_TIME and m.seq == 0:
@@ -29,10 +30,14 @@ def versions(core: Core, c: Channel, d: Delivery, now: i64) -> list[Delivery | N
     in_properties = c.asks_time or stamp.place == PROPERTY
     timed = time_properties(m.props, utc_ms, CLOCK_NAMES.get(clock, "")) if c.version == V5 else b""
     props = timed if in_properties else m.props
-    if not in_payload:
-        return [_changed(d, m.payload, props)]
-    payload = with_time(m.payload, stamp, utc_ms)
-    return [None if payload is None else _changed(d, payload, props), _changed(d, m.payload, timed)]
+    if in_payload:
+        payload = with_time(m.payload, stamp, utc_ms)
+        found = [None if payload is None else _changed(d, payload, props), _changed(d, m.payload, timed)]
+    else:
+        found = [_changed(d, m.payload, props)]
+    if len(m.props) and (RECEIVED_KEY in m.props or CLOCK_KEY in m.props):
+        found.append(_changed(d, m.payload, time_properties(m.props, 0, "")))
+    return found
 
 
 def _changed(d: Delivery, payload: bytes, props: bytes) -> Delivery:

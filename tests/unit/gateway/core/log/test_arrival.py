@@ -114,6 +114,14 @@ def test_a_publisher_cannot_forge_the_property():
     assert time_of(got) == (at, "unsynchronised") and ("unit", "C") in got.props["user_property"]
 
 
+@pytest.mark.parametrize("place", [PAYLOAD, PROPERTY])
+def test_a_forged_property_is_removed_when_the_true_one_does_not_fit(place):
+    b = site(Stamp(place))
+    offline(b)
+    put(b, b"x" * 150, user_property=[("forebay-received", "5")])
+    assert not connect(b, "historian", maximum_packet_size=190).take(payload=b"x" * 150).props
+
+
 @pytest.mark.parametrize(("size", "as_property"), [(175, False), (60, True)])
 def test_a_message_without_room_for_its_time_is_sent_and_counted(size, as_property):
     b = site()
@@ -344,6 +352,18 @@ def test_a_chain_keeps_the_first_time_of_a_trusted_user(trusted, stamp):
     hub.crash()
     step(hub, HOUR_MS)
     assert times(hub) == [(at, "synchronised") if trusted else (second + HOUR_MS, "unsynchronised")]
+
+
+@pytest.mark.parametrize(("before", "after"), [([], ["edge"]), (["edge"], []), (["edge"], ["edge"])])
+def test_a_reload_can_end_the_trust_in_a_connection_but_not_begin_it(before, after):
+    b = site(trusted_time_users=before)
+    offline(b)
+    edge = connect(b, "edge", username="edge")
+    b.limits.trusted_time_users = after
+    b.router.reload(b.limits, b.now)
+    at = utc(b)
+    edge.put("line/t", b"1", user_property=[("forebay-received", "5")])
+    assert times(b) == [(5 if before == after else at, "unsynchronised")]
 
 
 def test_an_uplink_that_trusts_its_remote_keeps_the_times_of_incoming_messages():
