@@ -112,11 +112,9 @@ class StreamPort:
         s = self._core.sessions.get(STREAM_PREFIX + name)
         return 0 if s is None else s.owed()
 
-    def awaits_clock(self, name: str) -> bool:
-        """Tell whether the clock is unsynchronised, and none of the times that it gave were read from the stream."""
-        b = self._backlog(name)
-        arrivals = self._core.arrivals
-        return arrivals.state == PROVISIONAL and (b is None or b.revealed < max(arrivals.first, 1))
+    def awaits_clock(self) -> bool:
+        """Tell whether the clock is unsynchronised, so that the times of new messages may yet be corrected."""
+        return self._core.arrivals.state == PROVISIONAL
 
     def retire(self, name: str, now: int) -> bool:
         """Stop a stream that is no longer configured. If it is empty, delete it and return True."""
@@ -290,6 +288,19 @@ class StreamPort:
             node = source.node
             node.mapped = True
         return int(node.bd_seq)
+
+    def reclaim_node(self, key: str, now: int) -> bool:
+        """Make a real node's id available to the mappings, until its next birth. Return False if it is connected."""
+        core = self._core
+        node = core.nodes.by_key[key]
+        speaker = node.speaker
+        if node.client is not None or (speaker is not None and not speaker.closed):
+            return False
+        node.mapped = True
+        node.born = False
+        core.commit.put_bridge(MAPPED_KEY + key, b"%d" % int(node.bd_seq))
+        core.commit_by(now)
+        return True
 
     def begin_node(self, key: str, bd_seq: int, will: bytes, now: int) -> None:
         """Record the session of a claimed node, before its NBIRTH. ``will`` is published if a real node appears."""

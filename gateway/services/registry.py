@@ -50,7 +50,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
     ),
     Registration(
         "mapping", "gateway.services.mapping.service:Mappings", lambda settings: settings.mapping,
-        sessions=(MAPPING_ID,), rows=("mapping ",), commands=("real_node",),
+        sessions=(MAPPING_ID,), rows=("mapping ",), commands=("real_node", "reclaim_node"),
     ),
     Registration(
         "engine", "gateway.services.engine.service:EngineService",

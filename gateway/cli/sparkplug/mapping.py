@@ -103,6 +103,19 @@ def remove(
     say(as_json, f"{shown(name)}: removed", **gateway_at(config, data_dir).call(mappings.remove, name))
 
 
+@app.command()
+def reclaim(
+    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="The id of a real edge node that is gone.")],
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Let the mappings use an id that a client has published for."""
+    done = gateway_at(config, data_dir).call(mappings.reclaim, node)
+    hint = for_target(f"forebay queue requeue '{DEAD_PREFIX}{MAPPING_ID}'")
+    say(as_json, f"{shown(node)}: reclaimed; to map its dead letters: {hint}", **done)
+
+
 @app.command("test")
 def try_sample(
     sample_topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Topic of the sample message.")],

@@ -147,14 +147,17 @@ def stray(core: Core, source: Source) -> i64:
 
 
 def displace(core: Core, node: Node, now: i64) -> None:
-    """End a mapped node for good, because a real node uses its id."""
+    """End a mapped node, because a real node uses its id."""
     if node.born and len(node.will):
         topic = f"spBv1.0/{node.group}/NDEATH/{node.edge}"
         publish_mapped(core, None, topic, node.will, now + core.arrivals.offset_ms, 0, now)
     node.mapped = node.born = False
     core.commit.put_bridge(MAPPED_KEY + node.key, None)
     core.commit_lazily(now)
-    core.alarms.append(f"a real Sparkplug node uses the id {quoted(node.key)}: its mapping now makes dead letters")
+    core.alarms.append(
+        f"a real Sparkplug node uses the id {quoted(node.key)}: its mapping now makes dead letters "
+        "(forebay mapping reclaim undoes this)"
+    )
 
 
 def is_duplicate(node: Node, c: Channel | None, source: Source, payload: bytes, seq: i64) -> bool:

@@ -58,6 +58,14 @@ def remove(gateway: Gateway, name: str) -> dict[str, Any]:
     return {"name": name, "removed": True}
 
 
+@operation("POST", "/mappings/reclaim", ADMIN)
+def reclaim(gateway: Gateway, node: str) -> dict[str, Any]:
+    """Let the mappings use the id GROUP/NODE of a real edge node that is offline, until its next birth."""
+    if not gateway.ask("reclaim_node", node=node):
+        raise UsageError(f"{node}: no real edge node has this id; expected GROUP/NODE as in forebay sparkplug nodes")
+    return {"node": node, "reclaimed": True}
+
+
 @operation("POST", "/mappings/test", OPERATOR, audited=False)
 def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | None = None) -> dict[str, Any]:
     """Show what a sample message becomes, with the configured mappings or with `mapping`. Nothing is published."""

@@ -23,10 +23,9 @@ SESSIONS_PER_MS: Final = 5  # lengthens that interval, to bound the cost of sear
 class ClockWait:
     """``waits`` is the last result of ``check``. ``for_host`` is set once it has waited for a Sparkplug replay."""
 
-    def __init__(self, context: Context, stream: str) -> None:
+    def __init__(self, context: Context) -> None:
         self.waits = self.for_host = False
         self._context = context
-        self._stream = stream
         self._filters: list[str] = []
         self._ended = False
         self._check_at = 0
@@ -40,12 +39,12 @@ class ClockWait:
         self._check_at = 0
 
     def end(self) -> None:
-        """Never wait again, because messages have been read."""
+        """Do not wait again before a restart, because messages have been read."""
         self._ended = True
 
     def check(self) -> bool:
         turn = self._context.turn
-        self._ended = self._ended or not turn.router.streams.awaits_clock(self._stream)
+        self._ended = self._ended or not turn.router.streams.awaits_clock()
         if self._ended:
             self.waits = False
         elif turn.now() >= self._check_at:
@@ -56,7 +55,9 @@ class ClockWait:
                 or s.client_id == ENGINE_ID
                 or replays.get(s.client_id) in ("live", "replaying")
                 for s in sessions
-                if s.client_id not in (MAPPING_ID, DECODED_ID) and any(map(self._receives, s.subscriptions))
+                if s.client_id not in (MAPPING_ID, DECODED_ID)
+                and not (s.client is not None and s.client.monitor)  # the web UI's topic browser
+                and any(map(self._receives, s.subscriptions))
             }
             self.waits = bool(online) and not any(online.values())
             self.for_host |= self.waits and not online.keys().isdisjoint(replays)

@@ -43,7 +43,7 @@ class Reader:
     def __init__(self, context: Context, rows: list[MappingRow], stored: dict[str, bytes]) -> None:
         self.stream = Stream(context.turn, STREAM, with_arrivals=True)
         self.mapper = Mapper(self, rows)
-        self.clock = ClockWait(context, STREAM)
+        self.clock = ClockWait(context)
         self._context = context
         self._port = context.turn.router.streams
         self._task: asyncio.Task[None] | None = None

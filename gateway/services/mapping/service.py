@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any, final
 
 from gateway.core.sparkplug.ingest import MAPPED_KEY
+from gateway.net.control import CommandError
 from gateway.services.base import Context, Service
 from gateway.services.mapping.reader import STREAM, Reader
 from gateway.settings.table import Settings
@@ -47,5 +48,13 @@ class Mappings(Service):
         return self._reader.view() if self._reader is not None and self._port.exists(STREAM) else None
 
     def command(self, name: str, request: Mapping[str, Any]) -> bool:
-        """Tell whether the request's ``node``, as GROUP/NODE, is the id of a real edge node."""
-        return self._port.is_real_node(str(request.get("node")))
+        """Tell whether the request's ``node``, as GROUP/NODE, is a real edge node. ``reclaim_node`` takes its id."""
+        key = str(request.get("node"))
+        real = self._port.is_real_node(key)
+        if real and name == "reclaim_node":
+            if self._reader is not None:
+                self._reader.mapper.drop_displaced()  # so that the mapped node begins with a birth
+            if not self._port.reclaim_node(key, self.context.turn.now()):
+                raise CommandError(f"{key}: a real edge node with this id is connected")
+            self.context.turn.touch()
+        return real

@@ -7,10 +7,13 @@ import time
 
 import pytest
 
+from gateway.core.base.identity import MONITOR_PREFIX
+from gateway.manage.control import ControlConnection
 from gateway.system.clock import ntp_synchronised
 from sparkplug.check.checker import Checker
 from sparkplug.check.verdicts import Outcome
 from sparkplug.payload import decode
+from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.peers import tahu
 from tests.support.process.harness import Broker, Mosquitto
@@ -69,6 +72,7 @@ def test_commands_manage_a_mapping_whose_dead_letters_can_be_requeued(tmp_path, 
         assert "max_metrics = 1" in forebay("mapping", "list", *at).out
         assert "1 dead letters" in forebay("status", *at).out
         assert forebay("collector", "add", "ignition", "scada", "-t", "spBv1.0/other/#", *at).code == 0
+        assert read(wire, 2) == [("NBIRTH/n", {"bdSeq": 0}), ("DBIRTH/n/a", {"x": 1})]  # a new replay requests it
         report = json.loads(forebay("doctor", "--json", *at).out)
         assert "$sparkplug/mapping" in [flow["collector"] for flow in report["flows"]]
         assert "mapping_dead_letters" in [one["code"] for one in report["findings"]]
@@ -132,6 +136,14 @@ def test_values_wait_for_a_wrong_clock_until_a_receiver_connects(tmp_path):
             plc.publish_done("line/a/data", b'{"x": 2}')
             after = utc_ms()
         assert "not synchronised" in wait_status(broker, lambda status: status["state"] == "waiting")["error"]
+        with (
+            ControlConnection(broker.data_dir / "control.sock") as connection,
+            Wire(connection.become_mqtt()) as browser,
+        ):
+            browser.send(mqtt.connect(MONITOR_PREFIX + "1"))
+            browser.expect(mqtt.CONNACK, code=0)
+            browser.subscribe("#")
+            browser.expect_nothing(0.5)  # the topic browser does not end the wait
         broker.kill9()
         broker.set_faketime("+0")
         broker.start()
@@ -198,6 +210,26 @@ def test_real_node_keeps_its_id_whether_it_comes_first_or_later(tmp_path):
         assert "real edge node" in status["mappings"][0]["last_refusal"]
 
 
+def test_id_that_a_stray_birth_has_taken_can_be_reclaimed(tmp_path, forebay):
+    at = ("--data-dir", str(tmp_path / "data"))
+    with Broker(tmp_path / "data", {"mapping": f"[{ROW}]"}) as broker, collector(broker) as wire:
+        wire.subscribe("spBv1.0/#", qos=1)
+        with Wire.connect(broker.port) as plc, Wire.connect(broker.port) as stray:
+            plc.publish_done("line/a/data", b'{"x": 1}')
+            read(wire, 2)
+            stray.publish_done("spBv1.0/g/NBIRTH/n", nbirth(7, 0, utc_ms()))
+            assert read(wire, 2) == [("NDEATH/n", {"bdSeq": 0}), ("NBIRTH/n", {"bdSeq": 7})]
+            plc.publish_done("line/a/data", b'{"x": 2}')
+            wait_status(broker, lambda status: status["dead_letters"] == 1)
+            assert "is connected" in forebay("mapping", "reclaim", "g/n", *at).err
+            stray.disconnect()
+            assert forebay("mapping", "reclaim", "g/n", *at).code == 0
+            plc.publish_done("line/a/data", b'{"x": 3}')
+        assert read(wire, 2) == [("NBIRTH/n", {"bdSeq": 8}), ("DBIRTH/n/a", {"x": 3})]
+        assert forebay("queue", "requeue", DEAD, *at).code == 0
+        assert read(wire, 1) == [("DDATA/n/a", {"x": 2})]
+
+
 async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
     if why := tahu.missing() or ("" if shutil.which("mosquitto") else "mosquitto is not installed"):
         pytest.skip(why)
@@ -238,7 +270,11 @@ async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
                     await asyncio.to_thread(publish, range(150, 300), "count", "temperature", "state")
                     gateway.kill9()
                     await asyncio.to_thread(gateway.start)
-                    await asyncio.to_thread(publish, range(300, 320), "count", "state", "on")
+                    with collector(gateway) as local:  # it ends the wait for the clock, and gets only stored output
+                        local.subscribe("spBv1.0/g/DDATA/#", qos=1)
+                        await asyncio.to_thread(publish, range(300, 320), "count", "state", "on")
+                        while (await asyncio.to_thread(read, local, 1))[0][1]["count"] != -319:
+                            pass
                     wan.mend()
                     await until(lambda: not missing())
                     await asyncio.to_thread(publish, range(320, 325), "count", "temperature")
@@ -249,8 +285,7 @@ async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
     assert (status["mapping"]["dead_letters"], status["replays"][0]["refused"]) == (0, 0)
     values = [event for event in host.of("birth", "data") if event.name == "count" and event.value is not None]
     assert len({(event.value, event.timestamp) for event in values}) == 325  # none has a second time
-    # later values may be mapped only after the restart, when the link is back, and are live if under 5 s old
-    assert not [event for event in values if event.event == "data" and 5 <= -event.value < 150 and not event.historical]
+    assert not [event for event in values if event.event == "data" and 5 <= -event.value < 320 and not event.historical]
     # The failed link swallowed CONNECTs, so bdSeq jumps. Data has datatypes, as that of Tahu's own nodes does.
     expected = ("will-message-payload-bdSeq", "nbirth-bdseq-increment", "metric-datatype-not-req")
     assert [one for one in checker.findings() if one.outcome is Outcome.FAIL and not one.id.endswith(expected)] == []
