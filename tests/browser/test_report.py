@@ -116,6 +116,8 @@ def test_topic_browser_decodes_sparkplug_and_does_not_count_as_delivery(page: An
     assert page.get_by_text("certificates").count() == 0
     after = control(site.broker, "status")["counters"]
     assert [after[name] - before[name] for name in ("received_qos0", "sent_qos0", "sent_bytes_qos0")] == [1, 0, 0]
+    flows = control(site.broker, "doctor")["flows"]
+    assert [one for flow in flows for one in flow["targets"] if "browser" in one["client_id"]] == []
 
 
 def test_log_is_filtered(page: Any, site: Site) -> None:

@@ -190,6 +190,9 @@ def targets_of(core: Core, route: Route) -> list[Target]:
     """Return the route's targets, with the external log engine replaced by the sessions that read from it."""
     out: list[Target] = []
     for t in [*route.targets, *route.groups]:
+        c = None if t.owner is None else t.owner.client
+        if c is not None and c.monitor:  # the topic browser is no collector
+            continue
         if t.owner is None or t.owner is not core.engine.writer:
             out.append(t)
             continue

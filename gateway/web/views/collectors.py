@@ -55,5 +55,5 @@ def _replay(row: ReplayRow) -> Values:
     card = replays.card(row)
     return {
         "id": row["session"], "name": replays.title(row), "state": card["state"], "level": card["level"],
-        "dropped": row["dropped"], "backlog": f"{count(row['backlog'])} queued",
+        "dropped": row["dropped"] + row["refused"], "backlog": f"{count(row['backlog'])} queued",
     }  # fmt: skip
