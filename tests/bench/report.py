@@ -96,7 +96,8 @@ def show_scale(figures: Figures, out: TextIO) -> None:
     for one in figures["scale"].get("mapping", {}).values():
         print(
             f"\n{one['messages']:,} JSON messages of ten fields mapped to Sparkplug at {one['rate']:,.0f}/s:"
-            f" {one['cpu_us']:.0f} us of CPU for each, RSS {one['rss'] / 1e6:.0f} MB",
+            f" {one['cpu_us']:.0f} us of CPU for each ({one['unmapped_cpu_us']:.0f} without the mapping),"
+            f" RSS {one['rss'] / 1e6:.0f} MB",
             file=out,
         )
     show_engines(figures["scale"].get("engines", {}), out)

@@ -1,6 +1,7 @@
 """Measure the whole gateway's CPU time while it maps JSON messages of ten fields to Sparkplug at a steady rate.
 
-The devices publish at QoS 1, and an offline collector queues the result, so both forms are written to disk.
+The devices publish at QoS 1, and an offline collector queues the result, so both forms are written to disk. A second
+run, in which the collector queues the plain messages, shows how much of that time is not the mapping's.
 """
 
 import json
@@ -26,10 +27,15 @@ def _frame(number: int) -> bytes:
 
 
 def steady(bench: Bench, seconds: int) -> Figures:
+    return _run(bench, seconds, True) | {"unmapped_cpu_us": _run(bench, seconds // 3, False)["cpu_us"]}
+
+
+def _run(bench: Bench, seconds: int, mapped: bool) -> Figures:
+    settings = {"mapping": MAPPING if mapped else "[]", "log.level": "warning"}
     frames = [_frame(number) for number in range(RATE * seconds)]
-    with bench.serving(FOREBAY, {"mapping": MAPPING, "log.level": "warning"}, 32) as gateway, pinned(cores()[1]):
+    with bench.serving(FOREBAY, settings, 32) as gateway, pinned(cores()[1]):
         with Wire.connect(gateway.port, "collector", clean=False) as collector:
-            collector.subscribe("spBv1.0/#", qos=1)
+            collector.subscribe("spBv1.0/#" if mapped else "line/#", qos=1)
         with Wire.connect(gateway.port, "devices", keepalive=0) as devices:
             devices.subscribe("spBv1.0/+/NDEATH/+")  # with a receiver online, the mapping does not wait for the clock
             cpu_s, began, sent, acknowledged = gateway.cpu_s(), time.monotonic(), 0, 0
@@ -40,7 +46,8 @@ def steady(bench: Bench, seconds: int) -> Figures:
                     acknowledged += len(devices.sock.recv(65_536))
                 sent = due
                 time.sleep(0.001)
-            while (status := ask(gateway.data_dir / "control.sock", {"cmd": "status"})["mapping"])["mapped"] < sent:
+            control = gateway.data_dir / "control.sock"
+            while mapped and (status := ask(control, {"cmd": "status"})["mapping"])["mapped"] < sent:
                 if status["refused"] or time.monotonic() > began + seconds + TIMEOUT_S:
                     raise RuntimeError(f"not all of {sent} messages were mapped: {status}")
                 time.sleep(0.05)
