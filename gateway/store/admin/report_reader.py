@@ -9,6 +9,8 @@ from gateway.store.db.connection import StoreError, connect_read_only, one_line
 from gateway.store.db.damage.read_errors import reading, retrying
 from gateway.store.db.journal import JournalContent, read_position
 from gateway.store.db.records import intact
+from gateway.store.db.totals import DAMAGE_FOUND
+from gateway.store.salvage.write_ahead_log import hidden_commits
 
 
 def read_rows(database: Path, prefix: str) -> Snapshot:
@@ -16,11 +18,16 @@ def read_rows(database: Path, prefix: str) -> Snapshot:
     if not database.is_file():
         raise StoreError(f"{database}: there is no database")
     try:
+        hidden = retrying(lambda: hidden_commits(database))
         journal = retrying(lambda: JournalContent(database))
         with closing(retrying(lambda: connect_read_only(database))) as db:
-            return retrying(lambda: _read(db, journal, prefix))
+            found = retrying(lambda: _read(db, journal, prefix))
     except (sqlite3.Error, OSError) as error:
         raise StoreError(f"{database}: {one_line(error)}") from error
+    found.damage += hidden
+    if found.meta.get(DAMAGE_FOUND):
+        found.damage.append("the last start found damage, and ended before it recorded the gap")
+    return found
 
 
 def _read(db: sqlite3.Connection, journal: JournalContent, prefix: str) -> Snapshot:

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from gateway.store.admin.report_reader import read_rows
 from gateway.store.db.totals import DAMAGE_FOUND
 from tests.support.mqtt.wire import Wire
 from tests.support.process.cli_gateway import Installed
@@ -84,6 +85,7 @@ def test_damage_is_reported_although_the_start_that_found_it_was_cut_short(tmp_p
         broker.kill9()
         journal.unlink()
         Opened(broker.data_dir / "forebay.db").close()
+        assert read_rows(broker.data_dir / "forebay.db", "report ").damage, "the offline report sees it too"
         broker.start()
         line = [sys.executable, "-m", "gateway", "report", "--json", "--data-dir", str(broker.data_dir)]
         found = json.loads(subprocess.run(line, env=broker.environment(), capture_output=True, check=False).stdout)

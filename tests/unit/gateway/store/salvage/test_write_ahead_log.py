@@ -11,6 +11,7 @@ from gateway.core.base.store_batch import Batch
 from gateway.core.model.record_format import SessionState, pack_state
 from gateway.store.admin.backup import take
 from gateway.store.admin.queue_reader import waiting
+from gateway.store.admin.report_reader import read_rows
 from gateway.store.db.connection import beside
 from gateway.store.salvage.write_ahead_log import recovery_of
 from tests.unit.gateway.store.opened import Opened
@@ -83,6 +84,6 @@ def test_readers_of_a_crashed_store_report_a_damaged_log_and_leave_it_for_the_ne
     take(copy.parent, {}, copy.with_name("backup"), "", "", lambda *_: None, warn=backup.append)
     found = list(waiting(copy, "collector", warn=export.append))
     assert (len(found) == len(IDS)) == (block is None)
-    for lines in (backup, export, on_disk(copy.parent).damage[1:]):
+    for lines in (backup, export, on_disk(copy.parent).damage[1:], read_rows(copy, "report ").damage):
         assert ["-wal: it is damaged" in line for line in lines] == [True] * (block is not None)
     assert beside(copy, "-wal").read_bytes() == log
