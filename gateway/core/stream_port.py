@@ -173,19 +173,29 @@ class StreamPort:
         rows = reading.rows
         assert b is not None and rows is not None
         for segment, parts in rows_by_segment(core, reading, rows, None):
+            before = len(read.messages)
             for id, part in parts.items():
                 for e in entries_for(b, id, part):
                     seq: int = e.message.seq
-                    if seq > read.after and seq > b.loaded and seq not in b.ahead:
+                    if seq > read.after and _has(b, seq):
                         read.messages.append(e.message)
                         read.segments.append(segment)
                         if is_late(e.message.tail):
                             read.origins[seq] = stored_origin(target_of(e.targets, b.sid))
+            outcomes.note_read(core, b.sid, segment, read.messages[before:])
             damaged = any(part.damaged for part in parts.values())
             if has_unreadable(parts) or (damaged and (segment.id not in parts or segment.upto not in parts)):
                 read.failed = True
                 return
             count_damage(core, b, segment, parts, now)
+
+    def claim(self, name: str, offset: int) -> bool:
+        """Note that the service now handles a message that it has read. Return False if it was dropped meanwhile."""
+        b = self._backlog(name)
+        if b is None or not _has(b, offset):
+            return False
+        self._core.outcomes.read_to[b.sid] = offset
+        return True
 
     def release(self, name: str, offset: int, now: int) -> None:
         """Acknowledge the messages up to an offset, in whole segments."""
@@ -356,3 +366,7 @@ class StreamPort:
             found.append(segment)
         found.reverse()
         return found
+
+
+def _has(b: Backlog, offset: int) -> bool:
+    return offset > b.loaded and offset not in b.ahead

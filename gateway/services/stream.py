@@ -118,6 +118,12 @@ class Stream:
             m.seq, m.topic.decode(), m.payload, m.received, requeued, origin, 0, arrived, clock, queued, m.qos
         )
 
+    def claim(self, record: Record) -> bool:
+        """Call before handling a record. If it returns False, the record was dropped and counted as lost since it was
+        read, and the rest of the batch must be read again.
+        """
+        return self._port.claim(self.name, record.offset)
+
     def release(self, offset: int) -> None:
         """Acknowledge the messages up to an offset. Some may be read again, also after a restart."""
         self._port.release(self.name, offset, self._turn.now())

@@ -20,10 +20,12 @@ from gateway.core.model.outcomes import (
     HOUR_MS,
     LATE_MS,
     LOST,
+    MINUTE_MS,
     NOW,
     REQUEUED,
     SENT,
     UNCERTAIN,
+    Backdated,
     Ended,
 )
 from gateway.core.model.session import LANE, Backlog, Channel, Delivery, Session, Target
@@ -118,6 +120,7 @@ def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST
         kind = UNCERTAIN  # its publisher was refused, and may repeat it
     elif judge is not None and queued and owner in outcomes.read_to:
         kind = judge(owner, m.topic, m.seq, utc_ms, reason)
+        _forget_backdated(core, owner, m, utc_ms)
     if queued:
         outcomes.urgent = True
     else:
@@ -181,7 +184,63 @@ def drop_taken(core: Core, s: Session, reason: str, topic: bytes, utc_ms: int, k
 def released(core: Core, s: Session, segment: Segment, n: int, confirmed: bool) -> None:
     """Note that a service is done with its messages in a segment."""
     if core.outcomes.on:
-        core.outcomes.tally(s.sid).add(core.arrivals.range_of(segment)[1], ACKNOWLEDGED if confirmed else SENT, n)
+        for _, last, count in by_arrival(core, s.sid, segment, n):
+            core.outcomes.tally(s.sid).add(last, ACKNOWLEDGED if confirmed else SENT, count)
+
+
+def by_arrival(core: Core, sid: int, segment: Segment, n: int) -> list[tuple[int, int, int]]:
+    """Divide a queue's ``n`` messages in a segment into ranges of arrival times: (first, last, count)."""
+    first, last = core.arrivals.range_of(segment)
+    found: list[tuple[int, int, int]] = []
+    known = None if segment.backdated is None else segment.backdated.get(sid)
+    if known is not None:
+        for minute, count in known.minutes.items():
+            start: int = minute * MINUTE_MS + int(first) - known.committed
+            own = min(count, n)
+            if own > 0:
+                found.append((start, start + MINUTE_MS - 1, own))
+                n -= own
+    if n > 0:
+        found.append((int(first) - LATE_MS, int(last), n))
+    return found
+
+
+def note_read(core: Core, sid: int, segment: Segment, messages: list[Message]) -> None:
+    """Note the arrival times of the backdated ones among a stream's messages, which it may read repeatedly."""
+    if not core.outcomes.on:
+        return
+    first, last = core.arrivals.range_of(segment)
+    known = None if segment.backdated is None else segment.backdated.get(sid)
+    noted = (0, 0) if known is None else (known.first, known.last)
+    for m in messages:
+        utc_ms = arrival_of(core, m, 0)
+        if first - LATE_MS <= utc_ms <= last + LATE_MS or m.clock == NO_TIME or m.clock == UNDATED:
+            continue
+        seq: int = m.seq
+        if noted[0] <= seq <= noted[1]:
+            continue
+        if known is None:
+            known = Backdated(int(first), seq)
+            segment.backdated = {**(segment.backdated or {}), sid: known}
+        known.first = min(known.first, seq)
+        known.last = max(known.last, seq)
+        minute = _minute_of(known, first, utc_ms)
+        known.minutes[minute] = known.minutes.get(minute, 0) + 1
+
+
+def _forget_backdated(core: Core, sid: int, m: Message, utc_ms: i64) -> None:
+    segment = m.segment
+    if segment is None or segment.backdated is None:
+        return
+    known = segment.backdated.get(sid)
+    if known is not None and known.first <= int(m.seq) <= known.last:
+        minute = _minute_of(known, core.arrivals.range_of(segment)[0], utc_ms)
+        if minute in known.minutes:
+            known.minutes[minute] -= 1
+
+
+def _minute_of(known: Backdated, committed: i64, utc_ms: i64) -> int:
+    return (int(utc_ms - committed) + known.committed) // MINUTE_MS
 
 
 def requeued(core: Core, s: Session, m: Message) -> None:

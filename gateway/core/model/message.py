@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.core.base.ingest_properties import envelope, with_clock
+from gateway.core.model.outcomes import Backdated
 from gateway.mqtt.encode import publish_properties
 from gateway.mqtt.packets import PUBACK
 
@@ -45,6 +46,7 @@ class Segment:
         self.damaged: bool = False
         self.faulty: bool = False  # a row was unreadable or corrupt, so it is read whole
         self.expires: int = 0  # monotonic ms by which all of it has expired; 0 = never
+        self.backdated: dict[int, Backdated] | None = None  # by the sid of a stream that has read it
 
 
 NOBODY: Final[list["Target"]] = []  # shared empty list; never mutated

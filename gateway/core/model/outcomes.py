@@ -5,6 +5,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 3_600_000
 JOIN_MS: Final = 60_000  # losses this close together are one interval
 LATE_MS: Final = 30_000  # a message that is committed later than this after its arrival is backdated
@@ -59,6 +60,17 @@ class Tally:
             totals = [0, 0, 0, 0]
             self.hours[hour] = totals
         totals[index] += n
+
+
+@final
+class Backdated:
+    """The messages of one stream in one segment that did not arrive at the time of their commit."""
+
+    def __init__(self, committed: int, offset: int) -> None:
+        self.committed = committed  # the segment's UTC time when it was read; a step of the clock changes it
+        self.first = offset  # the range of their offsets
+        self.last = offset
+        self.minutes: dict[int, int] = {}  # their number by minute of arrival, before such a step
 
 
 @final

@@ -8,6 +8,7 @@ from gateway.core.base.acl import Rights
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.topics import SHARE, overlap
 from gateway.core.log.durable_queue import online
+from gateway.core.log.outcomes import by_arrival
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Segment
 from gateway.core.model.outcomes import LATE_MS
@@ -135,12 +136,15 @@ class OutcomePort:
         unwritten: int = b.count
         for id, owed in b.owed.items():
             segment = self._core.log.segments.get(id)
-            first, last = self._range(segment, utc_ms)
+            if segment is None or not segment.time:
+                ranges = [(0, utc_ms, owed)]
+            else:
+                ranges = by_arrival(self._core, b.sid, segment, owed)
             unwritten -= owed
             if segment is not None and segment.last <= handled_to:
-                handled.append((first, last, owed))
+                handled.extend(ranges)
             else:
-                waiting.append((first, last, owed))
+                waiting.extend(ranges)
                 old = old or segment is None or segment.time < since
         if unwritten > 0:
             waiting.append((utc_ms - LATE_MS, utc_ms, unwritten))

@@ -121,6 +121,9 @@ class Decoding:
         work = 0
         for record in batch.records:
             await self._room()
+            if not self.stream.claim(record):
+                self._context.turn.touch()
+                return True
             work += self._take(record)
             self._read_to = record.offset
             if work >= SLICE:

@@ -182,6 +182,8 @@ class Reader:
             for number, record in enumerate(batch.records):
                 if number % SLICE == 0 or not self.stream.has_room():
                     await self._pause()
+                if not self.stream.claim(record):
+                    return True
                 self._take(record)
             self._read_to = batch.upto
         more = batch is not None and batch.more

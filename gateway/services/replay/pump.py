@@ -248,6 +248,8 @@ class Pump:
     async def _read_history(self) -> float:
         """Batch as much history as the destination accepts, since each write and confirmation has a cost per node."""
         idle_s = TICK_MS / 1000
+        if self._lost != self._port.lost(self.stream.name):
+            self._skip_dropped()
         self._room = 0 if self.destination is None else min(self.destination.room(), STEP_BYTES)
         for _ in range(STEP_READS):
             start = self.replay.history_start()
@@ -404,6 +406,8 @@ class Pump:
         """Advance to the start of the stream, which the quota, a limit or an operator may have moved."""
         start, lost = self.stream.start, self._port.lost(self.stream.name)
         unread = lost != self._lost and start > self.replay.head
+        if lost != self._lost:
+            self._history = None  # what is counted as lost must not be sent
         self._lost = lost
         for node in self.replay.nodes.values():
             if node.safe < min(start, node.last):
