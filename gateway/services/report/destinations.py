@@ -7,11 +7,11 @@ from gateway.core.base.acl import covers
 from gateway.core.base.store_batch import ORPHAN_PREFIX
 from gateway.core.base.topics import SHARE
 from gateway.core.base.uplink_config import DEAD_PREFIX
-from gateway.core.model.outcomes import UNCERTAIN, Ended
+from gateway.core.model.outcomes import JOIN_MS, UNCERTAIN, Ended
 from gateway.core.status.outcome_port import REVOKED, OutcomePort, Subscriber
 from gateway.services.report import sources
 from gateway.services.report.records import Key, Step
-from gateway.services.report.state import Destination, pack
+from gateway.services.report.state import SERVICE, Destination, pack
 from gateway.status.drop_reasons import ACL, DAMAGED
 from gateway.status.report import NO_RECORDS, NO_SESSION
 
@@ -24,7 +24,7 @@ REMOVAL_MS: Final = 10_000  # between the steps of removing a collector: its use
 class Destinations:
     """``changes`` collects the rows that the owner must write, and ``add_gap`` gets each gap that has ended.
 
-    ``backdate`` turns the time from which a destination misses messages into the arrival time of the first of them.
+    ``backdate`` turns the time from which a filter's messages are missed into the arrival time of the first of them.
     """
 
     def __init__(
@@ -33,7 +33,7 @@ class Destinations:
         stored: dict[int, Destination],
         next_id: int,
         add_gap: Callable[[Key, int, int], None],
-        backdate: Callable[[int], int],
+        backdate: Callable[[str, int], int],
     ) -> None:
         self.by_id = stored
         self.by_sid: dict[int, Destination] = {}
@@ -51,15 +51,19 @@ class Destinations:
         names = {one.sid: one.name for one in ended}
         names |= {sid: found.name for sid in self._port.sids() if (found := self._port.subscriber(sid)) is not None}
         sids = {name: sid for sid, name in names.items()}
+        gone = []
         for one in [one for one in self.by_id.values() if not one.end]:
             sid = one.sid if names.get(one.sid, "").startswith(ORPHAN_PREFIX) else sids.get(one.name)
             if sid is None:
-                self._end(one, alive)
-                continue
-            one.sid, self.by_sid[sid] = sid, one
+                gone.append(one)
+            else:
+                one.sid, self.by_sid[sid] = sid, one
+        for one in gone:  # only now are the services known, whose backlogs backdate a gap
+            self._end(one, alive)
+        for sid, one in self.by_sid.items():
             found = self._port.subscriber(sid)
             for filter in () if found is None else one.restrictions.keys() - _restrictions(found).keys():
-                one.missing.setdefault(filter, (DAMAGED if damaged else NO_RECORDS, alive))
+                one.missing.setdefault(filter, (DAMAGED if damaged else NO_RECORDS, self._backdate(filter, alive)))
         for sid in names.keys() - self.by_sid.keys():
             self.check(sid, since)
 
@@ -95,7 +99,7 @@ class Destinations:
             )
             if restriction not in ("", accepted):
                 if filter not in one.missing:
-                    one.missing[filter] = (ACL, self._backdate(now))
+                    one.missing[filter] = (ACL, self._backdate(filter, now))
                 current[filter] = accepted
         # A withdrawn subscription keeps its entry, so that it can be recognised as restored.
         one.restrictions = {source: one.restrictions.get(source, "") for source in one.missing} | current
@@ -104,7 +108,8 @@ class Destinations:
     def withdrawn(self, sid: int, filter: str, now: int) -> None:
         """Open a gap for a subscription that the ACL has ended. It lasts until the client subscribes again."""
         if (one := self.by_sid.get(sid)) is not None:
-            one.missing[filter] = (ACL, one.missing[filter][1] if filter in one.missing else self._backdate(now))
+            since = one.missing[filter][1] if filter in one.missing else self._backdate(filter, now)
+            one.missing[filter] = (ACL, since)
             self._save(one)
 
     def find_ended(self, ended: Ended) -> None:
@@ -171,8 +176,12 @@ class Destinations:
 
     def _end(self, one: Destination, now: int) -> None:
         now = self._close_all(one, now)
+        source = sources.common(one.topics)
+        since = min((self._backdate(topic, now) for topic in one.topics), default=now)
         if self._port.lacks_session(one.name):
-            one.missing[sources.common(one.topics)] = (NO_SESSION, self._backdate(now))
+            one.missing[source] = (NO_SESSION, since)
+        elif since < now - JOIN_MS and one.kind != SERVICE:  # a backlog from its lifetime, not just live traffic
+            self._add_gap((one.id, source, NO_SESSION, UNCERTAIN), max(since, one.start), now)
         one.end, one.sid, one.restrictions = max(now, 1), 0, {}
         former = self._ended.pop(one.name, None)  # a session was renamed to the name of one that had ended
         if former is not None:

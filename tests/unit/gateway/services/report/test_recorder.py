@@ -596,15 +596,21 @@ def test_a_queue_that_is_dropped_just_after_the_first_start_moves_with_the_clock
     assert spans(gap, at, at)
 
 
-def test_an_acl_gap_includes_the_backlog_that_a_service_has_yet_to_publish():
+@pytest.mark.parametrize("filter", ["spBv1.0/#", "meter/#"])
+@pytest.mark.parametrize(("how", "cause"), [("reload", "acl"), ("restart", "acl"), ("expiry", "no_session")])
+def test_a_gap_includes_the_backlog_that_a_service_has_yet_to_publish_there(how, cause, filter):
     site = Site(acl=acl())
     site.b.router.streams.open("mapping", ["line/#"], 0, 0, site.b.now)
-    site.collector(filter="spBv1.0/#").disconnect()
+    site.collector(filter=filter, expiry=1800 if how == "expiry" else 10**8).disconnect()
     at = site.put()
     site.wait(HOUR)
-    site.b.limits.acl = acl("spBv1.0/#")
-    site.reload()
-    assert gaps(site.report(at, last=at)) == [("historian", "spBv1.0/#", "acl", None)]
+    site.b.limits.acl = acl(filter)
+    if how == "restart":
+        site.stop()
+        site.restart()
+    else:
+        site.reload()
+    assert gaps(site.report(at, last=at)) == [("historian", filter, cause, None)] * (filter == "spBv1.0/#")
 
 
 def test_totals_of_the_hour_of_a_crash_are_marked_as_inexact():
