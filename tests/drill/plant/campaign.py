@@ -14,7 +14,7 @@ from gateway.store.admin.restore import restore
 from gateway.store.db.connection import DATABASE
 from tests.drill.plant import oracle
 from tests.drill.plant.clock import HOUR_MS, MINUTE_MS, Clock, Moment
-from tests.drill.plant.facts import Incident, Key
+from tests.drill.plant.facts import Inbox, Incident, Key
 from tests.drill.plant.oracle import Fault, Report
 from tests.drill.plant.receivers import Receiver
 from tests.drill.plant.site import MAX_PAYLOAD, NODES, Site
@@ -36,6 +36,7 @@ class Backup(NamedTuple):
     taken: Moment
     times: dict[Moment, int]  # that a later step of the clock moves
     values: int
+    mapped: int
     confirmed: list[set[Key]]  # by receiver
     unsubscribed: list[Incident]
 
@@ -64,6 +65,7 @@ class Campaign:
     def _say(self, event: str, detail: object = "") -> None:
         self.seen[event] += 1
         self.story.append(f"{self.clock.gateway_ms()} phase {self.facts.phase}: {event} {detail}")
+        self.site.network.note(f"phase {self.facts.phase}:", event, detail)
 
     def _maybe(self, probability: float) -> bool:
         """Decide on a mishap that can lose values."""
@@ -105,6 +107,22 @@ class Campaign:
                 log = site.gateway.log()
                 assert "Traceback" not in log, log[log.find("Traceback") :][:3000]
 
+    def write_evidence(self, folder: Path) -> None:
+        """Write the journal of all clients, and a line for each value with what each receiver knows of it."""
+
+        def fate(inbox: Inbox, key: Key) -> str:
+            return "lacks" if key not in inbox.got else "unconfirmed" if key in inbox.unconfirmed else "has"
+
+        facts = self.facts
+        owed = [(inbox, set(oracle.owed(facts, inbox))) for inbox in facts.inboxes]
+        values = [
+            f"{one.first.ms} {one.last.ms} phase {one.phase} {one.id} {one.topic} taken={one.taken} "
+            + " ".join(f"{inbox.destination}={fate(inbox, one.key)}" for inbox, own in owed if one in own)
+            for one in facts.values
+        ]
+        (folder / "values").write_text("\n".join([*values, *map(str, facts.incidents), f"slack: {facts.slack_ms}\n"]))
+        (folder / "journal").write_text("\n".join(self.site.network.journal))
+
     def _phase(self) -> None:
         site, chance, first = self.site, self.chance, self.clock.moment()
         for one in site.receivers:
@@ -131,8 +149,10 @@ class Campaign:
         if not self.clock.synchronised and chance.random() < 0.3:
             self._step_clock()
             site.skip(1500)
-        for ms in (3000, 70_000, 70_000):  # a gap in a node's sequence is given up, and the replay window passes
+        for ms in (3000, 70_000, 70_000):  # a gap in a node's sequence is given up, and the records are saved
             site.skip(ms)
+        site.pass_replay_window()
+        site.settle()
         site.skip(chance.choice(PAUSES_MS))
         self._check()
 
@@ -269,10 +289,10 @@ class Campaign:
             if self.chance.random() < 0.6:
                 self._allow_all()
         elif self._maybe(0.2):
-            self._deny()
+            self._deny(self.clock.moment())
             site.reload()
 
-    def _deny(self) -> None:
+    def _deny(self, since: Moment) -> None:
         access, topic, client = self.chance.choice([
             ("read", "line/#", "historian"), ("read", "line/1/#", "mes"), ("read", NODES, "historian"),
             ("read", "cell/#", "mes"), ("write", "line/1/#", "oven"), ("write", "cell/#", "press1"),
@@ -282,6 +302,7 @@ class Campaign:
         self.facts.causes.add("acl")
         self._denied = client
         self._unsubscribed.append(self._incident("acl", client))
+        self._unsubscribed[-1].first = (topic == NODES and self.site.oldest_unmapped()) or since
 
     def _allow_all(self) -> None:
         site = self.site
@@ -309,9 +330,8 @@ class Campaign:
     def _take_backup(self) -> None:
         self._say("backup")
         confirmed = [one.inbox.got - one.recent for one in self.site.receivers]
-        before = Backup(
-            self.clock.moment(), self.clock.provisional(), len(self.facts.values), confirmed, self._unsubscribed[:]
-        )
+        values = len(self.facts.values), self.site.mapped
+        before = Backup(self.clock.moment(), self.clock.provisional(), *values, confirmed, self._unsubscribed[:])
         try:
             backup.take(self.site.data_dir, {}, self._backup_file, "drill", "now", lambda done, total: None)
             self._backup = before
@@ -351,8 +371,7 @@ class Campaign:
             if crash is not None and site.settings["durability"] == "os":  # as after a power cut
                 crash.last = Moment(stopped_at.ms + WRITEBACK_MS)
         if not self._denied and self._maybe(0.15):
-            self._deny()
-            self._unsubscribed[-1].first = stopped_at
+            self._deny(stopped_at)
         site.start()
         if restored is not None:
             restored.last = self.clock.moment()
@@ -363,6 +382,7 @@ class Campaign:
         then, self._backup = self._backup, None
         restore(self._backup_file, self.site.data_dir, f"old-{self._restarts}", replace=True, files=False)
         self.clock.freeze()
+        self.site.mapped = then.mapped
         for moment, ms in then.times.items():  # the backup knows no later step of the clock
             moment.ms = ms
         for value in self.facts.values[then.values :]:  # so the time of a later value can be by either clock

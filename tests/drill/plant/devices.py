@@ -35,6 +35,7 @@ class Device(Client):
 
     def _note(self, id: int, topic: str, origin: str = "") -> None:
         now = self._clock.moment()
+        self._network.note(self.name, "sends", topic, id)
         self._facts.values.append(Value(id, topic, now, now, self._facts.phase, origin=origin))
         self._open.setdefault(id, []).append(self._facts.values[-1])
 

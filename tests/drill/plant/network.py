@@ -16,13 +16,21 @@ POLL_S: Final = 0.02
 
 @final
 class Network:
-    """Nothing is received except in ``until``, which also calls ``supervise`` in each round."""
+    """Nothing is received except in ``until``, which also calls ``supervise`` in each round.
 
-    def __init__(self) -> None:
+    ``journal`` has what the clients sent and got, by the clock ``now``.
+    """
+
+    def __init__(self, now: Callable[[], int]) -> None:
+        self.journal: list[str] = []
+        self._now = now
         self.clients: list[Client] = []
         self.down: set[int] = set()  # ports that no client tries
         self.supervise: Callable[[], None] = lambda: None
         self._selector = selectors.DefaultSelector()
+
+    def note(self, *words: object) -> None:
+        self.journal.append(" ".join(map(str, (self._now(), *words))))
 
     def watch(self, sock: socket.socket, readable: Callable[[], None]) -> None:
         self._selector.register(sock, selectors.EVENT_READ, readable)
@@ -126,6 +134,7 @@ class Client:
         if self._sock is not None:
             self._network.drop(self._sock)
             self._sock, self.ready, self._data, self._pings = None, False, bytearray(), []
+            self._network.note(self.name, "is disconnected")
             self.closed()
 
     def send(self, data: bytes) -> None:
@@ -158,6 +167,7 @@ class Client:
             elif packet["code"]:
                 self.close()
             else:
+                self._network.note(self.name, "is connected")
                 self.accepted(bool(packet["present"]))
                 self.ping(partial(setattr, self, "ready", True))
 

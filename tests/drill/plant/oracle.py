@@ -30,7 +30,9 @@ def matches(filter: str, topic: str) -> bool:
 
 
 def owed(facts: Facts, inbox: Inbox) -> list[Value]:
-    return [value for value in facts.values if any(matches(one, value.topic) for one in inbox.filters)]
+    topics = {value.topic for value in facts.values}
+    wanted = {topic for topic in topics if any(matches(one, topic) for one in inbox.filters)}
+    return [value for value in facts.values if value.topic in wanted]
 
 
 def covers(gap: Gap, destination: str, value: Value) -> bool:

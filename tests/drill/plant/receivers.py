@@ -73,6 +73,7 @@ class Receiver(Client):
         if packet.type != mqtt.PUBLISH or (self.deaf and packet["qos"]):
             return
         keys = keys_in(packet["topic"], packet["payload"])
+        self._network.note(self.name, "gets", packet["topic"], *(key.id for key in keys))
         if "BIRTH/" in packet["topic"]:  # it may only repeat the last value of a message that was dropped
             self.inbox.unconfirmed.update(set(keys) - self.inbox.got)
         self.inbox.got.update(keys)

@@ -29,6 +29,7 @@ def _run(seed: int) -> tuple[Counter[str], str]:
     except Exception as error:
         fault = str(error) if isinstance(error, AssertionError) else traceback.format_exc()
         (folder / "story").write_text("\n".join([*campaign.story, traceback.format_exc()]))
+        campaign.write_evidence(folder)
         return campaign.seen, f"{fault.splitlines()[0]}\n  see {folder / 'story'}"
     shutil.rmtree(folder)
     return campaign.seen, ""

@@ -52,6 +52,23 @@ class Marker(Client):
         self._waiting = False
 
 
+@final
+class Witness(Client):
+    """Counts the rebirth requests to the mapped node. It must not subscribe to the births themselves, since the mapping
+    waits for the clock only while all their receivers are offline.
+    """
+
+    requests = 0
+
+    def accepted(self, present: bool) -> None:
+        self.send(mqtt.subscribe([(f"{SPARKPLUG}{GROUP}/NCMD/{MAPPED_NODE}", 0)], self.next_pid()))
+
+    def received(self, packet: mqtt.Packet) -> None:
+        if packet.type == mqtt.PUBLISH:
+            self._network.note(self.name, "gets", packet["topic"])
+            self.requests += 1
+
+
 def _toml(value: Any) -> str:
     if isinstance(value, dict):
         return "{" + ", ".join(f"{key} = {_toml(one)}" for key, one in value.items()) + "}"
@@ -63,7 +80,7 @@ class Site:
     """The Sparkplug host is at the gateway or, if ``central``, behind the uplink. ``reload`` applies ``settings``."""
 
     def __init__(self, folder: Path, clock: Clock, central: bool, chance: random.Random) -> None:
-        self.clock, self.central, self.facts, self.network = clock, central, Facts(), Network()
+        self.clock, self.central, self.facts, self.network = clock, central, Facts(), Network(clock.gateway_ms)
         self.config = folder / "forebay.toml"
         self.port, self.data_dir = free_port(), folder / "data"
         self.gateway = GatewayProcess(self.config, clock.file, folder / "gateway.log")
@@ -71,6 +88,9 @@ class Site:
         self.link = Link(self.network, self.mosquitto.port)
         self.may_exit = False  # to salvage its database
         self.manage = Gateway(Sources(self.config), Caller("drill", "admin"), lambda warning: None)
+        self.mapped = 0  # so many of the values are known to have passed the mapping
+        self._settled = clock.moment()
+        self._births: list[Value] = []  # that the mapped node may still owe to a request
         self._launched = 0, 0  # when, and with which database file
         self._add_clients(chance)
         self.uplink: dict[str, Any] = {
@@ -113,6 +133,7 @@ class Site:
         self.presses = [MappedSensor(*device(name), topic=f"cell/{name}/data") for name in ("press1", "press2")]
         self.nodes = [EdgeNode(*device(name)) for name in ("n1", "n2")]
         self.devices: list[Device] = [self.oven, self.camera, self.meter, *self.presses, *self.nodes]
+        self._witness = Witness(network, "witness", near)
         self._markers = [Marker(network, "marker", port) for port in (near, far)]
 
     def __enter__(self) -> Self:
@@ -171,6 +192,21 @@ class Site:
             Value(0, f"{SPARKPLUG}{GROUP}/NBIRTH/{node}", first, last, self.facts.phase) for node in nodes
         ]
 
+    def _note_rebirths(self) -> None:
+        """The mapped node answers each request with its births, some time before the gateway has settled again."""
+        now = self.clock.moment()
+        for value in self._births:
+            value.last = now
+        count, self._witness.requests = self._witness.requests * (1 + len(self.presses)), 0
+        topic = f"{SPARKPLUG}{GROUP}/NBIRTH/{MAPPED_NODE}"
+        self._births = [Value(0, topic, self._settled, now, self.facts.phase) for _ in range(count)]
+        self.facts.values += self._births
+        self._settled = now
+
+    def oldest_unmapped(self) -> Moment | None:
+        """Return the arrival of the first value that may still wait for the mapping."""
+        return next((value.first for value in self.facts.values[self.mapped :] if value.origin), None)
+
     def stop(self, kill: bool) -> None:
         self.network.supervise = lambda: None
         self.network.down.add(self.port)
@@ -214,7 +250,7 @@ class Site:
         for marker in self._markers:
             marker.mark()
         wait()
-        for one in self.receivers:
+        for one in (*self.receivers, self._witness):
             one.ping()
         wait()
 
@@ -242,6 +278,7 @@ class Site:
             rows[:] = [row for row in found["destinations"] if row["name"] in names]
             busy = [row["name"] for row in rows if not row["connected"] or row["queued"] or row["backlog"]]
             if found["running"] and (not busy or (busy == [MAPPING] and self._mapping_awaits_clock())):
+                self.mapped = self.mapped if busy else len(self.facts.values)
                 return True
             self.network.run_for(0.05)
             if not all(row["connected"] for row in rows):
@@ -252,3 +289,22 @@ class Site:
         if self._launched[1] != (self.data_dir / DATABASE).stat().st_ino:  # salvaged
             self.clock.freeze(self._launched[0])
         self.barrier()
+        self._note_rebirths()
+
+    def pass_replay_window(self) -> None:
+        """Let time pass until the services have released what they have passed on.
+
+        That takes several round trips, for which a single skip leaves no time.
+        """
+        names, held = {MAPPING} | ({self.host.inbox.destination} & self._reachable()), []
+
+        def released() -> bool:
+            rows = self.ask(lambda: self.manage.ask("sessions"))
+            held[:] = [row["client_id"] for row in rows if row["client_id"] in names and row["queue_messages"]]
+            if not held or (held == [MAPPING] and self._mapping_awaits_clock()):
+                return True
+            self.skip(20_000)
+            self.network.run_for(0.02)
+            return False
+
+        self.network.until(released, held)
