@@ -153,10 +153,22 @@ class Destinations:
             self._save(one)
 
     def step(self, step: Step) -> None:
+        """Move the times. What was open before this clock was in use must also cover all its times after the step."""
+
+        def moved(since: int) -> int:
+            return min(step.range(since, since)[0], max(since, step.first) + step.ms)
+
         for one in self.by_id.values():
-            one.start = one.start and step.range(one.start, one.start)[0]
+            if one.start and not 0 < one.end < step.first:
+                one.start = moved(one.start)
             one.end = one.end and step.range(one.end, one.end)[1]
-            one.missing = {source: (why, step.range(at, at)[0]) for source, (why, at) in one.missing.items()}
+            for source, (cause, since) in list(one.missing.items()):
+                earlier = since <= step.earlier[1]
+                if step.ms < 0 and since < step.first - (
+                    0 if earlier else JOIN_MS
+                ):  # its end may fall before that part
+                    self._close(one, source, min(step.first, step.earlier[1]) if earlier else step.first)
+                one.missing[source] = (cause, moved(since))
             self._save(one)
 
     def rows(self) -> dict[str, bytes]:

@@ -302,7 +302,8 @@ class Campaign:
         self.facts.causes.add("acl")
         self._denied = client
         self._unsubscribed.append(self._incident("acl", client))
-        self._unsubscribed[-1].first = (topic == NODES and self.site.oldest_unmapped()) or since
+        first = (topic == NODES and self.site.oldest_unmapped()) or since  # perhaps by the clock of an earlier boot
+        self.facts.incidents.append(Incident("acl", first, self._unsubscribed[-1].first, client))
 
     def _allow_all(self) -> None:
         site = self.site

@@ -613,6 +613,26 @@ def test_a_gap_includes_the_backlog_that_a_service_has_yet_to_publish_there(how,
     assert gaps(site.report(at, last=at)) == [("historian", filter, cause, None)] * (filter == "spBv1.0/#")
 
 
+def test_an_open_gap_of_an_earlier_boot_covers_both_boots_when_the_clock_is_set_back():
+    site = Site(acl=acl())
+    site.collector().disconnect()
+    site.b.limits.acl = acl("line/#")
+    site.reload()
+    site.wait(HOUR)
+    before = site.put()
+    site.stop()
+    site.b.era = "boot-2 1"
+    site.restart(HOUR)
+    after = site.put() - 50 * HOUR
+    site.wait(HOUR)
+    site.b.utc_offset_ms -= 50 * HOUR
+    site.wait(1000)
+    for at in (before, after):
+        report = site.report(at, last=at)
+        assert set(gaps(report)) == {("historian", "line/#", "acl", None)}
+        assert [row["verdict"] for row in report["destinations"]] == ["unknown"]
+
+
 def test_totals_of_the_hour_of_a_crash_are_marked_as_inexact():
     site = Site()
     collector = site.collector()
