@@ -4,10 +4,12 @@ import time
 from typing import Final
 
 from gateway.auth.tokens import OPERATOR
+from gateway.manage import audit
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.report import report
+from gateway.services.report.sources import ANY
 from gateway.status.drop_reasons import ACL, CONGESTED, DISK, QOS0_OFFLINE
 from gateway.status.report import CRASH, NO_SESSION, RESTORE, GapRow
 from gateway.status.resend import Resend
@@ -26,6 +28,15 @@ def resend(gateway: Gateway, destination: str, since: str, until: str = "") -> R
     may never have entered the log.
     """
     state: Resend = gateway.ask("resend", destination=destination, since=since, until=until)
+    try:
+        return _result(gateway, state)
+    except BaseException:  # copies may have been queued, and after Ctrl-C the broker continues
+        given = {"destination": destination, "since": since, "until": until, "interrupted": True}
+        audit.record(gateway, "resend.resend", given)
+        raise
+
+
+def _result(gateway: Gateway, state: Resend) -> Resend:
     while not state["done"]:  # the broker bounds each of its waits
         gateway.progress(state["percent"], "")
         time.sleep(_POLL_S)
@@ -43,5 +54,6 @@ def _unfilled_gaps(gateway: Gateway, state: Resend) -> list[GapRow]:
     return [
         gap
         for gap in gaps
-        if gap["cause"] in _OUTSIDE_LOG and (gap["destination"] in state["queues"] or gap["cause"] == RESTORE)
+        if gap["cause"] in _OUTSIDE_LOG
+        and (gap["destination"] in state["queues"] or (gap["destination"] is None and gap["source"] == ANY))
     ][-_GAPS_MAX:]

@@ -1,0 +1,41 @@
+"""The resend operation, with a broker that gives prepared answers."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from gateway.auth.tokens import OPERATOR
+from gateway.manage import audit
+from gateway.manage.errors import NoBrokerError, RefusedError
+from gateway.manage.gateway import Caller
+from gateway.manage.operations import resend
+
+ARGUMENTS = {"destination": "historian", "since": "1h"}
+
+
+def gateway(folder, done, error=None):
+    def ask(command, **_):
+        if command != "resend":
+            raise error
+        return {"id": 1, "done": done, "percent": 0, "queues": ["historian"], "from": 0, "to": 1}
+
+    return SimpleNamespace(ask=ask, caller=Caller("ann", OPERATOR), data_dir=folder, progress=lambda *_: None)
+
+
+@pytest.mark.parametrize(("error", "raised"), [(NoBrokerError, RefusedError), (KeyboardInterrupt, KeyboardInterrupt)])
+def test_interrupted_resend_is_in_the_audit_log(tmp_path, error, raised):
+    with pytest.raises(raised):
+        resend.resend.run(gateway(tmp_path, False, error("gone")), ARGUMENTS)
+    [entry] = audit.entries(tmp_path, 10)
+    assert (entry["author"], entry["operation"]) == ("ann", resend.resend.name)
+    assert entry["details"] == 'destination="historian" since="1h" interrupted=true'
+
+
+def test_resend_names_a_power_cut_that_concerns_all_destinations(tmp_path, monkeypatch):
+    gaps = [
+        {"destination": destination, "source": source, "cause": cause}
+        for destination, source, cause in [(None, "#", "crash"), ("other", "#", "crash"), (None, "a/b", "disk")]
+    ]
+    monkeypatch.setattr(resend, "report", SimpleNamespace(function=lambda *_: {"gaps": gaps}))
+    assert resend.resend.run(gateway(tmp_path, True), ARGUMENTS)["gaps"] == gaps[:1]
+    assert len(audit.entries(tmp_path, 10)) == 1
