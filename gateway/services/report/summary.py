@@ -140,13 +140,17 @@ class _Summary:
         self._feeds_service: Callable[[str], bool] = cache(self._is_service_input)
 
     def _add_declared(self) -> None:
-        """Add the collectors that have never had a persistent session, and so have no records."""
-        known = list(self._destinations.values())
+        """Add the collectors that have had no persistent session since they were declared, and so have no records."""
+        known = [one for one in self._destinations.values() if one.kind == "session"]
         for id, (user, client_id, topics) in enumerate(self._query.collectors, _DECLARED_ID):
-            if not any(one.user == user or matches(one.name, client_id) for one in known):
+            own = [one for one in known if one.user == user or matches(one.name, client_id)]
+            if not own:
                 since = min(self._state.began, self._now)
                 missing = {sources.common(topics): (NO_SESSION, since)}
                 self._destinations[id] = Destination(id, client_id, since, user=user, topics=topics, missing=missing)
+            elif all(one.end and not one.missing for one in own):
+                latest = max(own, key=lambda one: one.end)
+                latest.missing = {sources.common(topics): (NO_SESSION, min(latest.end, self._now))}
 
     def _touches(self, first: int, last: int) -> bool:
         return first - PADDING_MS <= self._query.last and last + PADDING_MS >= self._query.first
@@ -239,7 +243,9 @@ class _Summary:
     def _may_get_source(self, one: Destination) -> bool:
         """Tell whether a destination subscribes to the query's source, or a service may pass that on to it."""
         name = self._query.source
-        readers = [one, *(other for other in self._upstream if other.kind == SERVICE)]
+        services = [other for other in self._upstream if other.kind == SERVICE]
+        # A mapping publishes only Sparkplug, which a destination reads itself or as decoded topics.
+        readers = [one, *services] if any(map(_reads_sparkplug, [one, *services])) else [one]
         return not name or any(sources.selected_by(topic, name) for reader in readers for topic in reader.topics)
 
     def _ongoing(self) -> Iterator[_Gap]:
@@ -258,7 +264,9 @@ class _Summary:
         aliases = {SESSION_PREFIX + name, REPLAY_PREFIX + name, STREAM_PREFIX + name}
         aliases |= {HOST_STREAM_ID} if name == self._query.host_id else set()
         exact = [one for one in everyone if one.name == name or one.name in aliases]
-        found = exact or [one for one in everyone if one.user == name and one.kind == "session"]
+        found = exact
+        if all(one.end for one in exact):
+            found = exact + [one for one in everyone if one.user == name and one.kind == "session" and one not in exact]
         if not found:
             raise UnknownDestinationError(name)
         return found
@@ -280,7 +288,9 @@ class _Summary:
                 causes += _first(gap._replace(kind=LOST) for gap in interruptions if self._applies(gap, one))
             if (row := self._row(one, causes)) is not None:
                 rows.append(row)
-        verdicts = [row["verdict"] for row in rows] or [UNKNOWN]
+        verdicts = [row["verdict"] for row in rows]
+        if not any(query.destination or row["kind"] != SERVICE for row in rows):  # a service only passes data on
+            verdicts.append(UNKNOWN)
         if query.destination:
             ids = {one.id for one in selected}
             gaps = [gap for id in ids for gap in own.get(id, [])]
@@ -366,6 +376,10 @@ class _Summary:
 @lru_cache(maxsize=4096)
 def _shown(source: str) -> str:
     return sources.node_of(source) or source
+
+
+def _reads_sparkplug(one: Destination) -> bool:
+    return any(sources.concerns(sources.SPARKPLUG + "#", topic) for topic in one.topics)
 
 
 def _first(gaps: Iterator[_Gap]) -> list[_Gap]:

@@ -668,3 +668,28 @@ def test_declared_collector_that_never_had_a_session_is_not_complete():
     assert (report["verdict"], gaps(report)) == ("unknown", [("hist*", "line/#", "no_session", None)])
     site.collector()
     assert site.report(collectors=declared)["verdict"] == "complete"
+
+
+def test_collector_that_is_declared_again_is_not_complete_without_a_session():
+    site, declared = Site(), (Declared("historian", "hist*", ["line/#"]),)
+    site.collector("other")
+    site.collector()
+    site.wait(HOUR)
+    remove(site)
+    site.wait(HOUR)
+    site.put()
+    site.wait(MINUTE)
+    report = site.report(site.utc - 2 * MINUTE, collectors=declared)
+    assert gaps(report) == [("historian", "line/#", "no_session", None)]
+    assert site.report(last=site.utc - 90 * MINUTE, collectors=declared)["verdict"] == "complete"
+
+
+def test_ended_session_does_not_hide_the_new_session_of_its_user():
+    site = Site()
+    site.collector(username="historian")
+    site.wait(HOUR)
+    remove(site)
+    site.collector("historian-2", qos=0, username="historian").disconnect()
+    site.put()
+    site.wait(MINUTE)
+    assert site.report(destination="historian")["verdict"] == "incomplete"
