@@ -21,6 +21,7 @@ from gateway.store.db.connection import DATABASE
 from gateway.store.db.migrations import COMPRESSED
 from gateway.store.space import room_of
 from gateway.system.clock import utc_now
+from gateway.system.container import is_container
 from gateway.system.impersonate import refuse_planted_links
 
 FOLDERS: Final = ("ca", "certs", "profiles")  # in the data folder
@@ -95,9 +96,18 @@ def _files(settings: Settings, warn: Callable[[str], None]) -> dict[Path, Path]:
             warn(f"{path}: skipped: the settings name it, but there is no such file{seen_from}")
     paths = [*named, *_state_files(settings)]
     paths += [path for name in FOLDERS for path in _below(settings.data_dir / name) if path.suffix != f".{REPLACED}"]
+    if mounted := [path for path in dict.fromkeys(paths) if path.is_file() and _is_mounted(path, settings)]:
+        warn(f"{', '.join(map(str, mounted))}: skipped: not on the container's volume, so keep a copy of your own")
+        paths = [path for path in paths if path not in mounted]
     for path in (*paths, settings.data_dir / DATABASE):
         refuse_planted_links(path)
     return {lasting(path.absolute()): path for path in paths if path.is_file()}
+
+
+def _is_mounted(path: Path, settings: Settings) -> bool:
+    """Tell whether a container gets a file from its host, such as a secret. A restore could not write it."""
+    own = [one.resolve().parent for one in (settings.data_dir, settings.sources.config) if one is not None]
+    return is_container() and not any(map(path.resolve().is_relative_to, own))
 
 
 def _below(folder: Path) -> Iterator[Path]:

@@ -5,6 +5,7 @@ This process stays in memory, so it imports little and leaves other work to shor
 
 import contextlib
 import os
+import resource
 import select
 import shutil
 import signal
@@ -27,6 +28,7 @@ _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD)
 
 def main() -> int:
     os.umask(0o077)
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # the watchdog's SIGABRT would dump the broker onto the volume
     try:
         shutil.rmtree(paths.RUNTIME, ignore_errors=True)
         paths.RUNTIME.mkdir(parents=True, exist_ok=True)

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import resource
 import signal
 import subprocess
 import sys
@@ -67,7 +68,10 @@ def container(tmp_path, tmp_path_factory):
     print(made.log.read_text())
 
 
-def test_container_is_managed_like_the_appliance(container, tmp_path):
+def test_container_is_managed_like_the_appliance(container, tmp_path, tmp_path_factory):
+    secret = tmp_path_factory.mktemp("secrets") / "engine-password"  # not on the volume
+    secret.write_text(PASSWORD)
+    container.env["FOREBAY_APPLICATION_LOG_ENGINE_PASSWORD_FILE"] = str(secret)
     laptop = Laptop(tmp_path)
     (tmp_path / "pw").write_text(PASSWORD)
     container.start()
@@ -81,11 +85,12 @@ def test_container_is_managed_like_the_appliance(container, tmp_path):
         wire.subscribe("line/#", qos=1)
     with Wire.connect(container.port, "p", username="admin", password=PASSWORD) as wire:
         wire.publish_done("line/1", b"21.5", qos=1)
-    laptop.run("--gateway box backup box.backup")
+    assert f"{secret}: skipped" in laptop.attempt("--gateway box backup box.backup").stderr
     laptop.run("--gateway box queue drop c --yes")
     laptop.run("--gateway box restore box.backup --replace --yes")
     container.serves(2)
 
+    assert resource.prlimit(container.broker(), resource.RLIMIT_CORE) == (0, 0)
     os.kill(container.broker(), signal.SIGKILL)
     container.serves(3)
     assert "listening on" in laptop.run("--gateway box logs")
