@@ -1,10 +1,12 @@
 """``forebay backup`` and ``restore``: the whole gateway in one file."""
 
+import contextlib
 import dataclasses
 import json
 import os
+import ssl
 import tempfile
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Annotated, Any, Final
 
 import typer
@@ -23,6 +25,7 @@ from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.store.admin.backup import Manifest, check, chunks, is_backup, opened
 from gateway.store.db.connection import DATABASE
 from gateway.system.impersonate import refuse_planted_links
+from gateway.util import pem, typed_toml
 
 _ROOT: Final = Path("/")
 _RESTORE_S: Final = 300.0  # and a second for each megabyte
@@ -153,7 +156,8 @@ def _download(remote: Remote, file: Path) -> Manifest:
 
 
 def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) -> None:
-    ca = _ca_in(file)
+    foreign = _foreign_ca_in(file)
+    ca = foreign or _ca_in(file)
     with open_upload(file) as source:
         started = remote.call(operations.restore, source, data_only, replace)
     print_error("restoring; waiting for the gateway to start again")
@@ -174,9 +178,10 @@ def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) 
 
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "ca.crt").write_bytes(ca)
-        old = [one for one in map(logins.load, logins.names()) if one.ca is not None and one.ca.read_bytes() == ca]
+        saved = [] if foreign else logins.names()  # other gateways may share a foreign CA
+        old = [one for one in map(logins.load, saved) if one.ca is not None and one.ca.read_bytes() == ca]
         here = [dataclasses.replace(one, host=remote.host, port=remote.port) for one in old]
-        stranger = dataclasses.replace(remote, ca=Path(folder) / "ca.crt", authorization="", name="")
+        stranger = dataclasses.replace(remote, ca=Path(folder) / "ca.crt", authorization="", name="", checks_name=False)
         is_other = bool(ca) and not old and not data_only and ca != own_ca
         candidates = [remote, *here, *old, *([stranger] if is_other else [])]
         reached = first_reachable(candidates, _RESTORE_S + file.stat().st_size / 1e6, has_ended)
@@ -196,8 +201,21 @@ def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) 
 
 def _ca_in(file: Path) -> bytes:
     """Return the CA certificate of the backed-up gateway, or nothing. Raises BackupError."""
-    with opened(file) as (tar, manifest):
-        for name, member in manifest.members.items():
-            if member.path.endswith("/ca/ca.crt"):
-                return b"".join(chunks(file, tar, name, member))
+    return next(iter(_contents(file, "ca/ca.crt")), b"")
+
+
+def _foreign_ca_in(file: Path) -> bytes:
+    """Return what a login to the backed-up gateway trusts, if that is not its own CA. Raises BackupError."""
+    for settings in _contents(file, "*.toml"):
+        with contextlib.suppress(ValueError, LookupError, TypeError):
+            chain = _contents(file, typed_toml.load(settings)["tls"]["cert"])[0]
+            ca = ssl.DER_cert_to_PEM_cert(pem.parse(chain).certificates[-1]).encode()
+            return b"" if ca == _ca_in(file) else ca
     return b""
+
+
+def _contents(file: Path, pattern: str) -> list[bytes]:
+    """Return the backup's files whose paths end with a pattern."""
+    with opened(file) as (tar, manifest):
+        found = {name: one for name, one in manifest.members.items() if PurePosixPath(one.path).match(pattern)}
+        return [b"".join(chunks(file, tar, name, member)) for name, member in found.items()]

@@ -58,6 +58,7 @@ class Remote:
     name: str = ""  # of its saved login
     mqtt_port: int = 8883
     url_options: str = ""  # without a saved login: the options that selected it
+    checks_name: bool = True  # False only for a request without credentials
 
     @property
     def options(self) -> str:
@@ -101,6 +102,7 @@ class Remote:
         except TlsError as error:
             raise UsageError(f"--ca: {error}") from None
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the pinned certificate need not be a root
+        context.check_hostname = self.checks_name
         link = http.client.HTTPConnection(self.host, self.port)
         with self._network_errors(), socket.create_connection((self.host, self.port), CONNECT_S) as plain:
             link.sock = context.wrap_socket(plain, server_hostname=self.server_name or self.host)

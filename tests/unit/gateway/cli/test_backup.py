@@ -7,10 +7,12 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.slots import TRIAL
+from gateway.auth.ca import Authority
 from gateway.auth.tokens import Holder, Tokens
 from gateway.cli import backup as command
 from gateway.cli.common import logins
 from gateway.cli.common.remote import Remote, UnauthorizedError
+from gateway.manage.errors import NoBrokerError
 from gateway.manage.operations import backups
 from gateway.settings import kinds
 from gateway.settings.groups.uplink import FIELDS
@@ -281,9 +283,38 @@ def test_remote_restore_stops_polling_once_its_token_becomes_invalid(
     monkeypatch.setattr(Remote, "call", call)
     monkeypatch.setattr(logins, "names", list)
     monkeypatch.setattr(command, "_ca_in", Path.read_bytes)
+    monkeypatch.setattr(command, "_foreign_ca_in", lambda file: b"")
     monkeypatch.setattr(command, "_RESTORE_S", 5)
     command._restore_remote(
         Remote("127.0.0.1", 1, "Bearer x", tmp_path / "ca.crt"), tmp_path / "gw.backup", False, False
     )
     assert "run forebay login" in capsys.readouterr().out
     assert len(polls) == 1  # five would block this address
+
+
+@pytest.mark.parametrize("issuer", ["data", "plant"])
+def test_remote_restore_recognises_the_certificate_of_the_backup(
+    tmp_path, monkeypatch, capfd, forebay, issuer
+) -> None:
+    for name in ("data", "plant"):
+        Authority(tmp_path / name / "ca", 1_800_000_000_000).create(name)
+    authority = Authority(tmp_path / issuer / "ca", 1_800_000_000_000)
+    certificate, key = authority.issue("broker", server=True, hosts=["broker.plant.example"])
+    config, file = tmp_path / "forebay.toml", tmp_path / "gw.backup"
+    config.write_text(f'data_dir = "{tmp_path}/data"\ntls.cert = "{certificate}"\ntls.key = "{key}"\n')
+    create(tmp_path / "data/forebay.db")
+    assert forebay("backup", str(file), "-c", str(config)).code == 0
+
+    def call(self: Remote, operation: object, *arguments: object) -> dict[str, str]:
+        if operation is backups.restore:
+            return {"id": "1"}
+        if self.checks_name or self.ca.read_bytes() != authority.certificate.read_bytes():
+            raise NoBrokerError("certificate verify failed")
+        assert not self.authorization
+        raise UnauthorizedError("log in")
+
+    monkeypatch.setattr(Remote, "call", call)
+    monkeypatch.setattr(logins, "names", list)
+    monkeypatch.setattr(command, "first_reachable", lambda found, _, attempt: found[-1] if attempt(found[-1]) else None)
+    command._restore_remote(Remote("127.0.0.1", 1, "Bearer x"), file, False, False)
+    assert "run forebay login" in capfd.readouterr().out
