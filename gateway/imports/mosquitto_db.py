@@ -25,6 +25,7 @@ _RELEASED: Final = (6, 9)  # about to resend PUBREL, and waiting for PUBCOMP
 _STATE_MAX: Final = 11
 _TIME_MAX: Final = 1 << 40
 _IDENTIFIER_MAX: Final = 268_435_455
+_MESSAGE_BYTES, _RECORD_BYTES = 450, 150  # in memory beside the file: for a message, and for any other record
 
 
 class Stored(NamedTuple):
@@ -85,8 +86,30 @@ class Database:
         return f"{len(self.sessions)} sessions, {queued} queued messages and {len(self.retained)} retained messages"
 
 
-def parse(data: bytes) -> Database:
-    """Parse mosquitto.db; as in mosquitto, an empty file is an empty database. Raises ImportFileError."""
+def require_memory(needed: int, spare: int) -> None:
+    """Raise ImportFileError instead of letting the kernel end the process."""
+    if needed > spare:
+        raise ImportFileError(
+            f"it needs at least {-(-needed >> 20)} MiB of memory, but only {spare >> 20} MiB are free: "
+            "give the gateway more, or let the clients collect their queues from mosquitto first"
+        )
+
+
+def _memory_needed(data: bytes, version: int) -> int:
+    header, at, needed = struct.Struct(">II" if version >= 5 else ">HI"), len(MAGIC) + 8, len(data)
+    while at + header.size <= len(data):
+        kind, length = header.unpack_from(data, at)
+        if not _CONFIG <= kind <= _CLIENT:  # the parser reports it
+            break
+        needed += _MESSAGE_BYTES if kind == _MESSAGE else _RECORD_BYTES
+        at += header.size + length
+    return needed
+
+
+def parse(data: bytes, spare: int | None = None) -> Database:
+    """Parse mosquitto.db; as in mosquitto, an empty file is an empty database. Raises ImportFileError, also if the file
+    and the result would need more than ``spare`` bytes.
+    """
     if not data:
         return Database(is_final=True)
     if data.startswith(b"SQLite format 3"):
@@ -97,6 +120,8 @@ def parse(data: bytes) -> Database:
     version = int.from_bytes(data[at - 4 : at])
     if version not in VERSIONS:
         raise ImportFileError(f"database format {version}: expected {VERSIONS[0]} to {VERSIONS[-1]}")
+    if spare is not None:
+        require_memory(_memory_needed(data, version), spare)
     parser, whole = _Parser(version), _Fields(memoryview(data)[at:])
     try:
         while True:

@@ -17,7 +17,7 @@ from gateway.imports.table import ImportFileError
 from gateway.settings.table import Settings
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.sqlite import Store
-from gateway.system import process
+from gateway.system import container, process
 from gateway.system.clock import boottime_ms, offset_at_start, read_clocks, stamp
 from gateway.util.log import Log
 
@@ -74,7 +74,9 @@ class _Import:
         used = 0 if BEGUN_KEY in snapshot.meta else self._store.used_bytes()
         if self._path.stat().st_size > room(self._settings) - used:
             raise ImportFileError("it does not fit into the store: raise store.max_bytes")
-        version, database = _version(self._path), mosquitto_db.parse(self._path.read_bytes())
+        spare = container.spare_memory()
+        mosquitto_db.require_memory(self._path.stat().st_size, spare)
+        version, database = _version(self._path), mosquitto_db.parse(self._path.read_bytes(), spare)
         clocks = read_clocks()
         self._offset_ms = offset_at_start(snapshot.meta, clocks)
         self._now = now = boottime_ms() + self._offset_ms

@@ -12,7 +12,9 @@ HOSTS_VARIABLE: Final = "FOREBAY_HOSTS"
 ADMIN_VARIABLE: Final = "FOREBAY_ADMIN_PASSWORD_FILE"
 CGROUP: Final = Path("/sys/fs/cgroup")
 MOUNTS: Final = Path("/proc/self/mountinfo")
+MEMINFO: Final = Path("/proc/meminfo")
 PROGRAM_BYTES: Final = 96 << 20  # of the gateway's processes without any traffic
+_SPARE_BYTES_MIN: Final = 16 << 20
 _UNLIMITED: Final = 1 << 60  # cgroup v1 shows a huge number
 _ANONYMOUS: Final = re.compile(r"/[0-9a-f]{64}/_data$")
 
@@ -36,11 +38,20 @@ def memory_limit(cgroup: Path = CGROUP) -> int:
     return 0
 
 
+def spare_memory() -> int:
+    """Return how many more bytes the gateway can allocate, by the machine's free memory and any container's limit."""
+    spare = max(limit - PROGRAM_BYTES, _SPARE_BYTES_MIN) if (limit := memory_limit()) else _UNLIMITED
+    with contextlib.suppress(OSError, KeyError):
+        kib = dict(re.findall(r"(\w+): +(\d+) kB", MEMINFO.read_text()))
+        return min(spare, (int(kib["MemAvailable"]) + int(kib["SwapFree"])) << 10)
+    return spare
+
+
 def memory_shares(limit: int) -> dict[str, int]:
     """Return the largest default of each memory setting that fits a limit."""
     if not limit:
         return {}
-    spare = max(limit - PROGRAM_BYTES, 16 << 20)
+    spare = max(limit - PROGRAM_BYTES, _SPARE_BYTES_MIN)
     share = (spare * 3 // 10) >> 20 << 20
     return {"mqtt.max_waiting_bytes": share, "mqtt.max_retained_bytes": share, "store.cache_bytes": spare >> 24 << 20}
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import hashlib
+import os
 import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -26,6 +27,7 @@ from gateway.settings.lock import settings_lock
 from gateway.settings.ports import MQTT_KEYS, Port
 from gateway.settings.sources import parse
 from gateway.settings.table import TABLE, Settings
+from gateway.system import container
 from gateway.util.files import locked, replace
 
 _LISTENERS: Final = (*MQTT_KEYS, "listeners.unix", "listeners.anonymous", "allow_anonymous")
@@ -39,6 +41,11 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
 
     With `keep_users`, users that the gateway already knows are left out instead of refused.
     """
+    spare = container.spare_memory()
+    try:
+        mosquitto_db.require_memory(upload.seek(0, os.SEEK_END), spare)
+    except ImportFileError as error:
+        raise RefusedError(f"mosquitto.db: {error}; nothing was changed") from None
     try:
         values, files = archive.read(upload)
     except ImportFileError as error:
@@ -55,7 +62,7 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
             given = overridden(gateway.sources) & changes.keys()
             if fixed := sorted(name for name in given if not is_active(new, name, changes[name])):
                 raise RefusedError(f"{', '.join(fixed)}: {OVERRIDDEN}, and differs from mosquitto; nothing was changed")
-            content = _check_database(gateway, new, files[values[DATABASE]]) if values.get(DATABASE) else None
+            content = _check_database(gateway, new, files[values[DATABASE]], spare) if values.get(DATABASE) else None
             _warn_of_lost_access(gateway, old, new, hashes)
             # Settings first: without their ACL, the users would be unrestricted. No reload, because the old listeners
             # would get the new rules, and an uplink would queue messages before its own are imported.
@@ -167,7 +174,7 @@ def _harmless_tls_listeners(old: Settings, values: Mapping[str, Any]) -> list[st
     ]
 
 
-def _check_database(gateway: Gateway, new: Settings, data: bytes) -> str:
+def _check_database(gateway: Gateway, new: Settings, data: bytes, spare: int) -> str:
     """Refuse a database that the next start would refuse or ignore, and otherwise describe its content."""
     from gateway.imports.mosquitto_state import sessions_of  # these load the core
     from gateway.server.state_import import room
@@ -177,7 +184,7 @@ def _check_database(gateway: Gateway, new: Settings, data: bytes) -> str:
             raise ImportFileError("this gateway has already imported a database, and can do so only once")
         if len(data) > room(new) - gateway.ask("status")["store"]["used_bytes"]:
             raise ImportFileError("it does not fit into the store: raise store.max_bytes")
-        database = mosquitto_db.parse(data)
+        database = mosquitto_db.parse(data, spare)
         names = sessions_of(database, new)
         for row in gateway.ask("sessions"):
             if row["client_id"] in names and (count := row["queue_messages"] + row["inflight"]):

@@ -11,6 +11,7 @@ from gateway.server import state_import
 from gateway.settings.table import Settings
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.sqlite import Store
+from gateway.system import container
 from gateway.util.log import Log
 from tests.support.mqtt.mosquitto_db import Writer
 
@@ -63,4 +64,14 @@ def test_an_interrupted_import_is_repeated(tmp_path: Path, monkeypatch: pytest.M
 def test_import_that_exceeds_the_disk_quota_changes_nothing(tmp_path: Path) -> None:
     with pytest.raises(StoreError, match=r"raise store\.max_bytes"):
         run(tmp_path, store_max_bytes=2_000_000)
+    assert state(tmp_path) == (True, {})
+
+
+@pytest.mark.parametrize("spare", [1_000_000, 1_801_000], ids=["file", "records"])
+def test_import_that_exceeds_the_memory_limit_changes_nothing(tmp_path, monkeypatch, spare) -> None:
+    monkeypatch.setattr(container, "PROGRAM_BYTES", (1 << 30) - spare)
+    monkeypatch.setattr(container, "_SPARE_BYTES_MIN", 0)
+    monkeypatch.setattr(container, "memory_limit", lambda: 1 << 30)
+    with pytest.raises(StoreError, match="needs at least 2 MiB of memory"):
+        run(tmp_path)
     assert state(tmp_path) == (True, {})
