@@ -285,8 +285,14 @@ class Broker:
         alive = snapshot.meta.get(ALIVE_KEY)
         damaged = bool(snapshot.damage or snapshot.meta.get(DAMAGE_FOUND))
         previous = Previous(snapshot.meta, snapshot.counters, damaged, unsynced=settings.durability != "fsync")
-        self._recorder = Recorder(self._router.outcomes, self.now, snapshot.bridge, previous, era)
-        self._recorder.on_defect = lambda error: self._log.defect("report", error)
+        self._recorder = Recorder(
+            self._router.outcomes,
+            self.now,
+            snapshot.bridge,
+            previous,
+            era,
+            lambda error: self._log.defect("report", error),
+        )
         self._driver.before_stamp = self._recorder.save
         self._bridge = Bridge(
             self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0, self._recorder

@@ -14,7 +14,6 @@ class Progress:
     """Implements ``ReplayProgress``. ``current`` tells whether the live cursor is at the end of the stream."""
 
     def __init__(self, replay: Replay, available: Callable[[], bool], current: Callable[[], bool]) -> None:
-        self.length_ms = 0  # of the replay window
         self._available = available
         self._replay = replay
         self._current = current
@@ -39,8 +38,9 @@ class Progress:
         found = self._node(node)
         return found.rewound if found is not None and self.available() else None
 
-    def window_ms(self) -> int:
-        return self.length_ms
+    def window_ms(self, node: str) -> int:
+        found = self._node(node)
+        return 0 if found is None else found.window.length_ms
 
     def unsent(self) -> tuple[int, int | None]:
         behind = [node for node in self._replay.nodes.values() if node.position < node.backlog_end]

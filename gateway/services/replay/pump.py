@@ -123,10 +123,18 @@ class Pump:
         missed = [node for node in nodes if not self._port.takes(name, f"spBv1.0/{node.group}/NBIRTH/{node.edge}")]
         self.stream.open(node_filters(options.nodes), options.max_bytes, options.max_age_s)
         self._seed(missed)
-        self._progress.length_ms = options.window_ms
+        self._unregister()
+        if (recorder := self.context.recorder) is not None:
+            recorder.replays[self.stream.client_id] = self._progress
+
+    def delete(self) -> None:
+        """Delete the state of a replay whose stream is gone."""
+        self.checkpoints.delete()
+        self._unregister()
+
+    def _unregister(self) -> None:
         if (recorder := self.context.recorder) is not None:
             recorder.replays = {name: one for name, one in recorder.replays.items() if one is not self._progress}
-            recorder.replays[self.stream.client_id] = self._progress
 
     def _available(self) -> bool:
         return self.destination is not None and self.destination.available

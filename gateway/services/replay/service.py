@@ -72,7 +72,7 @@ class Replays(Service):
         if old not in self._pumps or not router.streams.retire(new, now):
             return
         if new in self._retired:  # left by an earlier uplink of that name
-            self._retired.pop(new).checkpoints.delete()
+            self._retired.pop(new).delete()
         self._delete_unused_rows()
         pump = self._pumps[new] = self._pumps.pop(old)
         pump.stream.rename(new)
@@ -85,7 +85,7 @@ class Replays(Service):
         for name in router.streams.names():
             ours = name == "host" or name.startswith("uplink/")
             if ours and name not in wanted and router.streams.retire(name, now) and name in self._retired:
-                self._retired.pop(name).checkpoints.delete()
+                self._retired.pop(name).delete()
         self._delete_unused_rows()
 
     def _delete_unused_rows(self) -> None:

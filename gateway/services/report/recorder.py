@@ -34,6 +34,7 @@ from gateway.services.report.records import ALL, DETAILS, INTERRUPTIONS, Key, Re
 from gateway.services.report.replays import ReplayProgress, Unconfirmed
 from gateway.services.report.state import (
     CHECKED_REASONS,
+    NEVER,
     SAVE_MS,
     SERVICE,
     SPARKPLUG_HOST,
@@ -41,6 +42,7 @@ from gateway.services.report.state import (
     Previous,
     Queued,
     State,
+    is_readable,
     since_last_run,
     state_rows,
     stored_destinations,
@@ -85,9 +87,13 @@ class Recorder:
     """Runs on the event loop. ``now`` returns monotonic ms; ``replays`` is filled by the replays, by client id."""
 
     def __init__(
-        self, port: OutcomePort, now: Callable[[], int], rows: Iterable[tuple[str, bytes]], previous: Previous, era: str
-    ) -> None:
+        self, port: OutcomePort, now: Callable[[], int], rows: Iterable[tuple[str, bytes]], previous: Previous,
+        era: str, on_defect: Callable[[Exception], None] | None = None,
+    ) -> None:  # fmt: skip
         stored = {key: data for key, data in rows if key.startswith(PREFIX)}
+        unreadable = [key for key, data in stored.items() if not is_readable(key, data)]
+        for key in unreadable:
+            del stored[key]
         found = stored_state(stored)
         self.replays: dict[str, ReplayProgress] = {}
         self.on_node_loss: Callable[[str, int, int, str, int], None] = lambda node, first, last, cause, messages: None
@@ -104,10 +110,13 @@ class Recorder:
         )
         self._unconfirmed = Unconfirmed()
         self._unchecked: list[int] = []
-        self._collected = self._utc()
+        self._collected = min(self._utc(), previous.alive or NEVER)
         self._alarming: tuple[int, int] | None = None
-        self.on_defect: Callable[[Exception], None] | None = None  # without it, defects are raised
-        self._resume(found, previous, era)
+        self.on_defect = on_defect  # without it, defects are raised
+        if unreadable:
+            self._archive.changes |= dict.fromkeys(unreadable)
+            self._pending.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), 0, self._utc())
+        _guarded(lambda self: self._resume(found, previous, era))(self)
         self._outcomes.before_commit = self._write_urgent
         self._outcomes.judge = self._judge
 

@@ -22,7 +22,8 @@ class ReplayProgress(Protocol):
     def rewinds(self, node: str) -> int | None:
         """Count how often the host may have missed the node's messages; None while the host is not available."""
 
-    def window_ms(self) -> int: ...
+    def window_ms(self, node: str) -> int:
+        """Return how long the host must stay online after a message of the node was sent."""
 
     def unsent(self) -> tuple[int, int | None]:
         """Return an offset up to which all is sent, and the number of unsent messages if it is known."""
@@ -61,10 +62,10 @@ class Unconfirmed:
         self._latest: dict[tuple[int, str, str], Sent] = {}
 
     def add(self, id: int, replay: ReplayProgress, node: str, cause: str, utc_ms: int, now: int) -> None:
-        one, due = self._latest.get((id, node, cause)), now + replay.window_ms() + MARGIN_MS
+        one, due = self._latest.get((id, node, cause)), now + replay.window_ms(node) + MARGIN_MS
         far = one is not None and (due > one.due or not one.first - JOIN_MS <= utc_ms <= one.last + JOIN_MS)
         if one is None or far or not one.stands():
-            due += replay.window_ms() // 4
+            due += replay.window_ms(node) // 4
             one = self._latest[id, node, cause] = Sent(
                 id, replay, node, cause, replay.rewinds(node), due, utc_ms, utc_ms
             )

@@ -11,7 +11,7 @@ from gateway.core.base.counters import DROPPED
 from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX, is_replay
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.core.model.outcomes import HOUR_MS, JOIN_MS, LATE_MS, LOST, UNCERTAIN
-from gateway.services.report.archive import PREFIX, Row
+from gateway.services.report.archive import PREFIX, Row, stored_rows
 from gateway.services.report.records import ALL, INTERRUPTIONS, Records
 from gateway.services.report.sources import ANY
 from gateway.status import drop_reasons
@@ -124,6 +124,17 @@ def stored_destinations(rows: Mapping[str, bytes]) -> dict[int, Destination]:
         Destination(**_known(Destination, data)) for key, data in rows.items() if key.startswith(DESTINATION_PREFIX)
     )
     return {one.id: one for one in sorted(found, key=lambda one: one.id)}
+
+
+def is_readable(key: str, data: bytes) -> bool:
+    """Tell whether a stored row can be decoded. Of a row of records, only the compression's checksum is checked."""
+    try:
+        stored_destinations({key: data})
+        for row in stored_rows({key: data}):
+            zlib.decompress(row.data)
+    except (ValueError, TypeError, AttributeError, zlib.error):
+        return False
+    return True
 
 
 class Previous(NamedTuple):

@@ -693,3 +693,19 @@ def test_ended_session_does_not_hide_the_new_session_of_its_user():
     site.put()
     site.wait(MINUTE)
     assert site.report(destination="historian")["verdict"] == "incomplete"
+
+
+@pytest.mark.parametrize("kind", ["report records ", "report destination "])
+def test_a_row_that_cannot_be_decoded_is_deleted_and_makes_the_past_unknown(kind):
+    site = Site()
+    collector = site.collector()
+    at = site.put()
+    collector.take_all()
+    site.stop()
+    [key] = [key for key in site.b.store.bridge if key.startswith(kind)]
+    site.b.store.bridge[key] = site.b.store.bridge[key][:-3]
+    site.restart(HOUR)
+    assert key not in site.b.store.bridge
+    assert site.report_from_disk(at, last=at)["gaps"][0]["cause"] == "no_records"
+    site.wait(HOUR)
+    assert site.report(site.utc - MINUTE)["verdict"] == "complete"

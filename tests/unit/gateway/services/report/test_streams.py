@@ -133,3 +133,26 @@ def test_messages_that_are_mapped_late_count_in_the_hour_of_their_arrival(max_by
     assert site.report(last=(hours[0] + 1) * HOUR - 1, destination=HOST)["verdict"] == (
         "incomplete" if lost else "sent"
     )
+
+
+def test_a_dropped_message_stays_in_doubt_for_the_lengthened_window_of_its_node():
+    site = Site()
+    host = Host(site)
+    host.available = True
+    source = Source("n", connect(site.b, "n", clean=True, expiry=0).publish, lambda: site.utc)
+    source.births()
+    host.run(5)
+    [node] = host.pump.replay.nodes.values()
+    node.window.length_ms = 60_000  # as for a host with a long keep alive
+    source.data(times=20)
+    host.run(1)
+    limit(site, "host", ["spBv1.0/#"], 100)
+    host.run(30)
+    node.rewind(True)
+    assert [gap["messages"] for gap in site.report()["gaps"]] == [site.b.router.streams.lost("host")]
+
+
+def test_a_deleted_replay_is_forgotten():
+    site = Site()
+    Host(site).pump.delete()
+    assert not site.recorder.replays
