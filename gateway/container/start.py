@@ -1,5 +1,6 @@
 """Prepare the volume as the appliance's boot does, print how to log in, and become the broker."""
 
+import errno
 import os
 import shutil
 import socket
@@ -40,6 +41,7 @@ def main() -> int:
     except _ERRORS as error:
         is_denied = isinstance(error, PermissionError)
         hint = f"; the volume and its files must belong to user {os.getuid()}" if is_denied else ""
+        hint += "; the volume is full" if getattr(error, "errno", 0) == errno.ENOSPC else ""
         print(f"forebay: {error}{hint}", file=sys.stderr, flush=True)
         if not was_set_up:  # otherwise management can run, and the admin can repair it
             return 2
