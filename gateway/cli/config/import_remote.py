@@ -50,7 +50,8 @@ def upload(remote: Remote, imported: Imported, force: bool, keep_users: bool, dr
         finally:
             if after != remote:
                 _follow(after)
-    if new := [row["text"] for row in faults if row not in known]:
+    # a repeated import can fail exactly as the last one did
+    if new := [row["text"] for row in faults if row not in known or archive.DATABASE in row["text"]]:
         raise RefusedError(f"the settings and users were imported, but {'; '.join(new)}")
     typer.echo(f"imported {content}")
 

@@ -118,9 +118,10 @@ def _stored(
     had_folder = folder.exists()
 
     def store(name: str) -> str:
-        path = folder / f"import-{hashlib.sha256(files[name]).hexdigest()[:12]}-{name.partition('-')[2] or name}"
-        if not path.exists():
-            created.extend((path, path.with_name(f"{path.name}.new")))
+        digest = hashlib.sha256(files[name]).hexdigest()
+        path = folder / f"import-{digest[:12]}-{name.partition('-')[2] or name}"
+        created.extend(() if path.exists() else (path, path.with_name(f"{path.name}.new")))
+        if not path.exists() or (keep and name == values.get(DATABASE) and _digest(path) != digest):  # a damaged copy
             with locked(path):
                 replace(path, files[name])
         return str(path)
@@ -136,6 +137,11 @@ def _stored(
         if not keep and not had_folder:
             with contextlib.suppress(OSError):
                 folder.rmdir()
+
+
+def _digest(path: Path) -> str:
+    with path.open("rb") as source:
+        return hashlib.file_digest(source, "sha256").hexdigest()
 
 
 def _changes(old: Settings, values: dict[str, Any], present: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,5 +1,6 @@
 """``config import mosquitto`` onto a remote gateway: all or nothing, and the admin keeps access."""
 
+import hashlib
 import json
 import shutil
 from collections.abc import Iterator
@@ -98,6 +99,9 @@ def test_refusals_change_nothing(gateway: Managed, forebay: Forebay, tmp_path: P
 
     before = gateway.files()
     assert "would import 1 users" in attempt({}, "--dry-run").out and gateway.files() == before
+    earlier = gateway.system.data_dir / f"certs/import-{hashlib.sha256(database.data).hexdigest()[:12]}-mosquitto.db"
+    earlier.parent.mkdir(exist_ok=True)
+    earlier.write_bytes(b"damaged since an earlier attempt")
     code, _, err = attempt(with_admin, "--keep-users")
     assert code == 0 and "does not work for: admin" in err, err
     Wire.connect(port, "c", username="admin", password="old", code=4).close()

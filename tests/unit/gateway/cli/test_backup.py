@@ -293,9 +293,7 @@ def test_remote_restore_stops_polling_once_its_token_becomes_invalid(
 
 
 @pytest.mark.parametrize("issuer", ["data", "plant"])
-def test_remote_restore_recognises_the_certificate_of_the_backup(
-    tmp_path, monkeypatch, capfd, forebay, issuer
-) -> None:
+def test_remote_restore_recognises_the_certificate_of_the_backup(tmp_path, monkeypatch, capfd, forebay, issuer) -> None:
     for name in ("data", "plant"):
         Authority(tmp_path / name / "ca", 1_800_000_000_000).create(name)
     authority = Authority(tmp_path / issuer / "ca", 1_800_000_000_000)
