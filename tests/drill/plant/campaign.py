@@ -48,7 +48,6 @@ class Campaign:
     def __init__(self, seed: int, folder: Path) -> None:
         self.chance = chance = random.Random(seed)
         self.harmless = seed % HARMLESS_EVERY == 0
-        self.checks = [oracle.missing, oracle.unfounded]
         self.story: list[str] = []
         self.seen: Counter[str] = Counter()
         self.clock = Clock(folder / "clock", chance.choice(ERRORS_MS) if chance.random() < 0.4 else 0)
@@ -60,6 +59,7 @@ class Campaign:
         self._periods: list[tuple[Moment, Moment]] = []
         self._unsubscribed: list[Incident] = []  # until their collector has subscribed again
         self._denied = ""  # a client
+        self._ends: list[Moment] = []  # of the runs before a reboot or a restore
         self._configure()
 
     def _say(self, event: str, detail: object = "") -> None:
@@ -358,8 +358,10 @@ class Campaign:
         self.facts.now_ms = self.clock.gateway_ms()
         self._fail_on(oracle.missing(self.facts, stopped := site.report()), stopped)
         restored = self._restore() if self._backup is not None else None
+        alive = stopped_at if restored is None else restored.first  # as the store knows it
         if self._maybe(0.3):
             self._damage()
+        boot = self.clock.boot
         if not (self.clock.synchronised or site.may_exit) and chance.random() < 0.3:
             self._step_clock()
         elif chance.random() < 0.3:
@@ -376,6 +378,10 @@ class Campaign:
         site.start()
         if restored is not None:
             restored.last = self.clock.moment()
+        if restored is not None or boot != self.clock.boot:  # a clock that was behind can no longer be corrected
+            behind = [end for end in self._ends if end.ms > alive.ms]
+            self.facts.incidents += [Incident("clock", end, self.clock.moment()) for end in behind]
+            self._ends.append(alive)
 
     def _restore(self) -> Incident:
         assert self._backup is not None
@@ -390,6 +396,8 @@ class Campaign:
             other_ms = value.first.true_ms + then.taken.ms - then.taken.true_ms
             value.first = Moment(min(value.first.ms, other_ms), value.first.true_ms)
             value.last = Moment(max(value.last.ms, other_ms), value.last.true_ms)
+        if waiting := [value for value in self.facts.values[then.mapped : then.values] if value.origin]:
+            self.site.note_births(waiting[0].first, waiting[-1].last)  # the first to be mapped begins a session
         for incident in then.unsubscribed:
             incident.last = None
         self._unsubscribed += then.unsubscribed
@@ -437,7 +445,7 @@ class Campaign:
         """Check the report of everything, of each phase, and of one phase for one destination and source."""
         facts, site = self.facts, self.site
         site.settle()
-        checks = (*self.checks, *more)
+        checks = (oracle.missing, oracle.unfounded, *more)
         whole = self._judge(lambda found: [one for check in checks for one in check(facts, found)], 0, oracle.NO_END)
         periods = [sorted((first.ms, last.ms)) for first, last in self._periods]
         for period in periods if more else periods[-2:]:

@@ -184,10 +184,10 @@ class Site:
             self._launch()
             self.note_births(self.clock.moment())
 
-    def note_births(self, first: Moment) -> None:
+    def note_births(self, first: Moment, last: Moment | None = None) -> None:
         """Since ``first``, the gateway may have published the deaths of the nodes, and the births of the mapped one."""
         nodes = [node.name for node in self.nodes] + [MAPPED_NODE] * (2 + len(self.presses))
-        last = self.clock.moment()
+        last = last or self.clock.moment()
         self.facts.values += [
             Value(0, f"{SPARKPLUG}{GROUP}/NBIRTH/{node}", first, last, self.facts.phase) for node in nodes
         ]

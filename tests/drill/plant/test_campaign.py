@@ -1,8 +1,7 @@
-"""A sample of the plant campaign. ``make drill`` runs 100 seeds, and also checks each gap of a run with losses."""
+"""A sample of the plant campaign. ``make drill`` runs 100 seeds."""
 
 import pytest
 
-from tests.drill.plant import oracle
 from tests.drill.plant.campaign import Campaign
 
 
@@ -14,11 +13,8 @@ from tests.drill.plant.campaign import Campaign
         (8, {"gap: restore", "gap: crash", "gap: evicted", "gap: expired", "gap: refused"}),
     ],
 )
-def test_report_admits_every_missing_value(tmp_path, seed, covers):
+def test_report_matches_what_the_receivers_got(tmp_path, seed, covers):
     campaign = Campaign(seed, tmp_path)
-    if not campaign.harmless:
-        # Depending on timing, this seed has an eviction gap of the mapped node that the oracle cannot account for.
-        campaign.checks.remove(oracle.unfounded)
     try:
         campaign.run()
     finally:
