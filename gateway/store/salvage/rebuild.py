@@ -160,6 +160,8 @@ def _copy(path: Path, harvest: RowCopier) -> None:
     """
     try:
         found = _walk(path, harvest)
+        if harvest.log_frames:  # an outdated inner page hides the newest rows without an error
+            harvest.gapped.add("segment")
         if (found and not harvest.gapped) or file_bytes(path) < 2 * PAGE_BYTES:
             return
         with _patchable(path) as patched:
@@ -169,7 +171,8 @@ def _copy(path: Path, harvest: RowCopier) -> None:
             gapped = {root: table for root, table in found.items() if table.name in harvest.gapped}
             roots = {root: table.name for root, table in gapped.items() if root <= _UNDO_PAGES}
             tables = {table.name: table for table in TABLES}
-            with closing(each_leaf(patched, roots)) as leaves:
+            newest = [root for root, name in roots.items() if name == "segment" and harvest.log_frames]
+            with closing(each_leaf(patched, roots, *newest)) as leaves:  # the pointer map may be outdated too
                 for name, source in leaves:
                     harvest.add_leaf(source, tables[name])
     except OSError as error:

@@ -142,13 +142,20 @@ class RowCopier:
         return max(missing, self._lost_rows + sum(map(self._lost_after, {*self._log_gaps, *self._recent_gaps()})))
 
     def _recent_gaps(self) -> list[int]:
-        """Return the segment id before each gap in the recent ids. The missing segments may have been in the damaged
-        write-ahead log.
+        """Return the segment id before each gap in the recent ids, or at the end. The missing segments may have been in
+        the damaged write-ahead log.
         """
         rows = self._target.execute("SELECT id FROM segment ORDER BY id DESC LIMIT ?", (self.log_frames,)).fetchall()
         if len(rows) < self.log_frames:
             rows.append((0,))
-        return [before for (after,), (before,) in pairwise(rows) if after != before + 1]
+        gaps = [before for (after,), (before,) in pairwise(rows) if after != before + 1]
+        newest = self._target.execute("SELECT id, last FROM segment ORDER BY id DESC LIMIT 1").fetchone()
+        return [*gaps, newest[0]] if self.log_frames and newest and newest[1] < self._stamped_end() else gaps
+
+    def _stamped_end(self) -> int:
+        meta = dict(self._target.execute("SELECT key, value FROM meta"))
+        stamped = meta.get(KEY_LOG_END)
+        return stamped if isinstance(stamped, int) and totals_valid(meta) else 0
 
     def _lost_retained(self) -> int:
         """Estimate the updates missing from the retained log, whose rows are numbered from 1."""
@@ -170,9 +177,7 @@ class RowCopier:
             "SELECT id, last, targets, targets_crc FROM segment WHERE id > ? ORDER BY id LIMIT 1", (id,)
         ).fetchone()
         if after is None:
-            meta = dict(run("SELECT key, value FROM meta"))
-            stamped = meta.get(KEY_LOG_END)
-            end = stamped if isinstance(stamped, int) and totals_valid(meta) else 0
+            end = self._stamped_end()
         elif after[0] == id + 1 or (id == 0 and after[0] != self._first_reached):
             return 0  # only an inner page was destroyed, and its leaves were found
         else:

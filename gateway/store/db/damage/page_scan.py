@@ -23,15 +23,18 @@ _LOCK_PAGE: Final = 0x40000000 // PAGE_BYTES + 1
 _DEPTH_MAX: Final = 20
 
 
-def each_leaf(copy: Path, roots: dict[int, str]) -> Generator[tuple[str, sqlite3.Connection], None, None]:
+def each_leaf(
+    copy: Path, roots: dict[int, str], unmapped: int = 0
+) -> Generator[tuple[str, sqlite3.Connection], None, None]:
     """Yield (table, connection) for every leaf page below the given roots; in that connection the table consists of
     that one leaf.
 
+    Pages that the pointer map omits count as children of the root ``unmapped``.
     ``copy`` is written to. What the connection reads may still be damaged.
     """
     with copy.open("r+b", buffering=0) as file:
         pages = file.seek(0, os.SEEK_END) // PAGE_BYTES
-        parents = _parents(file, pages)
+        parents = _parents(file, pages, unmapped)
         # without a write-ahead log, changing the counter below makes SQLite reread the file
         _write(file, 18, b"\x01\x01")
         originals = {root: _read(file, root) for root in roots}
@@ -64,7 +67,7 @@ def _as_leaf(page: bytes) -> bytes:
     return head + page[len(head) :]
 
 
-def _parents(file: BinaryIO, pages: int) -> dict[int, int]:
+def _parents(file: BinaryIO, pages: int, unmapped: int = 0) -> dict[int, int]:
     """The parent of every page that belongs to a b-tree, as far as the pointer map can be read."""
     parents: dict[int, int] = {}
     for first in range(2, pages + 1, _MAPPED + 1):
@@ -73,8 +76,8 @@ def _parents(file: BinaryIO, pages: int) -> dict[int, int]:
         for index in range(_MAPPED):
             kind, parent = struct.unpack_from(">BI", entries, 5 * index)
             page = at + 1 + index
-            if kind == _TREE_PAGE and page <= pages and page != _LOCK_PAGE:
-                parents[page] = parent
+            if (kind == _TREE_PAGE or (unmapped and not kind)) and page <= pages and page != _LOCK_PAGE:
+                parents[page] = parent if kind else unmapped
     return parents
 
 

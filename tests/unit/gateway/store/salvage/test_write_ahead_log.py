@@ -13,15 +13,17 @@ from gateway.store.admin.backup import take
 from gateway.store.admin.queue_reader import waiting
 from gateway.store.admin.report_reader import read_rows
 from gateway.store.db.connection import beside
+from gateway.store.db.totals import KEY_STAMP
 from gateway.store.salvage.write_ahead_log import recovery_of
+from gateway.system.clock import KEY_WALL_MS
 from tests.unit.gateway.store.opened import Opened
-from tests.unit.gateway.store.plant import on_disk, query, readings
+from tests.unit.gateway.store.plant import on_disk, query, readings, retained, segment
 from tests.unit.gateway.store.salvage.test_rebuild import PAGE, overwrite
 
 IDS = range(1, 41)
 
 
-def crashed(opened: Callable[..., Opened], path: Path) -> Path:
+def crashed(opened: Callable[..., Opened], path: Path, later_commits: int = 0) -> Path:
     one, first = opened(durability="os"), Batch(0)
     first.sessions = [(1, "collector", 0, 60, 0)]
     first.cursors = {1: pack_state(SessionState())}
@@ -30,6 +32,8 @@ def crashed(opened: Callable[..., Opened], path: Path) -> Path:
     one = opened(durability="os")
     for id in IDS:
         assert one.commit(readings(id)) is None
+    for number in range(later_commits):
+        assert one.commit(retained(len(IDS) + 1 + number, range(1))) is None
     return shutil.copytree(path.parent, path.parent.with_name("crashed")) / path.name
 
 
@@ -47,6 +51,40 @@ def test_destroyed_block_loses_at_most_two_pages_and_the_loss_is_counted(
             assert "the write-ahead log is damaged" in one.snapshot.damage[0]
             assert lost == counted <= 6, block
         assert list(copy.parent.glob("*.damaged-*-wal"))
+
+
+@pytest.mark.parametrize("pages", [["segment"], ["map", "segment"]])
+def test_newest_rows_are_found_when_the_page_that_points_to_them_is_outdated(
+    opened: Callable[..., Opened], path: Path, pages: list[str]
+) -> None:
+    copy = crashed(opened, path, later_commits=3)
+    roots = {"map": 2, **dict(query(path, "SELECT name, rootpage FROM sqlite_master"))}
+    log = bytearray(beside(copy, "-wal").read_bytes())
+    newest = {int.from_bytes(log[at : at + 4], "big"): at + 24 for at in range(32, len(log), 24 + PAGE)}
+    for name in pages:
+        log[newest[roots[name]]] ^= 0xFF
+    beside(copy, "-wal").write_bytes(log)
+    with closing(Opened(copy, durability="os")) as one:
+        assert "the write-ahead log is damaged" in one.snapshot.damage[0]
+        assert one.read(*IDS) == [(id, readings(id).records) for id in IDS]
+
+
+def test_newest_rows_are_counted_when_their_page_is_outdated(opened: Callable[..., Opened], path: Path) -> None:
+    one = opened(durability="os")
+    for id in (1, 2, 3):
+        assert one.commit(segment(id, [b"value"])) is None
+    end = beside(path, "-wal").stat().st_size
+    for stamp in (4, 5):
+        batch = Batch(stamp)
+        batch.meta = {KEY_STAMP: stamp, KEY_WALL_MS: stamp}
+        assert one.commit(batch) is None
+    copy = shutil.copytree(path.parent, path.parent.with_name("crashed")) / path.name
+    log = bytearray(beside(copy, "-wal").read_bytes())
+    log[end - 1] ^= 0xFF
+    beside(copy, "-wal").write_bytes(log)
+    with closing(Opened(copy, durability="os")) as one:
+        assert one.read(3) == [(3, b"")]
+        assert [value for _, name, value in one.snapshot.counters if name == "dropped.damaged"] == [1]
 
 
 def test_lost_sectors_of_the_last_commit_are_treated_as_a_torn_write(opened: Callable[..., Opened], path: Path) -> None:
