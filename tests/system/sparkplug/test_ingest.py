@@ -73,8 +73,10 @@ class Collector:
         self.subscribed = True
 
     def on_message(self, client: paho.Client, data: Any, message: paho.MQTTMessage) -> None:
-        assert message.qos == 1
         envelope = dict(message.properties.UserProperty)  # type: ignore[union-attr]
+        if "forebay-repeated" in envelope:  # a birth from before the start of the queue
+            return
+        assert message.qos == 1
         self.got.append((int(envelope["forebay-id"]), message.topic, bytes(message.payload)))
 
 
@@ -89,7 +91,7 @@ def until_all_speak(collector: Collector, births: int) -> None:
     """Wait until each node has had this many births, followed by data."""
 
     def spoke() -> bool:
-        topics = [topic.split("/") for _, topic, _ in list(collector.got)]
+        topics = [topic.split("/") for _, topic, _ in sorted(set(collector.got))]  # a kill repeats some
         born = [at for at, topic in enumerate(topics) if topic[2] == "NBIRTH"]
         return len(born) >= births * NODES and len(topics) > born[-1] + 60
 
