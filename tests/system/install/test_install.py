@@ -77,10 +77,12 @@ def test_wheel_built_from_the_sdist_without_a_compiler_works(sdist: Path, tmp_pa
 
 @pytest.mark.skipif(not all(map(shutil.which, ("mosquitto_sub", "git", "gcc"))), reason="needs mosquitto, git and gcc")
 def test_install_from_a_git_url_is_compiled_and_works(unpacked: Path, tmp_path: Path) -> None:
-    """Only one module is compiled here. The build that the other tests run on has compiled them all."""
+    """Only two modules are compiled here. The build that the other tests run on has compiled them all."""
     project = unpacked / "pyproject.toml"
     text, found = re.subn(
-        r'include = \[.*"/gateway/core/.*', 'include = ["/gateway/core/router.py"]', project.read_text()
+        r'include = \[.*"/gateway/core/.*',
+        'include = ["/gateway/core/router.py", "/sparkplug/scan.py"]',
+        project.read_text(),
     )
     assert found == 1
     project.write_text(text)
