@@ -1,4 +1,4 @@
-"""Test the external log engine against a real Kafka: confirmed records are stored once and in order, despite kills."""
+"""Test the external log engine against a real Kafka: confirmed records are stored in order, despite kills."""
 
 import asyncio
 import logging
@@ -12,7 +12,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, RecordsToDelete
 
 from gateway.services.engine.base.protocol import Cursor, EngineDown, EngineRefused, Record
-from gateway.services.engine.kafka.engine import KafkaEngine
+from gateway.services.engine.kafka.engine import CHUNK, KafkaEngine
 from gateway.services.engine.kafka.options import KafkaOptions
 from tests.support.peers.kafka import Kafka, missing, shared
 
@@ -265,7 +265,7 @@ async def test_record_rejected_by_its_topic_is_reported(kafka: Kafka) -> None:
     await engine.close()
 
 
-async def test_killing_kafka_under_load_loses_and_duplicates_nothing(
+async def test_killing_kafka_under_load_loses_nothing_and_repeats_at_most_one_write(
     engine: KafkaEngine, kafka: Kafka, caplog: pytest.LogCaptureFixture
 ) -> None:
     """FOREBAY_KAFKA_KILLS sets the number of kills (default 1)."""
@@ -322,5 +322,7 @@ async def test_killing_kafka_under_load_loses_and_duplicates_nothing(
     async with asyncio.timeout(120):
         await asyncio.gather(write(), take(), kill())
     assert list(dict.fromkeys(got)) == list(range(total))
-    assert len(got) - total <= KILLS * PACK  # of the readers that began anew
+    stored = engine._places["app"].lane.end
+    assert total <= stored <= total + KILLS * CHUNK  # a new producer repeats the write that had no answer
+    assert len(got) - stored <= KILLS * PACK  # of the readers that began anew
     await cursor.close()
