@@ -28,7 +28,7 @@ POSITION_KEY: Final = "mapping position"  # rows of the bridge's table
 SAVED_KEY: Final = "mapping saved"  # written after the last values, to learn when they are on disk
 
 IDLE_S: Final = 0.1
-GATHER_S: Final = 0.02  # between two reads, so that each takes several commits
+GATHER_S: Final = 0.05  # between two reads, so that each takes several commits
 RETRY_S: Final = 1.0
 SAVE_MS: Final = 10_000
 REBIRTH_MS: Final = 1000  # between two rounds of answers to rebirth requests
