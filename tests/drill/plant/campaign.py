@@ -135,7 +135,7 @@ class Campaign:
         stalled = self._stall()
         self._traffic()
         if self._restarts < RESTARTS_MAX and chance.random() < 0.4:
-            self._restart()
+            self._restart(first)
             self._note_subscriptions()
             self._traffic()
         site.barrier()
@@ -149,6 +149,7 @@ class Campaign:
         if not self.clock.synchronised and chance.random() < 0.3:
             self._step_clock()
             site.skip(1500)
+            site.settle()
         for ms in (3000, 70_000, 70_000):  # a gap in a node's sequence is given up, and the records are saved
             site.skip(ms)
         site.pass_replay_window()
@@ -325,7 +326,7 @@ class Campaign:
         misleading = self.clock.ambiguous or (error_ms and self._restarts)
         if abs(step_ms) <= MINUTE_MS or misleading:  # the gateway lists the times by both clocks
             self.facts.slack_ms += abs(step_ms)
-        self.site.note_births(self.clock.moment())
+        self.site.expect_births()
         self.clock.step(error_ms)
 
     def _take_backup(self) -> None:
@@ -339,7 +340,7 @@ class Campaign:
         except backup.BackupError:
             assert self.site.may_exit, "the backup of an intact store has failed"
 
-    def _restart(self) -> None:
+    def _restart(self, phase_began: Moment) -> None:
         """Stop or kill the gateway during a burst, and let something happen while it is down."""
         site, chance, kill = self.site, self.chance, self._maybe(0.65)
         self._restarts += 1
@@ -348,7 +349,7 @@ class Campaign:
         self._say("kill" if kill else "stop")
         crash = self._incident("crash") if kill else None
         self._session_may_end(site.mes)
-        site.stop(kill)
+        site.stop(kill, phase_began)
         stopped_at = self.clock.moment()
         for one in site.receivers:
             one.inbox.unconfirmed |= one.recent

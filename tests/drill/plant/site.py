@@ -90,7 +90,7 @@ class Site:
         self.manage = Gateway(Sources(self.config), Caller("drill", "admin"), lambda warning: None)
         self.mapped = 0  # so many of the values are known to have passed the mapping
         self._settled = clock.moment()
-        self._births: list[Value] = []  # that the mapped node may still owe to a request
+        self._births: list[Value] = []  # that the gateway may still owe
         self._launched = 0, 0  # when, and with which database file
         self._add_clients(chance)
         self.uplink: dict[str, Any] = {
@@ -169,34 +169,41 @@ class Site:
         self.write_settings()
         self.network.supervise = self._supervise
         self._launch()
-        first = self.clock.moment()
         self.network.down.discard(self.port)
         self.barrier()
-        self.note_births(first)
 
     def _launch(self) -> None:
         self._launched = self.clock.true_ms(), (self.data_dir / DATABASE).stat().st_ino
+        self.expect_births()
         self.gateway.start()
 
     def _supervise(self) -> None:
         if not self.gateway.running():
             assert self.may_exit, "the gateway has ended"
             self._launch()
-            self.note_births(self.clock.moment())
 
-    def note_births(self, first: Moment, last: Moment | None = None) -> None:
+    def note_births(self, first: Moment, last: Moment | None = None) -> list[Value]:
         """Since ``first``, the gateway may have published the deaths of the nodes, and the births of the mapped one."""
         nodes = [node.name for node in self.nodes] + [MAPPED_NODE] * (2 + len(self.presses))
         last = last or self.clock.moment()
-        self.facts.values += [
-            Value(0, f"{SPARKPLUG}{GROUP}/NBIRTH/{node}", first, last, self.facts.phase) for node in nodes
-        ]
+        births = [Value(0, f"{SPARKPLUG}{GROUP}/NBIRTH/{node}", first, last, self.facts.phase) for node in nodes]
+        self.facts.values += births
+        return births
 
-    def _note_rebirths(self) -> None:
-        """The mapped node answers each request with its births, some time before the gateway has settled again."""
+    def expect_births(self) -> None:
+        """Note the births and deaths that the gateway may publish from now until it has settled or stopped."""
+        self._births += self.note_births(self.clock.moment())
+
+    def _end_births(self) -> Moment:
         now = self.clock.moment()
         for value in self._births:
             value.last = now
+        self._births = []
+        return now
+
+    def _note_rebirths(self) -> None:
+        """The mapped node answers each request with its births, some time before the gateway has settled again."""
+        now = self._end_births()
         count, self._witness.requests = self._witness.requests * (1 + len(self.presses)), 0
         topic = f"{SPARKPLUG}{GROUP}/NBIRTH/{MAPPED_NODE}"
         self._births = [Value(0, topic, self._settled, now, self.facts.phase) for _ in range(count)]
@@ -207,13 +214,13 @@ class Site:
         """Return the arrival of the first value that may still wait for the mapping."""
         return next((value.first for value in self.facts.values[self.mapped :] if value.origin), None)
 
-    def stop(self, kill: bool) -> None:
+    def stop(self, kill: bool, since: Moment) -> None:
+        """Messages from ``since`` on may not be mapped yet. The first of them then begins the next session."""
         self.network.supervise = lambda: None
         self.network.down.add(self.port)
-        first = self.clock.moment()
         self.gateway.signal(signal.SIGKILL if kill else signal.SIGTERM)
         self.network.until(lambda: not self.gateway.running(), "the gateway's end")
-        self.note_births(first)
+        self.note_births(since, self._end_births())
         local = [one for one in self.network.clients if one.port == self.port]
         self.network.until(lambda: not any(one.connected for one in local), "the end of the connections")
         self._barrier([one for one in self.network.clients if one not in local])
@@ -265,8 +272,12 @@ class Site:
         return {one.inbox.destination for one in ready}
 
     def _mapping_awaits_clock(self) -> bool:
-        status = {} if self.clock.synchronised else self.ask(lambda: self.manage.ask("status"))["mapping"]
-        return status.get("error") == AWAITS_CLOCK
+        """Tell whether the mapping waits, and will go on waiting. It notices a receiver only after a moment."""
+        denied = {rule["client_id"] for rule in self.settings["acl"] if rule["topic"] == NODES}
+        receivers = {one.inbox.destination for one in (self.historian, self.host) if one.name not in denied}
+        if self.clock.synchronised or receivers & self._reachable():
+            return False
+        return self.ask(lambda: self.manage.ask("status"))["mapping"].get("error") == AWAITS_CLOCK
 
     def settle(self) -> None:
         """Wait until every receiver that can has emptied its queue."""
