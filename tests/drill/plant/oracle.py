@@ -85,11 +85,14 @@ def missing(facts: Facts, report: Report, destination: str = "", source: str = "
                 yield Fault(name, f"{count} values are missing, and {queued} queued, in {gap}")
 
 
+def _damaged(facts: Facts) -> bool:
+    return any(one.cause == "damaged" for one in facts.incidents)
+
+
 def unfounded(facts: Facts, report: Report) -> Iterator[Fault]:
     """Check that each gap has a reason, and is neither larger nor wider than the loss."""
-    damaged = any(one.cause == "damaged" for one in facts.incidents)
     for gap in report["gaps"]:
-        if damaged and gap["cause"] in ("damaged", "no_records"):
+        if _damaged(facts) and gap["cause"] in ("damaged", "no_records"):
             continue
         check = _uncounted if gap["messages"] is None else _counted
         if text := check(facts, gap):
@@ -115,7 +118,9 @@ def _uncounted(facts: Facts, gap: Gap) -> str:
 
 
 def _counted(facts: Facts, gap: Gap) -> str:
-    if gap["cause"] not in facts.causes:
+    replayed = any(inbox.destination == gap["destination"] and not inbox.confirms for inbox in facts.inboxes)
+    birth_lost = replayed and _damaged(facts)  # so that the aliases of queued data have no names
+    if gap["cause"] not in facts.causes and not (birth_lost and gap["cause"] == "refused" and gap["dead_lettered"]):
         return "nothing of this kind has happened"
     shared = gap["destination"] in (None, MAPPING)
     lost = {
@@ -125,7 +130,6 @@ def _counted(facts: Facts, gap: Gap) -> str:
         for value in owed(facts, inbox)
         if covers(gap, inbox.destination, value) and (value.key not in inbox.got or value.key in inbox.unconfirmed)
     }
-    replayed = any(inbox.destination == gap["destination"] and not inbox.confirms for inbox in facts.inboxes)
     if gap["messages"] > len(lost) + LAST_VALUES * replayed or not gap["messages"]:
         return f"at most {len(lost)} messages are lost"
     if not lost:

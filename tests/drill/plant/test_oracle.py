@@ -82,6 +82,16 @@ def test_gap_without_a_count_must_fit_its_incident(facts):
     assert "too wide" in faults(facts, report(gap(cause="crash", messages=None, to=6 * HOUR_MS), verdict="unknown"))
 
 
+@pytest.mark.parametrize(
+    ("damaged", "is_host", "kept"), [(True, True, True), (False, True, True), (True, False, True), (True, True, False)]
+)
+def test_damage_explains_only_the_dead_letters_of_a_sparkplug_host(facts, damaged, is_host, kept):
+    facts.incidents += [Incident("damaged", Moment(6 * HOUR_MS))] * damaged
+    facts.inboxes[0].confirms = not is_host
+    found = faults(facts, report(gap(cause="refused", dead_lettered=kept)))
+    assert ("nothing of this kind has happened" in found) != (damaged and is_host and kept)
+
+
 def test_mapped_value_can_be_lost_before_or_after_the_mapping():
     mapped = value(5, LOST_AT, "spBv1.0/Plant/DDATA/Cell/press1", "cell/press1/data")
     assert oracle.covers(gap(destination=MAPPING, source="cell/press1/data"), "historian", mapped)
