@@ -33,7 +33,8 @@ def redirect(core: Core, c: Channel, p: Connect) -> None:
 def uses_shared_session(core: Core, collector: Collector, client_id: str) -> bool:
     if collector.failover and matches(client_id, collector.failover):
         return True
-    if client_id in core.sessions or not matches(client_id, collector.client_id):
+    own = core.sessions.get(client_id)  # a clean one is only what remains of an earlier connection
+    if (own is not None and own.durable) or not matches(client_id, collector.client_id):
         return False
     s = core.sessions.get(collector.client_id)  # it keeps this id after the failover collector is removed
     return collector.failover != "" or (s is not None and not s.incomplete and s.user == collector.user)

@@ -147,6 +147,19 @@ def test_failover_collector_takes_over_unacknowledged_messages(forebay: Forebay,
         hung.expect(mqtt.DISCONNECT)
 
 
+def test_main_collector_gets_the_queue_while_its_clean_connection_lingers(forebay: Forebay, broker: Broker) -> None:
+    login = add(forebay, broker, "other", "hist", "--client-id", "*main*", "--failover-client-id", "spare")
+    with Wire.connect(broker.port, "spare", 4, **login) as spare:
+        spare.subscribe("line/#", qos=1)
+        spare.disconnect()
+    publish(broker, range(3))
+    with (
+        Wire.connect(broker.port, "a-main", 4, **login | {"clean": True}),
+        Wire.connect(broker.port, "a-main", 4, present=1, **login) as main,
+    ):
+        assert receive(main, 3) == [0, 1, 2]
+
+
 def test_clean_failover_collector_that_matches_both_patterns_keeps_the_queue(forebay: Forebay, broker: Broker) -> None:
     login = add(forebay, broker, "other", "hist", "--client-id", "hist-*", "--failover-client-id", "hist-b*")
     publish(broker, range(3))
