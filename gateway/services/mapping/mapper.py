@@ -49,7 +49,8 @@ class Outlet(Protocol):
 class Mapper:
     """Maps messages in their order of arrival. The caller keeps ``now`` and ``utc_offset`` (UTC minus ``now``) current.
 
-    A birth or death is stored at once. ``unsaved`` has the sources whose values have changed since.
+    A birth or death is stored at once. ``unsaved`` has the sources whose values have changed since. ``outdated`` has
+    the nodes that need a rebirth, because some of their last values were published only as history.
     """
 
     def __init__(self, outlet: Outlet, rows: list[MappingRow]) -> None:
@@ -58,6 +59,7 @@ class Mapper:
         self.targets = Targets(rows)
         self.nodes: dict[NodeId, Node] = {}
         self.unsaved: set[Source] = set()
+        self.outdated: set[NodeId] = set()
         self.node_counts: Counter[str] = Counter()  # by mapping
         self.metric_counts: Counter[str] = Counter()
         self._outlet = outlet
@@ -128,7 +130,9 @@ class Mapper:
             name: one for name, one in metrics.items() if name not in known or known[name].datatype is not one.datatype
         }
         self.metric_counts.update(one.owner for name, one in changed.items() if name not in known)
-        known.update(changed if requeued else metrics)
+        latest = _newer(metrics, known) if requeued else metrics
+        known.update({name: _retyped(known[name], changed[name].datatype) for name in changed if name not in latest})
+        known.update(latest)
         if not (requeued and source.alive):
             source.topic, source.row, source.heard = record.topic, target.row, record.queued
         self._send(source, metrics, changed, arrived, record)
@@ -145,12 +149,14 @@ class Mapper:
             return
         node = self.nodes.get(target.node)
         source = node and node.sources.get(target.device)
-        if source is None or not source.alive or record.offset <= source.saved or record.origin is Origin.REQUEUED:
+        if source is None or not source.alive or record.offset <= source.saved:
             return
-        for name, metric in self._typed(source, target.row, values, at)[0].items():
+        metrics, requeued = self._typed(source, target.row, values, at)[0], record.origin is Origin.REQUEUED
+        for name, metric in (_newer(metrics, source.metrics) if requeued else metrics).items():
             if name in source.metrics and source.metrics[name].datatype is metric.datatype:
                 source.metrics[name] = metric
-        source.heard = record.queued
+        if not requeued:
+            source.heard = record.queued
         self.unsaved.add(source)
 
     def expire(self, now: int) -> None:
@@ -273,10 +279,13 @@ class Mapper:
             source.alive = True
             whole = source.device is None or not node.online
             messages = node.births(arrived) if whole else [node.birth(source, arrived)]
-            metrics = {name: one for name, one in metrics.items() if historical and name not in changed}
+            announced = {name for name, one in changed.items() if source.metrics[name] is one}
+            metrics = {name: one for name, one in metrics.items() if historical and name not in announced}
             self.save(source)
         else:
             self.unsaved.add(source)
+            if historical and any(source.metrics[name] is one for name, one in metrics.items()):
+                self.outdated.add(node.id)
         if metrics:
             messages.append(node.data(source, metrics.items(), arrived, historical))
         self._outlet.publish(node, messages, arrived, record.qos)
@@ -302,6 +311,23 @@ class Mapper:
             messages.append(node.death(utc))
         self.save(source)
         self._outlet.publish(node, messages, utc, 0)
+
+
+def _newer(metrics: dict[str, Metric], known: dict[str, Metric]) -> dict[str, Metric]:
+    """Return the requeued values that are later than their metric's last value."""
+    return {name: one for name, one in metrics.items() if name not in known or one.at > known[name].at}
+
+
+def _retyped(metric: Metric, datatype: DataType) -> Metric:
+    """Return a last value in another datatype. It is null if it does not fit."""
+    value = metric.value
+    if datatype is DataType.String and value is not None:
+        value = json.dumps(value)
+    try:
+        value = converted(value, datatype)
+    except UnfitError:
+        value = None
+    return Metric(datatype, value, metric.at, metric.owner)
 
 
 def _key(id: NodeId, device: str | None) -> str:

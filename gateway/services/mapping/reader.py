@@ -194,6 +194,8 @@ class Reader:
             if self.clock.for_host:  # it got the backlog as history, and now needs the current values
                 self.clock.for_host = False
                 self._rebirths.update(self.mapper.nodes)
+            self._requested |= self.mapper.outdated
+            self.mapper.outdated.clear()
             more = self._answer_rebirths()
         return self._checkpoint() or more
 

@@ -230,6 +230,23 @@ def test_id_that_a_stray_birth_has_taken_can_be_reclaimed(tmp_path, forebay):
         assert read(wire, 1) == [("DDATA/n/a", {"x": 2})]
 
 
+def test_birth_follows_requeued_values_that_are_the_newest(tmp_path, forebay):
+    row = ROW.removesuffix("}") + ", max_metrics=1}"
+    with Broker(tmp_path / "data", {"mapping": f"[{row}]"}) as broker:
+        with collector(broker) as wire, Wire.connect(broker.port) as plc:
+            wire.subscribe("spBv1.0/#", qos=1)
+            for count, payload in enumerate((b'{"x": 1}', b'{"y": 1}', b'{"y": 2}')):
+                plc.publish_done("line/a/data", payload)
+                wait_status(broker, lambda status, count=count: status["mapped"] + status["dead_letters"] > count)
+        broker.sigterm()
+        broker.settings["mapping"] = f"[{ROW}]"
+        broker.start()
+        with collector(broker) as wire:
+            assert forebay("queue", "requeue", DEAD, "--data-dir", str(broker.data_dir)).code == 0
+            while read(wire, 1) != [("DBIRTH/n/a", {"x": 1, "y": 2})]:
+                pass
+
+
 async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
     if why := tahu.missing() or ("" if shutil.which("mosquitto") else "mosquitto is not installed"):
         pytest.skip(why)

@@ -219,6 +219,29 @@ def test_requeued_values_are_historical_and_leave_the_current_ones():
     assert rig.take()[-1] == ("DBIRTH/n/a", {"x": (2, 500)})
 
 
+def test_newest_requeued_value_becomes_the_last_value():
+    rig = Rig()
+    for value, at in ((1, 100), (3, 300), (2, 200)):
+        rig.put("a", {"x": value}, at, Origin.REQUEUED)
+    assert [payload.metrics[0].is_historical for topic, payload in rig.sent if "DDATA" in topic] == [True, True]
+    assert rig.mapper.outdated == {NodeId("g", "n")}
+    for _ in range(2):
+        rig.mapper.rebirth(*rig.mapper.nodes.values())
+        assert rig.take()[-1] == ("DBIRTH/n/a", {"x": (3, 300)})
+        rig.restart()
+
+
+@pytest.mark.parametrize(("datatype", "old", "current"), [("String", "ERR", "7"), ("Boolean", True, None)])
+def test_requeued_value_of_a_new_type_does_not_replace_a_later_one(datatype, old, current):
+    rig = Rig()
+    rig.put("a", {"x": 7}, 500)
+    rig.take()
+    rig.mapper.configure([mapping_of(ROW | {"types": {"x": datatype}})])
+    assert rig.put("a", {"x": old}, 100, Origin.REQUEUED) == ""
+    assert rig.take() == [("DBIRTH/n/a", {"x": (current, 500)}), ("DDATA/n/a", {"x": (old, 100)})]
+    assert not rig.mapper.outdated
+
+
 def test_changed_ids_end_the_old_node():
     rig = Rig()
     rig.put("a", 1)
