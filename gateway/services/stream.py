@@ -3,9 +3,10 @@
 import asyncio
 from typing import Final, NamedTuple, final
 
+from gateway.core.base.stamp import time_properties
 from gateway.core.base.uplink_config import STREAM_PREFIX
-from gateway.core.log.arrival import set_time
-from gateway.core.model.message import Message, Segment
+from gateway.core.log.arrival import adopt_time, set_time
+from gateway.core.model.message import ROW_TIME, Message, Segment
 from gateway.core.uplink.dead_letter import is_durable
 from gateway.net.connection import Turn
 from sparkplug._cache.stored_message import Origin, Record
@@ -110,9 +111,11 @@ class Stream:
 
     def _arrival(self, m: Message, segment: Segment) -> Record:
         router = self._turn.router
+        requeued = m.single and m.qos > 0  # a QoS 0 message is a copy for one session too
+        if requeued and m.clock == ROW_TIME:  # that would be the time of the requeue
+            adopt_time(m)
         arrived, clock = router.arrivals.time_of(m)
         queued = min(max(arrived - router.bridge.utc_ms(0), segment.since), segment.time)
-        requeued = m.single and m.qos > 0  # a QoS 0 message is a copy for one session too
         origin = Origin.REQUEUED if requeued else Origin.UNKNOWN
         return Record(
             m.seq, m.topic.decode(), m.payload, m.received, requeued, origin, 0, arrived, clock, queued, m.qos
@@ -146,7 +149,8 @@ class Stream:
         self._port.refused(self.name, record.topic, record.arrived or record.received, keep)
         copies = []
         if keep:
-            message = Message(record.topic.encode(), record.payload, 1, False)
+            props = time_properties(b"", record.arrived, record.clock)  # for a store without arrival times
+            message = Message(record.topic.encode(), record.payload, 1, False, props)
             if record.clock:
                 set_time(message, record.arrived, record.clock)
             elif record.received:

@@ -230,21 +230,25 @@ def test_id_that_a_stray_birth_has_taken_can_be_reclaimed(tmp_path, forebay):
         assert read(wire, 1) == [("DDATA/n/a", {"x": 2})]
 
 
-def test_birth_follows_requeued_values_that_are_the_newest(tmp_path, forebay):
+def test_requeued_values_keep_their_time_and_the_newest_becomes_current(tmp_path, forebay):
     row = ROW.removesuffix("}") + ", max_metrics=1}"
-    with Broker(tmp_path / "data", {"mapping": f"[{row}]"}) as broker:
+    with Broker(tmp_path / "data", {"mapping": f"[{row}]", "store.format": "compatible"}) as broker:
         with collector(broker) as wire, Wire.connect(broker.port) as plc:
             wire.subscribe("spBv1.0/#", qos=1)
             for count, payload in enumerate((b'{"x": 1}', b'{"y": 1}', b'{"y": 2}')):
                 plc.publish_done("line/a/data", payload)
                 wait_status(broker, lambda status, count=count: status["mapped"] + status["dead_letters"] > count)
+                time.sleep(0.01)  # so that the arrival times differ
+        after = utc_ms()
         broker.sigterm()
         broker.settings["mapping"] = f"[{ROW}]"
         broker.start()
         with collector(broker) as wire:
             assert forebay("queue", "requeue", DEAD, "--data-dir", str(broker.data_dir)).code == 0
-            while read(wire, 1) != [("DBIRTH/n/a", {"x": 1, "y": 2})]:
-                pass
+            metrics = []
+            while [(one.name, one.value) for one in metrics] != [("x", 1), ("y", 2)]:  # a birth
+                metrics = decode(wire.take(1)[0]["payload"]).metrics
+    assert metrics[1].timestamp <= after + 50
 
 
 async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
