@@ -9,12 +9,13 @@ for them.
 import contextlib
 import fcntl
 import os
+import re
 import shutil
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import final
 
@@ -69,6 +70,24 @@ def _install_npm(package: str) -> str:
     return "" if done.returncode == 0 else f"npm install failed: {done.stderr.strip()[-200:]}"
 
 
+def without_own_duplicates(lines: Iterable[str]) -> Iterator[str]:
+    """Leave out the messages that mosquitto_sub prints for a repeated PUBREL. It keeps a retransmitted QoS 2 PUBLISH as
+    a second copy, so two crashes of a correct broker make it deliver the message twice.
+    """
+    unreleased: set[str] = set()
+    repeated = False
+    for line in lines:
+        if " received PUB" in line:
+            repeated = False
+            if found := re.search(r"PUBLISH \(d., q2, r., m(\d+)", line):
+                unreleased.add(found[1])
+            elif found := re.search(r"PUBREL \(Mid: (\d+)", line):
+                repeated = found[1] not in unreleased
+                unreleased.discard(found[1])
+        if not (repeated and line.startswith("R ")):
+            yield line
+
+
 @final
 class Driver:
     """One client process and its output."""
@@ -98,7 +117,7 @@ class Driver:
 
     def _follow(self) -> None:
         assert self.process.stdout is not None
-        for line in self.process.stdout:
+        for line in without_own_duplicates(self.process.stdout):
             # mosquitto_sub says it in its own words
             line = "READY\n" if "received SUBACK" in line else line
             words = line.split()
