@@ -2,7 +2,7 @@
 # It expects the files admin-password, influxdb-password and influxdb-token, and later historian.conf, beside it.
 services:
   forebay:
-    image: forebay:0.3.0
+    image: forebay:0.4.0
     hostname: forebay
     restart: unless-stopped
     read_only: true
