@@ -8,7 +8,7 @@ from starlette.responses import HTMLResponse, PlainTextResponse, RedirectRespons
 
 from gateway.auth.policy import ADMIN
 from gateway.commission.collector_config import CA_COMMAND
-from gateway.core.base.acl import ROLES
+from gateway.core.base.acl import DEVICE, ROLES
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Download, Operation
 from gateway.manage.operations import (
@@ -55,7 +55,8 @@ def _named(form: Form) -> Values:
 
 
 def _user(form: Form) -> Values:
-    return _named(form) | {"password": form.get("password", ""), "role": form.get("role") or None}
+    given = {"password": form.get("password", ""), "role": form.get("role") or None}
+    return _named(form) | given | {"default_role": DEVICE, "strict": True}
 
 
 def _collector(form: Form) -> Values:

@@ -1,5 +1,6 @@
 """``forebay user``: users, roles and bans."""
 
+import os
 from typing import Annotated
 
 import typer
@@ -18,6 +19,7 @@ from gateway.cli.common.terminal import json_text, print_error, shown
 from gateway.cli.monitor.status import JsonOption, say, span
 from gateway.core.base.acl import ROLES
 from gateway.manage.operations import users
+from gateway.manage.operations.login import PASSWORD_CHARS_MIN
 from gateway.settings.sources import Sources
 
 app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.", no_args_is_help=True)
@@ -48,7 +50,9 @@ def add(
     password = b"" if generate else read_password(password_file, f"Password for {name}", twice=True)
     if password is None:
         raise UsageError("no terminal to ask for a password: expected --password-file, FOREBAY_PASSWORD or --generate")
-    result = gateway.call(users.add, name, password.decode(errors="surrogateescape"), role, generate)
+    text = password.decode(errors="surrogateescape")
+    is_typed = not generate and password_file is None and "FOREBAY_PASSWORD" not in os.environ  # scripts get a warning
+    result = gateway.call(users.add, name, text, role, generate, strict=is_typed and len(text) < PASSWORD_CHARS_MIN)
     if isinstance(gateway, Local) and gateway.gateway.sources == Sources():
         print_error(
             f"no settings file or running gateway was found: using {gateway.gateway.settings.passwords.absolute()}"

@@ -6,10 +6,11 @@ from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.passwords import generate as generated
 from gateway.auth.policy import ADMIN, Access, Ban, read_ban
 from gateway.auth.tokens import READ_ONLY
-from gateway.core.base.acl import ANONYMOUS, ROLES
+from gateway.core.base.acl import ANONYMOUS, OPERATOR, ROLES
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+from gateway.manage.operations.login import PASSWORD_CHARS_MIN
 from gateway.provisioning import setup_code
 
 
@@ -23,20 +24,36 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
 
 @operation("POST", "/users", ADMIN)
 def add(
-    gateway: Gateway, name: str, password: str = "", role: str | None = None, generate: bool = False
+    gateway: Gateway,
+    name: str,
+    password: str = "",
+    role: str | None = None,
+    generate: bool = False,
+    default_role: str | None = None,
+    strict: bool = False,
 ) -> dict[str, Any]:
-    """Add a user or change the password. Without `role` the role is unchanged; "none" removes it.
+    """Add a user or change the password. Without `role` the role is unchanged, and a new user gets `default_role`;
+    "none" removes it.
 
     With `generate`, the gateway creates the password and returns it once. Such a password is much cheaper to verify.
+    A password of under 8 characters for an admin or operator gives a warning, or an error with `strict`.
     """
     if generate and password:
         raise UsageError("expected either a password or generate")
     passwords = _passwords(gateway)
     secret = generated() if generate else password.encode(errors="surrogateescape")
     check_user(name, secret)  # before anything is written
+    access = Access(gateway.settings.access_file)
+    if role is None and name not in passwords.names() and name not in access.roles:
+        role = default_role
+    weakness = "" if generate else _weakness(name, password, role or access.role_of(name))
+    if weakness and strict:
+        raise UsageError(weakness)
     if role is not None:
         _set_role(gateway, name, role)  # first: a user without the role could do more
     added = passwords.add(name, secret)
+    if weakness:
+        gateway.warn(f"{weakness}; it was saved, but is easy to guess")
     setup_code.end_if_spent(passwords, Access(gateway.settings.access_file))
     gateway.reload_users()
     return {"user": name, "added": added} | ({"password": secret.decode()} if generate else {})
@@ -106,6 +123,13 @@ def _passwords(gateway: Gateway) -> Passwords:
     for line in passwords.damage:
         gateway.warn(line)
     return passwords
+
+
+def _weakness(name: str, password: str, role: str) -> str:
+    """Describe why the password is too weak for a user who can manage the gateway; "" if it is not."""
+    if role in (ADMIN, OPERATOR) and len(password) < PASSWORD_CHARS_MIN:
+        return f"{name}: expected a password of at least {PASSWORD_CHARS_MIN} characters for an {role}"
+    return ""
 
 
 def _set_role(gateway: Gateway, name: str, role: str) -> None:

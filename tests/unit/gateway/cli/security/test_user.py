@@ -135,3 +135,14 @@ def test_a_generated_password_is_printed_and_works(forebay: Forebay, tmp_path: P
     assert Passwords(tmp_path / "var" / "passwd").verify("plc", told["password"].encode())
     assert "m=8,t=1" in (tmp_path / "var" / "passwd").read_text()
     assert forebay("user", "add", "plc", "--generate", "--password-file", "x").code == 2
+
+
+def test_short_admin_password_warns_a_script_and_is_refused_at_the_prompt(
+    forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    code, _, err = forebay("user", "add", "boss", "--role", "admin", "--password-file", "-", stdin=b"1\n")
+    assert code == 0 and "at least 8 characters for an admin" in err
+    monkeypatch.setattr("gateway.cli.security.user.read_password", lambda *_, twice: b"2")
+    code, _, err = forebay("user", "add", "boss")
+    assert code == 2 and "at least 8 characters for an admin" in err
+    assert Passwords(tmp_path / "var" / "passwd").verify("boss", b"1")
