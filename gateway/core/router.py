@@ -74,6 +74,7 @@ from gateway.mqtt.reasons import (
     reason_name,
 )
 from gateway.status.broker import CoreStatus
+from gateway.status.diagnostics import CoreFacts
 from gateway.status.sessions import SessionRow
 
 READS_MAX: Final = 8  # with the store at a time, since their answers wait in RAM
@@ -510,7 +511,7 @@ class Router:
         """Summarize up to ``most`` sessions and groups, longest queue first."""
         return report.longest(self.core, most, now)
 
-    def facts(self, now: int) -> dict[str, object]:
+    def facts(self, now: int) -> CoreFacts:
         """Return the client and flow data for the doctor."""
         return facts(self.core, now)
 

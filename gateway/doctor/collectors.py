@@ -22,9 +22,9 @@ from gateway.doctor.finding import (
     Finding,
 )
 from gateway.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
-from gateway.doctor.snapshot import Client, Session
 from gateway.doctor.snapshot_index import REFUSED, Case, replayed, setting_span, span
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
+from gateway.status.diagnostics import Client, Session
 
 TAKEOVERS: Final = 3
 TIMEOUTS: Final = 3

@@ -3,7 +3,7 @@
 It only gathers data: analysing thousands of flows would block the event loop.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import fields
 from typing import Any
 
@@ -14,12 +14,13 @@ from gateway.doctor.snapshot import Gateway
 from gateway.settings.table import Settings
 from gateway.status.alarms import AlarmsStatus
 from gateway.status.broker import Status
+from gateway.status.diagnostics import CoreFacts
 from gateway.status.process import SafeModeStatus
 from gateway.status.sparkplug import NodeRow
 
 
 def collect(
-    facts: Mapping[str, Any],
+    facts: CoreFacts,
     status: Status,
     settings: Settings,
     nodes: Iterable[NodeRow],
@@ -35,11 +36,14 @@ def collect(
             *(rule.client_id for rule in gateway.collectors if rule.stamp.place != OFF),
             *(SESSION_PREFIX + row.name for row in settings.uplink if row.timestamp != OFF),
         ],
-        "clients": facts["clients"],
-        "keepers": facts["keepers"],
-        "flows": facts["flows"],
-        "flows_left_out": facts["flows_left_out"],
-        "revoked": facts.get("revoked", ()),
+        "clients": map(vars, facts.clients),
+        "keepers": map(vars, facts.sessions),
+        "flows": (
+            vars(route) | {"targets": [{"client_id": name, "qos": qos} for name, qos in route.targets.items()]}
+            for route in facts.routes
+        ),
+        "flows_left_out": facts.routes_left_out,
+        "revoked": ({"client_id": name, "user": user} for name, user in facts.revoked),
         "nodes": iter(nodes),
         "host_id": settings.bridge_host_id,
         "store": status["store"],
@@ -55,7 +59,7 @@ def collect(
     }
 
 
-def gateway_of(settings: Settings, status: Status, facts: Mapping[str, Any]) -> Gateway:
+def gateway_of(settings: Settings, status: Status, facts: CoreFacts) -> Gateway:
     limits, store, counters = settings.limits(), status["store"], status["counters"]
     wear = status["wear"]
     messages = sum(counters[f"received_qos{qos}"] for qos in (0, 1, 2))
@@ -82,7 +86,7 @@ def gateway_of(settings: Settings, status: Status, facts: Mapping[str, Any]) -> 
         bridge_elide=limits.bridge_elide,
         push_back_s=limits.push_back_ms / 1000,
         keep_alive_percent=limits.keepalive_percent,
-        flush_evicted=facts["flush_evicted"],
+        flush_evicted=facts.flush_evicted,
         flush_max=limits.flush_cache_max,
         flash_left=wear["life_left"],
         flash_years=wear["years_left"],

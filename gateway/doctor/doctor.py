@@ -16,8 +16,9 @@ from gateway.doctor.finding import (
     Report,
     ranked,
 )
-from gateway.doctor.snapshot import Ask, Route, Snapshot
+from gateway.doctor.snapshot import Ask, Snapshot
 from gateway.doctor.snapshot_index import Case
+from gateway.status.diagnostics import Route
 
 TOPICS_SHOWN: Final = 5  # of a flow
 FLOWS_MAX: Final = 1000  # in a report

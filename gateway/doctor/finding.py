@@ -45,8 +45,8 @@ class Finding:
     what: str
     why: str
     setting: str  # what to set: "qos = 1"
-    where: str  # on whose machine: one of the four roles
-    machine: str  # the same by name and address
+    where: str  # the role of the machine to change: publisher, collector, gateway or network
+    machine: str  # the name and address of the machine to change
     publisher: str = ""
     topic: str = ""
     collector: str = ""

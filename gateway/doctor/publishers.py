@@ -21,9 +21,9 @@ from gateway.doctor.finding import (
     Finding,
 )
 from gateway.doctor.products import CLEAN, CLIENT_ID, DROPS, KEEP_ALIVE, KEEPS, QOS
-from gateway.doctor.snapshot import Client, Route
 from gateway.doctor.snapshot_index import Case, span
 from gateway.services.nodes.facts import DATA
+from gateway.status.diagnostics import Client, Route
 
 TOPICS_SHOWN: Final = 3
 

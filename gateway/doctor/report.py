@@ -8,13 +8,14 @@ from typing import Any
 from gateway.commission.node_level import standing
 from gateway.commission.profiles import Profile, load
 from gateway.doctor.doctor import examine
-from gateway.doctor.snapshot import Ask, Gateway, Snapshot, clients_of, routes_of, sessions_of
+from gateway.doctor.snapshot import Ask, Gateway, Node, Snapshot
 from gateway.services.nodes.facts import NodeFacts
 from gateway.settings.groups.collector import CollectorRule, with_options
+from gateway.status.diagnostics import Client, Route, Session
 
 
 def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
-    """Analyse a decoded response to the ``doctor`` control command."""
+    """Analyse a decoded response to the ``doctor`` control command, which may come from an earlier release."""
     gateway, options = dict(told["gateway"]), told.get("collector_options", {})
     gateway["collectors"] = tuple(
         with_options(CollectorRule(name, client_id, product, tuple(topics)), options.get(name, {}))
@@ -23,9 +24,12 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
     probes = _probes(told.get("profiles"))
     snapshot = Snapshot(
         gateway=Gateway(**gateway),
-        clients=clients_of(told["clients"]),
-        sessions=sessions_of(told["keepers"]),
-        routes=routes_of(told["flows"]),
+        clients={row["client_id"]: Client(**row) for row in told["clients"]},
+        sessions={row["client_id"]: Session(**row | {"members": tuple(row["members"])}) for row in told["keepers"]},
+        routes=tuple(
+            Route(**row | {"qos": tuple(row["qos"]), "targets": {to["client_id"]: to["qos"] for to in row["targets"]}})
+            for row in told["flows"]
+        ),
         routes_left_out=told["flows_left_out"],
         nodes=tuple(_node(NodeFacts.from_dict(row), told["host_id"], probes) for row in told["nodes"]),
         revoked={row["client_id"]: row["user"] for row in told.get("revoked", ())},
@@ -50,7 +54,7 @@ def _probes(folder: str | None) -> list[Profile]:
     return [profile for profile in load(Path(folder))[0].values() if profile.evidence.method == "probe"]
 
 
-def _node(facts: NodeFacts, host_id: str, probes: Sequence[Profile] = ()) -> dict[str, Any]:
+def _node(facts: NodeFacts, host_id: str, probes: Sequence[Profile] = ()) -> Node:
     """Derive a node's delivery guarantee from probes and traffic. QoS 1 does not conform to Sparkplug, so it is not
     advised.
     """
@@ -61,6 +65,5 @@ def _node(facts: NodeFacts, host_id: str, probes: Sequence[Profile] = ()) -> dic
         "data_qos": facts.data_qos(),
         "step": stands.step.value,
         "remains": stands.remains,
-        "why": stands.why,
         "advice": [advice.text for advice in stands.advice if not advice.upgrade],
     }

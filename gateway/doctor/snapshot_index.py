@@ -10,8 +10,9 @@ from gateway.core.base.topics import matches as filter_matches
 from gateway.core.base.topics import split_share
 from gateway.core.base.uplink_config import MAPPING_ID, SESSION_PREFIX, STREAM_PREFIX
 from gateway.doctor.products import Product, is_generated, product_of, stem
-from gateway.doctor.snapshot import Ask, Client, Route, Session, Snapshot
+from gateway.doctor.snapshot import Ask, Snapshot
 from gateway.settings.groups.collector import CollectorRule
+from gateway.status.diagnostics import Client, Route, Session
 from sparkplug.topic import COMMANDS, StateTopic, TopicError, parse
 
 QOS_BITS: Final = 3  # of what a SUBACK grants

@@ -1,4 +1,4 @@
-"""Data for the doctor: clients, queues ("keepers") and the routes of published topics ("flows")."""
+"""Data for the doctor: clients, queues and the routes of published topics."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -14,108 +14,107 @@ from gateway.core.outbound.client_policy import is_internal, of_session
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.engine_reader import target_of
 from gateway.core.status import report
-from gateway.status.sessions import SessionRow
+from gateway.status import diagnostics
 
-Row = dict[str, object]
 TOPICS_MAX: Final = 2000  # looked up for one report; each costs a few microseconds of the event loop
 
 
-def facts(core: Core, now: i64) -> Row:
-    """Return JSON rows; ``clients``, ``keepers`` and ``flows`` are iterators, safe across loop iterations."""
+def facts(core: Core, now: i64) -> diagnostics.CoreFacts:
     flush = core.flush
-    leads, left_out = known_topics(core)
-    return {
-        "clients": client_rows(core, now),
-        "keepers": keeper_rows(core, now),
-        "flows": flow_rows(core, leads),
-        "flows_left_out": left_out,
-        "revoked": revoked_rows(core),
-        "flush_evicted": flush.evicted if flush is not None else 0,
-        "up_ms": now - core.started,
-    }
+    topics, left_out = known_topics(core)
+    return diagnostics.CoreFacts(
+        client_rows(core, now),
+        session_rows(core, now),
+        route_rows(core, topics),
+        left_out,
+        revoked_rows(core),
+        flush.evicted if flush is not None else 0,
+    )
 
 
-def revoked_rows(core: Core) -> Iterator[Row]:
+def revoked_rows(core: Core) -> Iterator[tuple[str, str]]:
     """Yield the persistent sessions whose user was removed."""
     for s in list(core.sessions.values()):
         if s.durable and not is_internal(s.client_id) and users_of(core.limits, s.realm).is_removed(s.user, s.proof):
-            yield {"client_id": s.client_id, "user": s.user}
+            yield s.client_id, s.user
 
 
-def client_rows(core: Core, now: i64) -> Iterator[Row]:
+def client_rows(core: Core, now: i64) -> Iterator[diagnostics.Client]:
     for seen in list(core.seen.values()):
         yield client_row(core, seen, now)
 
 
-def keeper_rows(core: Core, now: i64) -> Iterator[Row]:
+def session_rows(core: Core, now: i64) -> Iterator[diagnostics.Session]:
     for client_id in list(core.sessions):
         s = core.sessions.get(client_id)
         if s is not None and s is not core.engine.writer:
-            yield keeper_row(core, s, now)
+            yield session_row(core, s, now)
     for share in list(core.groups):
         g = core.groups.get(share)
         if g is not None:
             yield group_row(core, g, now)
 
 
-def client_row(core: Core, seen: ClientHistory, now: i64) -> Row:
+def client_row(core: Core, seen: ClientHistory, now: i64) -> diagnostics.Client:
     since: i64 = now - max(seen.came_at, seen.left_at)
-    return {
-        "client_id": seen.client_id,
-        "peer": seen.peer,
-        "user": seen.user,
-        "version": {3: "3.1", 4: "3.1.1", 5: "5.0"}.get(seen.version, "?"),
-        "connected": seen.left_at == 0,
-        "since_ms": since,
-        "assigned": seen.assigned,
-        "clean": seen.clean,
-        "keep_alive_s": seen.keep_alive_s,
-        "expiry_s": seen.expiry_s if seen.expiry_s >= 0 else None,
-        "max_packet": seen.max_packet or None,
-        "connects": seen.connects,
-        "quarrels": seen.takeovers,
-        "rival": seen.rival,
-        "silences": seen.timeouts,
-        "rejections": seen.recent_rejections(now),
-        "rejection": seen.rejection,
-        "asked": dict(seen.asked) if seen.asked is not None else {},
-        "asked_more": seen.asked_more,
-        "publishes": seen.topics is not None,
-        "topics_more": seen.topics_more,
-        "largest": seen.largest,
-        "message_expiry_s": seen.message_expiry_s if seen.message_expiry_s >= 0 else None,
-    }
+    return diagnostics.Client(
+        client_id=seen.client_id,
+        peer=seen.peer,
+        user=seen.user,
+        version={3: "3.1", 4: "3.1.1", 5: "5.0"}.get(seen.version, "?"),
+        connected=seen.left_at == 0,
+        since_ms=since,
+        assigned=seen.assigned,
+        clean=seen.clean,
+        keep_alive_s=seen.keep_alive_s,
+        expiry_s=seen.expiry_s if seen.expiry_s >= 0 else None,
+        max_packet=seen.max_packet or None,
+        connects=seen.connects,
+        quarrels=seen.takeovers,
+        rival=seen.rival,
+        silences=seen.timeouts,
+        rejections=seen.recent_rejections(now),
+        rejection=seen.rejection,
+        asked=dict(seen.asked) if seen.asked is not None else {},
+        asked_more=seen.asked_more,
+        publishes=seen.topics is not None,
+        topics_more=seen.topics_more,
+        largest=seen.largest,
+        message_expiry_s=seen.message_expiry_s if seen.message_expiry_s >= 0 else None,
+    )
 
 
-def keeper_row(core: Core, s: Session, now: i64) -> Row:
+def session_row(core: Core, s: Session, now: i64) -> diagnostics.Session:
     seen = core.seen.get(s.client_id)
     unacked: i64 = 0
     for d in s.inflight.by_id.values():
         if d.state >= STAGED and d.sent_at and d.counted:
             unacked = max(unacked, now - d.sent_at)
-    return {
-        **_shared_fields(report.session_row(core, s, now, True)),
-        "application": of_session(core, s) is not None,
-        "expiry_s": None if s.expiry_s == NEVER else s.expiry_s,
-        "granted_s": s.min_expiry_s,
-        "drain_rate": s.drain_rate,
-        "subscriptions": {filter: sub.qos for filter, sub in s.subscriptions.items()},
-        "members": [],
-        "unacked_ms": unacked,
-        **stuck_fields(s, seen),
-        "rate": rate_of(s, seen, now),
-        "drops": core.ledger.drops(s.sid),
-    }
-
-
-def stuck_fields(s: Session, seen: ClientHistory | None) -> Row:
-    """Describe the oldest unacknowledged message on disk, and count the connections that ended on it."""
-    d = s.inflight.oldest_sent()
-    if d is None or not d.message.seq:
-        return {}
-    m = d.message
-    ends = seen.stuck_ends if seen is not None and seen.stuck_offset == m.seq else 0
-    return {"stuck_ends": ends, "stuck_position": m.seq, "stuck_topic": m.topic.decode()[:NAME_CHARS_MAX]}
+    oldest = s.inflight.oldest_sent()
+    stuck = oldest.message if oldest is not None and oldest.message.seq else None  # only a stored message counts
+    row = report.session_row(core, s, now, True)
+    return diagnostics.Session(
+        client_id=s.client_id,
+        connected=row["connected"],
+        persistent=row["persistent"],
+        application=of_session(core, s) is not None,
+        expiry_s=None if s.expiry_s == NEVER else s.expiry_s,
+        granted_s=s.min_expiry_s,
+        subscriptions={filter: sub.qos for filter, sub in s.subscriptions.items()},
+        inflight=row["inflight"],
+        window=row["window"],
+        unacked_ms=unacked,
+        stuck_ends=seen.stuck_ends if stuck is not None and seen is not None and seen.stuck_offset == stuck.seq else 0,
+        stuck_position=0 if stuck is None else stuck.seq,
+        stuck_topic="" if stuck is None else stuck.topic.decode()[:NAME_CHARS_MAX],
+        queued=row["queue_messages"],
+        queued_bytes=row["queue_bytes"],
+        rate=rate_of(s, seen, now),
+        max_bytes=row.get("max_bytes"),
+        max_age_s=row.get("max_age_s"),
+        drain_rate=s.drain_rate,
+        drops=core.ledger.drops(s.sid),
+    )
 
 
 def rate_of(s: Session, seen: ClientHistory | None, now: i64) -> float | None:
@@ -128,24 +127,26 @@ def rate_of(s: Session, seen: ClientHistory | None, now: i64) -> float | None:
     return 1000.0 * float(s.matched - seen.matched) / float(passed)
 
 
-def _shared_fields(row: SessionRow) -> Row:
-    """Take the fields that a queue row ("keeper") has in common with a row of ``forebay sessions``."""
-    same = ["client_id", "kind", "connected", "persistent", "inflight", "window", "max_bytes", "max_age_s"]
-    return {**{key: row.get(key) for key in same}, "queued": row["queue_messages"], "queued_bytes": row["queue_bytes"]}
+def group_row(core: Core, g: Group, now: i64) -> diagnostics.Session:
+    row = report.group_row(core, g, now)
+    return diagnostics.Session(
+        client_id=row["client_id"],
+        kind="group",
+        connected=row["connected"],
+        persistent=row["persistent"],
+        subscriptions={g.filter: group_qos(g)},
+        members=tuple([s.client_id for s in g.members]),
+        inflight=row["inflight"],
+        window=row["window"],
+        queued=row["queue_messages"],
+        queued_bytes=row["queue_bytes"],
+        max_bytes=row.get("max_bytes"),
+        max_age_s=row.get("max_age_s"),
+    )
 
 
-def group_row(core: Core, g: Group, now: i64) -> Row:
-    return {
-        **_shared_fields(report.group_row(core, g, now)),
-        "application": False,
-        "expiry_s": None,
-        "granted_s": 0,
-        "subscriptions": {g.filter: max([sub.qos for sub in g.options.values()]) if g.options else 0},
-        "members": [s.client_id for s in g.members],
-        "unacked_ms": 0,
-        "rate": None,
-        "drops": {},
-    }
+def group_qos(g: Group) -> int:
+    return max([sub.qos for sub in g.options.values()]) if g.options else 0
 
 
 def known_topics(core: Core) -> tuple[list[tuple[ClientHistory, str, int]], int]:
@@ -168,22 +169,22 @@ def known_topics(core: Core) -> tuple[list[tuple[ClientHistory, str, int]], int]
     return rows, left_out
 
 
-def flow_rows(core: Core, leads: list[tuple[ClientHistory, str, int]]) -> Iterator[Row]:
-    for seen, topic, bits in leads:
-        yield flow_row(core, seen, topic, bits)
+def route_rows(core: Core, topics: list[tuple[ClientHistory, str, int]]) -> Iterator[diagnostics.Route]:
+    for seen, topic, bits in topics:
+        yield route_row(core, seen, topic, bits)
 
 
-def flow_row(core: Core, seen: ClientHistory, topic: str, bits: int) -> Row:
+def route_row(core: Core, seen: ClientHistory, topic: str, bits: int) -> diagnostics.Route:
     route = route_of(core, topic)
-    return {
-        "publisher": seen.client_id,
-        "topic": topic,
-        "qos": [qos for qos in (0, 1, 2) if bits >> qos & 1],
-        "sparkplug": route.source is not None,
-        "closed": route.closed or (bits & DENIED) != 0,
-        "expiry_s": seen.expiries.get(topic, -1) if seen.expiries is not None else -1,
-        "targets": [target_row(t) for t in targets_of(core, route)],
-    }
+    return diagnostics.Route(
+        publisher=seen.client_id,
+        topic=topic,
+        qos=tuple([qos for qos in (0, 1, 2) if bits >> qos & 1]),
+        sparkplug=route.source is not None,
+        closed=route.closed or (bits & DENIED) != 0,
+        expiry_s=seen.expiries.get(topic, -1) if seen.expiries is not None else -1,
+        targets=dict([name_and_qos(t) for t in targets_of(core, route)]),
+    )
 
 
 def targets_of(core: Core, route: Route) -> list[Target]:
@@ -204,10 +205,7 @@ def targets_of(core: Core, route: Route) -> list[Target]:
     return out
 
 
-def target_row(t: Target) -> Row:
+def name_and_qos(t: Target) -> tuple[str, int]:
     o = t.owner
     g = t.group
-    qos: int = t.qos
-    if g is not None:
-        qos = max([sub.qos for sub in g.options.values()]) if g.options else 0
-    return {"client_id": o.client_id if o is not None else g.share if g is not None else "", "qos": qos}
+    return o.client_id if o is not None else g.share if g is not None else "", t.qos if g is None else group_qos(g)

@@ -5,8 +5,9 @@ from typing import Any
 
 from gateway.doctor.doctor import examine
 from gateway.doctor.finding import Finding, Report
-from gateway.doctor.snapshot import Ask, Client, Gateway, Route, Session, Snapshot
+from gateway.doctor.snapshot import Ask, Gateway, Snapshot
 from gateway.doctor.snapshot_index import Case
+from gateway.status.diagnostics import Client, Route, Session
 
 PLC, HISTORIAN = "plc", "historian"
 

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from gateway.doctor.snapshot import Client, Session
 from gateway.settings.groups.collector import CollectorRule
+from gateway.status.diagnostics import Client, Session
 from tests.unit.gateway.doctor.scene import HISTORIAN, codes, only, report, scene
 
 V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from gateway.doctor.doctor import FLOWS_MAX
-from gateway.doctor.snapshot import Route
+from gateway.status.diagnostics import Route
 from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, report, scene
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from gateway.doctor.snapshot import Route
+from gateway.status.diagnostics import Route
 from tests.unit.gateway.doctor.scene import HISTORIAN, codes, only, report, scene
 
 V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}

@@ -2,9 +2,9 @@
 
 import dataclasses
 
-from gateway.doctor.snapshot import Client, Session
 from gateway.doctor.snapshot_index import setting_span, span
 from gateway.settings.groups.collector import CollectorRule
+from gateway.status.diagnostics import Client, Session
 from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, scene
 
 

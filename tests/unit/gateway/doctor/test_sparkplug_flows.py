@@ -5,8 +5,9 @@ import dataclasses
 import pytest
 
 from gateway.doctor import sparkplug_flows
-from gateway.doctor.snapshot import Gateway, Route, Session, Snapshot
+from gateway.doctor.snapshot import Gateway, Snapshot
 from gateway.settings.groups.collector import CollectorRule
+from gateway.status.diagnostics import Route, Session
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.doctor.scene import HISTORIAN, PLC, case, codes, only, report, scene
 

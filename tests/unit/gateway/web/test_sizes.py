@@ -10,7 +10,8 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.doctor.snapshot import Client, Gateway, Session
+from gateway.doctor.snapshot import Gateway
+from gateway.status.diagnostics import Client, Session
 from gateway.status.drop_reasons import DROP_REASONS
 from gateway.web.render import HERE
 from gateway.web.site import VIEWS

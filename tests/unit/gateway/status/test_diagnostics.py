@@ -1,23 +1,20 @@
-"""Conversion of the core's diagnostic rows to typed values."""
-
-from typing import Any
+"""The records that the core builds for doctor."""
 
 from gateway.core.status.diagnostics import facts
-from gateway.doctor.snapshot import Client, clients_of, routes_of, sessions_of
+from gateway.status.diagnostics import Client
 from tests.support.core.core_rig import broker, connect, core_of, fill
 
 
-def test_all_diagnostic_rows_of_the_core_are_parsed() -> None:
+def test_core_builds_the_records() -> None:
     b = broker()
     connect(b, "s", 4).subscribe("t", qos=1)
     connect(b, "g").subscribe("$share/x/t", qos=1)
     fill(b, "t", 2)
-    rows: Any = facts(core_of(b), b.now)
-    clients, sessions = clients_of(rows["clients"]), sessions_of(rows["keepers"])
-    routes = routes_of(rows["flows"])
+    found = facts(core_of(b), b.now)
+    clients, sessions = ({row.client_id: row for row in rows} for rows in (found.clients, found.sessions))
     assert clients["s"].asked == {"t": 1}
     assert (sessions["s"].persistent, sessions["$share/x/t"].members) == (True, ("g",))
-    assert [(route.publisher, route.topic, route.qos, route.targets) for route in routes] == [
+    assert [(route.publisher, route.topic, route.qos, route.targets) for route in found.routes] == [
         ("filler", "t", (1,), {"s": 1, "$share/x/t": 1})
     ]
 
