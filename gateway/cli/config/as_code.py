@@ -13,7 +13,7 @@ from gateway.cli import fleet
 from gateway.cli.common import rollout
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
 from gateway.cli.common.remote import Remote
-from gateway.cli.common.target import gateway_at
+from gateway.cli.common.target import Local, Target, gateway_at
 from gateway.cli.common.terminal import JsonOption, YesOption, confirm, json_text, print_error, say, shown
 from gateway.cli.common.transfer import create
 from gateway.cli.config import edit
@@ -23,6 +23,7 @@ from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import broker, desired_state, login
 from gateway.manage.operations import config as operations
 from gateway.util import typed_toml
+from gateway.util.files import replace
 from gateway.util.text import TextError
 
 PruneOption = Annotated[
@@ -35,19 +36,37 @@ def export(
     with_machine: Annotated[
         bool, typer.Option("--all", help="Include this machine's files and addresses, which are otherwise comments.")
     ] = False,
+    force: Annotated[bool, typer.Option("--force", help="With --out: overwrite an existing file.")] = False,
     config: ConfigOption = None,
     data_dir: DataDirOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Print the settings, ACL rules and roles without secrets, for config diff and config apply."""
-    text = gateway_at(config, data_dir).call(desired_state.export, with_machine)
+    gateway = gateway_at(config, data_dir)
+    text = gateway.call(desired_state.export, with_machine)
     if out is not None:
-        create(out, [text.encode()], 0o666)
+        if force and out.is_file():
+            _overwrite(out, text, gateway)
+        elif out.is_file():
+            raise RefusedError(f"{out}: already exists; use --force to overwrite")
+        else:
+            create(out, [text.encode()], 0o666)
         say(as_json, f"{out}: written", file=out)
     elif as_json:
         typer.echo(json_text(typed_toml.load(text.encode()), indent=2))
     else:
         typer.echo(text.encode(), nl=False)  # UTF-8 in any locale
+
+
+def _overwrite(file: Path, text: str, gateway: Target) -> None:
+    """Replace a file atomically, unless it is the gateway's settings file: an export lacks its secrets."""
+    settings = gateway.gateway.sources.config if isinstance(gateway, Local) else None
+    if settings is not None and file.samefile(settings):
+        raise RefusedError(f"{file}: is the gateway's settings file, and an export has no secrets: choose another file")
+    try:
+        replace(file.resolve(), text.encode(), file.stat().st_mode & 0o777)
+    except OSError as error:
+        raise RefusedError(f"{file}: cannot be written: {error.strerror}") from None
 
 
 def diff(

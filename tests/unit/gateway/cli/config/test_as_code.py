@@ -48,6 +48,17 @@ def test_every_printed_value_is_read_back(settings: Path) -> None:
                 assert read == value or kind.parse(read) == kind.parse(value), line
 
 
+def test_export_overwrites_a_file_only_with_force(forebay: Forebay, settings: Path, tmp_path: Path) -> None:
+    out = tmp_path / "plant.toml"
+    out.write_text("old")
+    code, _, err = forebay("config", "export", "--out", str(out))
+    assert (code, out.read_text()) == (1, "old") and err.endswith("already exists; use --force to overwrite\n")
+    assert forebay("config", "export", "--out", str(out), "--force").code == 0
+    assert out.read_text() == forebay("config", "export").out
+    assert forebay("config", "export", "--out", str(settings), "--force").code == 1
+    assert settings.read_text() == SETTINGS
+
+
 @pytest.mark.parametrize("name", ["uplink", "alarms.webhook", "acl"])
 def test_set_keeps_the_secrets_of_a_printed_value(forebay: Forebay, settings: Path, name: str) -> None:
     before, printed = load(Sources(settings), {}), forebay("config", "get", name).out
