@@ -71,7 +71,7 @@ ClientArgument = Annotated[
     str,
     typer.Argument(
         metavar="CLIENT",
-        help="Client id, or $share/GROUP/FILTER.",
+        help="Client id, collector name, or $share/GROUP/FILTER.",
         show_default=False,
         autocompletion=completion.sessions,
     ),

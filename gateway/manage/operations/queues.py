@@ -11,6 +11,7 @@ from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.message_rows import row_of, time_fields
 from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
+from gateway.manage.operations.sessions import session_named
 from gateway.mqtt.packets import PUBLISH
 from gateway.mqtt.properties import decode_properties
 from gateway.store.admin.queue_reader import waiting
@@ -27,7 +28,7 @@ def export(
 
     `format` is `jsonl`, or `csv` with one row for each Sparkplug value.
     """
-    rows = islice(_rows(gateway, client_id), count)
+    rows = islice(_rows(gateway, session_named(gateway, client_id)), count)
     if format == "csv":
         from gateway.manage.queue_csv import csv_lines  # imported late, since it loads the Sparkplug decoder
 
@@ -42,13 +43,13 @@ def export(
 @operation("DELETE", "/queue", OPERATOR, control="discard")
 def drop(gateway: Gateway, client_id: str) -> Any:
     """Delete an offline session's queued messages, and return their number."""
-    return gateway.ask("discard", client_id=client_id)
+    return gateway.ask("discard", client_id=session_named(gateway, client_id))
 
 
 @operation("POST", "/queue/drop", OPERATOR, slow=True)
 def drop_messages(gateway: Gateway, client_id: str, positions: list[int]) -> int:
     """Delete the messages at these positions, and return their number. A client with one inflight is disconnected."""
-    return _edited(gateway, "queue_drop", client_id, positions)
+    return _edited(gateway, "queue_drop", session_named(gateway, client_id), positions)
 
 
 @operation("POST", "/queue/requeue", OPERATOR, slow=True)

@@ -3,8 +3,11 @@
 from typing import Any, cast
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
+from gateway.core.base.name_patterns import matches
+from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+from gateway.settings.table import SettingsError, load
 from gateway.status.sessions import SessionRow
 
 
@@ -17,16 +20,49 @@ def list_(gateway: Gateway) -> list[SessionRow]:
 @operation("GET", "/session", READ_ONLY, control="session")
 def show(gateway: Gateway, client_id: str) -> SessionRow:
     """Return one session with its subscriptions."""
-    return cast(SessionRow, gateway.ask("session", client_id=client_id))
+    return cast(SessionRow, gateway.ask("session", client_id=session_named(gateway, client_id)))
 
 
 @operation("DELETE", "/session", OPERATOR, control="remove")
 def remove(gateway: Gateway, client_id: str) -> Any:
     """Delete a session with its subscriptions and queue, and disconnect its client."""
-    return gateway.ask("remove", client_id=client_id)
+    return gateway.ask("remove", client_id=session_named(gateway, client_id))
 
 
 @operation("POST", "/session/owner", OPERATOR, control="reassign")
 def reassign(gateway: Gateway, client_id: str, user: str) -> Any:
     """Give a session and its queue to another user, or to none."""
-    return gateway.ask("reassign", client_id=client_id, user=user)
+    return gateway.ask("reassign", client_id=session_named(gateway, client_id), user=user)
+
+
+def session_named(gateway: Gateway, name: str) -> str:
+    """Return the session id that a name stands for: itself, or else the session of the collector with this name.
+
+    Raises RefusedError if the collector has several sessions.
+    """
+    try:
+        rule = next((rule for rule in load(gateway.sources).collector if rule.name == name), None)
+    except SettingsError:  # sessions can be managed without valid settings
+        return name
+    if rule is None:
+        return name
+    try:
+        rows = list_.function(gateway)
+        names = [row["client_id"] for row in rows]
+        candidates = [row["client_id"] for row in rows if row["persistent"] and row.get("user") in (name, None, "")]
+    except NoBrokerError:
+        from gateway.store.admin.queue_reader import QueueError, queue_names  # few commands need the store
+
+        try:
+            names = candidates = queue_names(gateway.data_dir / "forebay.db")
+        except QueueError:
+            return name
+    # A failover collector uses the session of the main one, whose id is the pattern itself until a client claims it.
+    own = [one for one in candidates if not one.startswith("$") and matches(one, rule.client_id)]
+    if name in names or not own:
+        return name
+    if len(own) > 1:
+        raise RefusedError(
+            f"the collector {name} has {len(own)} sessions: expected one of {', '.join(sorted(own)[:10])}"
+        )
+    return own[0]

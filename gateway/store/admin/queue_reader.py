@@ -79,6 +79,18 @@ def waiting(
         raise QueueError(f"{database}: {one_line(error)}") from error
 
 
+def queue_names(database: Path) -> list[str]:
+    """List the stored sessions and shared groups. Raises QueueError."""
+    if not database.is_file():
+        raise QueueError(f"{database}: there is no database")
+    try:
+        journal = retrying(lambda: JournalContent(database))
+        with closing(retrying(lambda: connect_read_only(database))) as db:
+            return [row[1] for row in retrying(lambda: _read_state(db, journal))[0].sessions]
+    except (sqlite3.Error, OSError) as error:
+        raise QueueError(f"{database}: {one_line(error)}") from error
+
+
 def _read_state(db: sqlite3.Connection, journal: JournalContent) -> tuple[Snapshot, Pending]:
     """Return a consistent snapshot of the sessions, cursors and ``meta``, and the commits that are only
     in the journal.

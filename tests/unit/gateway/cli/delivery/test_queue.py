@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
-from tests.support.process.command import Forebay
+from tests.support.process.command import Forebay, Result
 from tests.support.process.harness import Broker
 
 
@@ -49,6 +49,38 @@ def test_export_writes_queued_messages_to_a_new_file(forebay: Forebay, broker: B
     assert not (tmp_path / "new.jsonl").exists(), "the corrected command would find it there"
     code, _, err = forebay("queue", "export", "s", str(file), *data)
     assert (code, err) == (1, f"forebay: {file}: already exists\n")
+
+
+def test_collector_name_stands_for_its_session(forebay: Forebay, tmp_path: Path) -> None:
+    broker, file = Broker(tmp_path / "data"), tmp_path / "collectors.toml"
+    with broker:
+        for client_id in ("x-MAIN-1", "node-1", "node-2", "plain"):
+            with Wire.connect(broker.port, client_id, clean=False) as wire:
+                wire.subscribe("other" if client_id == "plain" else "t", qos=1)
+        with Wire.connect(broker.port, "pub") as plc:
+            plc.publish_done("t", b"21.5", qos=1)
+    file.write_text(
+        f'''data_dir = "{broker.data_dir}"
+        collector = [
+          {{ name = "historian", client_id = "*MAIN*", failover_client_id = "*FAILOVER*" }},
+          {{ name = "flows", client_id = "node-*" }},
+          {{ name = "plain", client_id = "*MAIN*" }},
+        ]'''
+    )
+
+    def run(*words: str) -> Result:
+        return forebay(*words, "--config", str(file))
+
+    def check_export() -> None:
+        assert json.loads(run("queue", "export", "historian").out)["payload"] == "21.5"
+        assert run("queue", "export", "plain") == (0, "", ""), "a session of this very name takes precedence"
+        assert run("queue", "peek", "flows").err.endswith("has 2 sessions: expected one of node-1, node-2\n")
+
+    check_export()
+    with broker:
+        check_export()
+        assert json.loads(run("sessions", "show", "historian", "--json").out)["client_id"] == "x-MAIN-1"
+        assert run("queue", "drop", "historian", "--yes").out == "historian: 1 messages dropped\n"
 
 
 def test_unknown_queue_gives_a_one_line_error(forebay: Forebay, broker: Broker) -> None:
