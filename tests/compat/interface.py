@@ -17,12 +17,12 @@ def pinned_file(version: str) -> Path:
     return Path(__file__).with_name(f"interface-{version}.txt")
 
 
-def describe(root: Path, project: Path, released: Path) -> str:
+def describe(root: Path, project: Path, *releases: Path) -> str:
     """Run the probes in a process that imports the code in ``root``. ``project`` holds its pyproject.toml."""
     env = {name: value for name, value in os.environ.items() if not name.startswith("FOREBAY_")}
     env["PYTHONPATH"] = os.pathsep.join([str(root), str(REPO)])
     with tempfile.TemporaryDirectory() as folder:
-        line = [sys.executable, "-m", "tests.compat.probes", project, released]
+        line = [sys.executable, "-m", "tests.compat.probes", project, *releases]
         return subprocess.run(line, cwd=folder, env=env, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 

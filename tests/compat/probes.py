@@ -7,6 +7,7 @@ one.
 import contextlib
 import dis
 import enum
+import functools
 import importlib
 import inspect
 import io
@@ -40,7 +41,9 @@ PYTHON: Final = {
         LostError Message MqttFilter MqttTopic Outcome RefusedError Stats ack drop let_go retry retry_after""",
     "gateway.consumer.logs": "JsonLines",
     "gateway.consumer.testing": "TestConsumer",
-    "gateway.link.outbox": "SqliteOutbox",
+    "gateway.link.outbox": "SqliteOutbox OutboxError",
+    "gateway.mqtt.decode": "Decoder",
+    "gateway.mqtt.encode": "*",
     "sparkplug.check.checker": "Checker",
     "sparkplug.datatypes": "DataType",
     "sparkplug.host": "Host",
@@ -55,8 +58,10 @@ PUBLIC_PACKAGES: Final = ("sparkplug", "gateway/consumer", "gateway/client", "ga
 NOT_ASKED: Final = ("/logs", "/time", "/network")  # their answers depend on the machine
 ROUTES: Final = {
     "GET": """/ /metrics /healthz /readyz /sessions /session /session/end /flows /uplinks /sparkplug /node /settings
-        /log /live /login /static/app.css""",
-    "POST": "/login /logout /session/end /node/rebirth /settings/review /settings/save /api/control",
+        /log /live /login /static/app.css /report /report.csv /session/queue.csv /topics /ca.crt /setup /users
+        /collectors /system /api/v1/openapi.json""",
+    "POST": """/login /logout /session/end /node/rebirth /settings/review /settings/save /api/control /setup /users
+        /collectors /uplinks /system""",
 }
 CONTROL: Final = """status sessions session uplinks doctor settings sparkplug_nodes sparkplug_values bans report
     uplink_pause uplink_resume sparkplug_rebirth sparkplug_write reload reload_users config safe_mode_leave unban
@@ -83,6 +88,13 @@ JSON_COMMANDS: Final = (
     "uplink resume cloud",
     "uplink test cloud",
     "uplink add second mqtt://127.0.0.1:{closed} --out second/#",
+    "uplink dead-letters cloud",
+    "mapping add presses -t line/+ --group plant --node line",
+    "mapping list",
+    "mapping test line/press 21.5",
+    "mapping remove presses",
+    "report",
+    "alarms",
     "safe-mode show",
     "user add second --password-file password",
     "user role second device",
@@ -106,10 +118,12 @@ JSON_COMMANDS: Final = (
     "cert issue device",
     "cert renew device",
     "cert list",
+    "cert ca",
     "cert revoke device",
     "config get durability",
     "config set mqtt.max_inflight=16",
     "config diff",
+    "config export",
     "config unset mqtt.max_inflight",
     "config history",
     "config rollback",
@@ -127,6 +141,7 @@ JSON_COMMANDS: Final = (
 CONDITIONAL_METRICS: Final = re.compile(
     r"forebay_(engine_.*|disk_(life.*|spares_low|.*per_day)|(drain_eta|store_full_in|store_lasts)_seconds)"
 )
+KEY_AND_DEFAULT: Final = re.compile(r"^\| `(.+?)` \| (?:`(.+?)`)?", re.MULTILINE)
 # Objects whose keys are data, not field names.
 JSON_MAPS: Final = (".asked", ".drops", ".members", ".subscriptions")
 JSON_TYPES: Final = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number"}
@@ -171,13 +186,19 @@ def commands(command: Any, name: str) -> Iterator[str]:
             yield from commands(command.get_command(context, word), f"{name} {word}")
 
 
+@functools.cache  # the releases document mostly the same settings
+def config_show(*arguments: str, **env: str) -> Result:
+    return cli("config", "show", *arguments, **env)
+
+
 def settings(docs: Path) -> Iterator[str]:
-    defaults = json.loads(cli("config", "show", "--json").out)
+    defaults = json.loads(config_show("--json").out)
     yield from (f"setting {key}" for key in defaults)
-    general, uplink = (docs / "settings.md").read_text().split("## Keys of an uplink")
+    general, tables = (docs / "settings.md").read_text().split("## Keys of an uplink")
+    uplink, _, mapping = tables.partition("## Keys of a mapping")
     for key, row in re.findall(r"^\| `(.+?)` \|(.*)", general, re.MULTILINE):
         for variable in re.findall(r"`((?:FOREBAY|MQTT|TB)_\w+)`", row):
-            shown = cli("config", "show", "--json", **{variable: "?"})
+            shown = config_show("--json", **{variable: "?"})
             if key in shown.err if shown.code else json.loads(shown.out).get(key) != defaults.get(key):
                 yield f"environment {variable} = {key}"
     rule = {
@@ -188,11 +209,15 @@ def settings(docs: Path) -> Iterator[str]:
         "qos": 1,
         "live_first": False,
     }
-    for key, default in re.findall(r"^\| `(.+?)` \| (?:`(.+?)`)?", uplink, re.MULTILINE):
+    for key, default in KEY_AND_DEFAULT.findall(uplink):
         table = {"name": "a", "addresses": ["mqtt://127.0.0.1"], "rules": [rule]}
         table |= tomllib.loads(f"{key} = {default}") if default else {}
-        if cli("config", "show", "--set", f"uplink={json.dumps([table])}").code == 0:
+        if config_show("--set", f"uplink={json.dumps([table])}").code == 0:
             yield f"uplink-key {key}"
+    for key, default in KEY_AND_DEFAULT.findall(mapping):
+        optional = f", {key} = {default}" if default else ""
+        if config_show("--set", f'mapping=[{{name = "a", topic = "a", group = "g", node = "n"{optional}}}]').code == 0:
+            yield f"mapping-key {key}"
 
 
 def python_object(name: str, value: Any) -> Iterator[str]:
@@ -233,7 +258,7 @@ def python_names(released: Path) -> Iterator[str]:
 
 def import_paths(released: Path) -> Iterator[str]:
     """List every module of the public packages, with the classes and functions that it defines."""
-    if not (released / "docs/reference").exists():  # promised from 0.2.0 on
+    if not (released / "docs/reference").exists() or (released / "sparkplug/_moved.py").exists():  # only 0.2.0's list
         return
     for package in PUBLIC_PACKAGES:
         for file in (released / package).rglob("*.py"):
@@ -339,15 +364,15 @@ def json_output(gateway: Gateway) -> Iterator[str]:
         yield from fields(file, json.loads(Path(file).read_text().splitlines()[0]))
 
 
-def everything(project: Path, released: Path) -> Iterator[str]:
+def everything(project: Path, *releases: Path) -> Iterator[str]:
     yield from commands(typer.main.get_command(app), "cli forebay")
-    has_api = (released / "gateway/manage").exists()
-    docs = released / ("docs/reference" if has_api else "docs")
-    yield from settings(docs)
-    yield from import_paths(released)
-    yield from python_names(released)
     yield from packaging(project)
-    yield from literals(docs)
+    for released in releases:
+        docs = released / ("docs/reference" if (released / "docs/reference").exists() else "docs")
+        yield from settings(docs)
+        yield from import_paths(released)
+        yield from python_names(released)
+        yield from literals(docs)
     gateway = Gateway(gateway_root(), configure(Path("site").absolute()), web=True)
     gateway.broker.settings |= {"http.login": "always", "http.metrics_open": True}
     with gateway, contextlib.chdir(gateway.folder):
@@ -355,7 +380,7 @@ def everything(project: Path, released: Path) -> Iterator[str]:
         gateway.page.wait()
         yield from metrics(gateway)
         yield from routes(gateway)
-        if has_api:
+        if any((released / "gateway/manage").exists() for released in releases):
             admin = json.loads(gateway.cli("token add pin-admin --role admin --json -c forebay.toml"))["token"]
             yield from operations(gateway, admin)
         yield from control_commands(gateway, token)

@@ -1,15 +1,22 @@
 """The released public interface still exists. Additions pass; removals and incompatible changes fail."""
 
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from tests.compat.interface import broken, describe, pinned_file
+from tests.compat.release import RELEASES
 from tests.support.process.harness import REPO, gateway_root
 
 
-def test_released_interface_still_exists(released: Path, version: str) -> None:
-    missing = broken(pinned_file(version).read_text(), describe(gateway_root(), REPO, released))
+@pytest.fixture(scope="module")
+def current(source_of: Callable[[str], Path]) -> str:
+    return describe(gateway_root(), REPO, *map(source_of, RELEASES))
+
+
+def test_released_interface_still_exists(current: str, version: str) -> None:
+    missing = broken(pinned_file(version).read_text(), current)
     assert not missing, "\n".join(["removed or changed since the release:", *missing])
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.imports import mosquitto
-from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
+from gateway.store.db.migrations import JOURNALED, MIGRATIONS, SCHEMA, min_reader_of
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import assert_receives, fill, put, resume, session, subscribe_and_leave, verify
 from tests.compat.test_appliance import run
@@ -47,6 +47,7 @@ def test_rollback_and_second_upgrade_lose_no_data(released: Path, tmp_path: Path
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])  # 0.3.0 has that format
 def test_released_version_refuses_the_newest_store_format_and_its_backup(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     with Gateway(released, folder) as old:
@@ -66,6 +67,19 @@ def test_released_version_refuses_the_newest_store_format_and_its_backup(release
     verify(gateway_root(), folder, tokens)
     with Gateway(gateway_root(), folder) as again:
         assert_receives(resume(again, "bulk"), [reading(1)])
+
+
+@pytest.mark.parametrize("version", ["0.3.0"])
+def test_rollback_reads_a_new_store_and_its_backup_with_default_settings(released: Path, tmp_path: Path) -> None:
+    """The store has the newest format from the start, and the gateway is killed with messages in its journal."""
+    folder = configure(tmp_path / "site")
+    with Gateway(gateway_root(), folder) as new:
+        tokens = {"new": fill(new, "new")}
+        new.cli("backup new.backup -c forebay.toml")
+    assert min_reader_of(folder / "data/forebay.db") == JOURNALED
+    verify(released, copy(folder), tokens)
+    Gateway(released, folder).cli("restore new.backup --replace")
+    verify(released, folder, tokens)
 
 
 @pytest.mark.slow
@@ -151,12 +165,11 @@ def test_compression_dictionaries_and_log_survive_update_and_rollback(released: 
         assert_receives(reader, list(latest.values()), ordered=False)
 
 
-@pytest.mark.parametrize("version", ["0.2.0"])  # 0.1.0 cannot be told to update
+@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])  # 0.1.0 cannot be told to update
 def test_updater_of_the_released_version_accepts_a_bundle_of_this_version(released: Path, tmp_path: Path) -> None:
     check = f"""
 from pathlib import Path
-from gateway.appliance.bundle import Bundle, require_fit
-from gateway.appliance.journal import Version
+from gateway.appliance.bundle import Bundle, Version, require_fit
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 bundle = Bundle(Path("new"), "board", Version("new", {SCHEMA}, {MIGRATIONS[-1][1]}))
 require_fit(bundle, "board", Version("old", SCHEMA, MIGRATIONS[-1][1]), SCHEMA, False)
