@@ -411,7 +411,8 @@ def test_the_control_socket_shows_and_removes_sessions(broker: Broker) -> None:
         assert status["store"]["used_bytes"] > 0
         assert status["store"]["error"] is None
         assert status["exact"] is True
-        assert status["uptime_s"] >= 0
+        started_s = int(Path(f"/proc/{broker.pid}/stat").read_text().split()[21]) / os.sysconf("SC_CLK_TCK")
+        assert status["uptime_s"] <= time.clock_gettime(time.CLOCK_BOOTTIME) - started_s
         assert isinstance(status["compiled"], bool)
         assert "kept" in [row["client_id"] for row in ask(path, {"cmd": "sessions"})]
         assert ask(path, {"cmd": "session", "client_id": "kept"})["subscriptions"][0]["filter"] == "a/#"

@@ -37,7 +37,7 @@ def test_benchmark_row_produces_measurements(tmp_path: Path, name: str) -> None:
 
 @pytest.mark.slow
 def test_cpu_time_of_logins_and_status_requests_is_measured(tmp_path: Path) -> None:
-    assert chores.logins_cpu_s(tmp_path, 3) >= 0
+    assert chores.logins_cpu_s(tmp_path, 300) > 0  # enough for several clock ticks
     assert chores.status_cpu_s(tmp_path, 1) > 0
 
 

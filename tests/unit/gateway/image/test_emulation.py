@@ -20,7 +20,10 @@ def plans() -> tuple[Plan, Plan]:
 def test_native_architecture_needs_no_emulation(tmp_path: Path) -> None:
     own = plans()[0]
     if os.uname().machine in ARCHITECTURES.values():
-        allow(own.arch, tmp_path / "no", tmp_path / "no")
+        (tmp_path / "register").touch()
+        (tmp_path / f"qemu-{own.machine}.conf").write_bytes(RULE)
+        allow(own.arch, tmp_path, tmp_path)
+        assert (tmp_path / "register").read_bytes() == b""
 
 
 def test_qemu_is_registered_once(tmp_path: Path) -> None:

@@ -282,3 +282,5 @@ async def test_close_tolerates_a_socket_file_that_cannot_be_removed(tmp_path: Pa
     folder.rename(tmp_path / "aside")
     folder.touch()  # now it is below a file, which is an error as any other
     server.close()
+    with socket.socket(socket.AF_UNIX) as client, pytest.raises(ConnectionRefusedError):
+        client.connect(str(tmp_path / "aside" / "sock"))

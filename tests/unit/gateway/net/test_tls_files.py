@@ -81,9 +81,13 @@ def test_ca_file_is_accepted_in_several_formats(folder: Path, ca: str) -> None:
     handshake(server_context(folder / "notepad", folder / "gw.key"), client_context(folder / ca, None, None))
 
 
-def test_der_files_load(folder: Path) -> None:
-    client_context(None, folder / "gw.cer", folder / "gw.key.der")
-    client_context(None, folder / "mid.crt", folder / "mid.key.der")
+@pytest.mark.parametrize(("cert", "key"), [("gw.cer", "gw.key.der"), ("mid.crt", "mid.key.der")])
+def test_client_presents_its_certificate_from_der_files(folder: Path, cert: str, key: str) -> None:
+    server = server_context(folder / "notepad", folder / "gw.key")
+    server.load_verify_locations(cadata=(folder / "shuffled").read_text())
+    server.verify_mode = ssl.CERT_REQUIRED
+    served = handshake(server, client_context(folder / "root.crt", folder / cert, folder / key))
+    assert served.getpeercert(binary_form=True) == read_chain(folder / cert)[0].der
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import select
 import socket
 import subprocess
 import sys
@@ -70,6 +71,12 @@ def test_unresponsive_service_manager_does_not_block_notifications(manager: sock
     systemd = heard(environ(manager))
     for _ in range(10_000):
         systemd.tell("STATUS=" + "x" * 1000)
+    received = 0
+    while select.select([manager], [], [], 0)[0]:
+        received += len(manager.recv(4096)) == 1007
+    assert 0 < received < 10_000, "the rest is dropped"
+    systemd.tell("STATUS=again")
+    assert manager.recv(4096) == b"STATUS=again"
     Path(manager.getsockname()).unlink()
     systemd.tell("STATUS=gone")
 

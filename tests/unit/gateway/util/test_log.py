@@ -91,11 +91,12 @@ def test_unexpected_exception_is_logged_with_its_traceback() -> None:
     assert all(line.startswith("ERROR ") for line in lines)
 
 
-def test_logging_to_a_closed_stream_does_not_raise() -> None:
+def test_line_for_a_closed_stream_is_still_buffered() -> None:
     stream = io.StringIO()
     log = Log(stream)
     stream.close()
     log.error("nobody reads this")
+    assert [line.text for line in log.after(0)] == ["nobody reads this"]
 
 
 def test_json_format_writes_one_object_per_line() -> None:

@@ -162,6 +162,8 @@ def test_verification_ignores_unmapped_bytes(image: Path, bmap: Bmap, tmp_path: 
             file.write(b"x")
 
     flash(image, bmap, target, False, at("verify", lambda done: not done, flip))
+    wanted = image.read_bytes()
+    assert target.read_bytes() == wanted[: 5 * MIB] + b"x" + wanted[5 * MIB + 1 :] != wanted
 
 
 def test_image_that_does_not_match_its_map_is_refused(image: Path, bmap: Bmap, tmp_path: Path) -> None:
