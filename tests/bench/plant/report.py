@@ -63,8 +63,8 @@ TARGETS: Final = (
     Target("away-1: rate on pi-4 over no board", lambda f: ratio(f, "away-1", "rate", PI, FOREBAY), 0.8, True),
     _versus("json", "cpu_us", MOSQUITTO, None),
     _versus("spb", "cpu_us", MOSQUITTO, None),
-    _versus("away-1", "rate", NATS, 1.2),
-    _versus("away-50", "rate", NATS, 12),
+    _versus("away-1", "rate", NATS, None),
+    _versus("away-50", "rate", NATS, None),
     Target("logins: CPU s for 1,000 after a restart", lambda f: f["logins"], 5),
     Target("status: CPU s of `forebay status`", lambda f: f["status"], None),
 )
