@@ -2,8 +2,22 @@
 
 from typing import Final
 
+HELP_OPTIONS: Final = ["--help", "-h"]  # in an MQTT client, -h remains the host
+START_HERE: Final = (
+    "Start here: forebay demo shows what it does. Then forebay run --local starts a gateway with its web UI on this "
+    "machine, and forebay init sets one up for a network."
+)
+GUESSES: Final = {
+    "start": "forebay run starts the gateway, and forebay service install makes it start at boot",
+    "serve": "forebay run starts the gateway",
+    "stop": "Ctrl-C or SIGTERM stops forebay run, and systemctl stop forebay stops the service",
+    "setup": "forebay init sets up a gateway",
+    "install": "forebay init sets up a gateway, and forebay service install makes it start at boot",
+    "version": "forebay --version prints the version",
+}
+"""Words that are no commands, with the advice for each."""
 GROUPS: Final = {
-    "Run and configure": ("init", "run", "config", "service", "web"),
+    "Run and configure": ("demo", "init", "run", "config", "service", "web"),
     "Remote gateways": ("login", "logout", "gateways"),
     "Monitor and troubleshoot": (
         "status",
@@ -24,6 +38,7 @@ GROUPS: Final = {
     "Appliance": ("image", "update", "network", "time", "reboot", "restart", "board", "appliance"),
 }
 EXAMPLES: Final = {
+    "demo": "--keep",
     "init": "--user plc1 --role device --host gateway.example",
     "run": "-c forebay.toml --listen 0.0.0.0:1883",
     "login": "line-4.local --setup-code ABCD-EFGH-JKMN",

@@ -11,7 +11,7 @@ import typer
 from gateway.auth import renewal
 from gateway.auth.passwords import check_user
 from gateway.auth.policy import Access
-from gateway.cli.common.discovery import FILE
+from gateway.cli.common.discovery import default_file
 from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, read_password
 from gateway.cli.common.target import Local, gateway_at
 from gateway.cli.monitor.status import JsonOption
@@ -63,7 +63,7 @@ def init(
     password = "" if given is None else given.decode(errors="surrogateescape")
     where = f"[{bind}]" if ":" in bind else bind
     listeners = {"listen": [f"{'127.0.0.1' if tls_only else where}:{port}"], "listeners.tls": [f"{where}:{tls_port}"]}
-    path = (config or FILE).absolute()
+    path = (config or default_file(data_dir)).absolute()
     is_new = not path.exists()
     if is_new:
         path.write_text("# Forebay settings. forebay config show lists all of them.\n")
@@ -87,7 +87,7 @@ def _set_up(
     rsa: bool,
 ) -> dict[str, Any]:
     """Set up the gateway. The listeners are opened last, once a user exists to keep anonymous clients out."""
-    local = gateway_at(path, data_dir)
+    local = gateway_at(path, data_dir and str(Path(data_dir).expanduser().absolute()))  # as the file will have it
     assert isinstance(local, Local)
     settings = local.gateway.settings
     if settings.tls_cert is not None:

@@ -8,6 +8,7 @@ from gateway.cli.common.terminal import print_error
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 
 LOCAL: Final = {
+    "demo": "starts its own gateway on this machine",
     "init": "sets up this machine",
     "run": "starts a broker on this machine",
     "web": "starts a web server on this machine",

@@ -2,6 +2,8 @@
 
 import functools
 import importlib.util
+import itertools
+import re
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -15,13 +17,16 @@ from gateway.cli.common import logins
 from gateway.cli.common.remote import at_url
 from gateway.cli.common.target import choose
 from gateway.cli.common.terminal import print_error
+from gateway.cli.help import HELP_OPTIONS, START_HERE
 from gateway.cli.local_only import mqtt_defaults
 from gateway.cli.tree import Commands
 from gateway.manage.errors import UsageError, failure_of
 
 app = typer.Typer(
     cls=Commands,
-    help="A store-and-forward MQTT 3.1.1 and 5.0 broker for edge gateways.",
+    help=f"A store-and-forward MQTT 3.1.1 and 5.0 broker for edge gateways.\n\n{START_HERE}",
+    epilog=START_HERE,
+    context_settings={"help_option_names": HELP_OPTIONS},
     no_args_is_help=True,
     pretty_exceptions_enable=False,
 )
@@ -78,6 +83,8 @@ def main() -> None:
 
 def _run_on_each(words: list[str]) -> int:
     names, rest = fleet.split(words)
+    if rest[:1] == ["help"]:
+        return _run([*itertools.takewhile(lambda word: not word.startswith("-"), rest[1:]), "--help"])
     return fleet.run_on(names, rest, functools.partial(_exit_code, _run)) if names else _run(words)
 
 
@@ -89,7 +96,7 @@ def _exit_code(command: Callable[[list[str]], int], words: list[str]) -> int:
     try:
         return command(words)
     except typer.TyperException as error:
-        code, message = error.exit_code, error.format_message().replace("\n", " ").replace(": Value error, ", ": ")
+        code, message = error.exit_code, re.sub(r"\n\s*", " ", error.format_message()).replace(": Value error, ", ": ")
     except typer.Abort:
         print_error("stopped")
         sys.exit(1)  # also for the rest of a fleet

@@ -15,6 +15,7 @@ from typer.core import TyperGroup
 from typer.main import get_command
 
 from gateway import __version__
+from gateway.cli.help import START_HERE
 from gateway.cli.main import app
 
 EXIT: Final = (
@@ -38,9 +39,10 @@ _FILES: Final = (
 def lines() -> Iterator[str]:
     root = get_command(app)
     yield f'.TH FOREBAY 1 "{_date()}" "Forebay {__version__}" "User Commands"'
-    yield from (".SH NAME", rf"forebay \- {_text(_help(root)).rstrip('.')}")
+    yield from (".SH NAME", rf"forebay \- {_text(_help(root).splitlines()[0]).rstrip('.')}")
     yield from (".SH SYNOPSIS", ".B forebay", r"[\fIOPTIONS\fR] \fICOMMAND\fR [\fIARGUMENTS\fR]")
     yield ".SH DESCRIPTION"
+    yield from (*_paragraphs(START_HERE), ".sp")
     yield from _paragraphs(
         "forebay run starts the broker. Other commands edit its files or use the control socket in its data folder, "
         "which only the owner can open. After forebay login HOST, they also work remotely: forebay --gateway NAME "

@@ -3,7 +3,9 @@
 import json
 import os
 import sys
-from typing import Final
+from typing import Annotated, Final
+
+import typer
 
 from gateway.appliance.facts import volatile_reason
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, sources_from
@@ -17,13 +19,26 @@ GIVES_BACK: Final = {"MALLOC_MMAP_THRESHOLD_": "131072", "MALLOC_TRIM_THRESHOLD_
 
 
 def run(
-    config: ConfigOption = None, listen: ListenOption = None, data_dir: DataDirOption = None, sets: SetOption = None
+    config: ConfigOption = None,
+    listen: ListenOption = None,
+    data_dir: DataDirOption = None,
+    sets: SetOption = None,
+    local: Annotated[
+        bool,
+        typer.Option(
+            "--local", help="Also serve the web UI on a free loopback port. Without settings, create var/forebay.toml."
+        ),
+    ] = False,
 ) -> None:
     """Run the broker in the foreground.
 
     SIGTERM or Ctrl-C stops it. SIGHUP reloads settings and users.
     """
     sources = sources_from(config, data_dir, listen, sets, running=False)
+    if local:
+        from gateway.cli.local_run import prepare  # a service does not need it
+
+        sources = prepare(sources)
     try:
         settings = load(sources)
         if not volatile_reason():  # a new database would hide the loss of the old one and its sessions

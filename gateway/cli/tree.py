@@ -9,12 +9,13 @@ import typer
 from typer.core import TyperGroup
 from typer.main import get_command, get_group
 
-from gateway.cli.help import EXAMPLES, GROUPS
+from gateway.cli.help import EXAMPLES, GROUPS, GUESSES, HELP_OPTIONS
 from gateway.cli.local_only import check_remote
 from gateway.manage.errors import UsageError
 
 # Below gateway.cli: a function, or a module whose ``app`` is a group of commands.
 SOURCES: Final = {
+    "demo": "demo:demo",
     "init": "init:init", "run": "run:run", "config": "config.commands", "service": "system.service", "web": "web:web",
     "login": "login:login", "logout": "login:logout", "gateways": "login:gateways",
     "status": "monitor.status:status", "doctor": "monitor.doctor:doctor", "report": "monitor.report:report",
@@ -32,7 +33,7 @@ SOURCES: Final = {
     "appliance": "appliance", "network": "system.network", "time": "system.machine",
     "reboot": "system.machine:reboot", "restart": "system.machine:restart",
 }  # fmt: skip
-LINUX_ONLY: Final = ("init", "run", "web", "service", "appliance", "image", "consume")
+LINUX_ONLY: Final = ("demo", "init", "run", "web", "service", "appliance", "image", "consume")
 _PLACEHOLDERS: Final = {"int": "N", "float": "NUMBER", "path": "PATH", "Path": "PATH", "file": "FILE", "dir": "FOLDER"}
 _PANELS: Final = {name: title for title, names in GROUPS.items() for name in names}
 
@@ -72,6 +73,8 @@ class Commands(TyperGroup):
         return list(self.commands)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if args and args[0] in GUESSES and not ctx.resilient_parsing:
+            raise UsageError(f"no such command '{args[0]}': {GUESSES[args[0]]}")
         if (ctx.params.get("url") or ctx.params.get("gateway")) and args:
             inner = isinstance(self.commands.get(args[0]), TyperGroup)
             if not inner or (len(args) > 1 and not args[1].startswith("-")):
@@ -111,7 +114,7 @@ def _below(command: Any) -> Iterator[Any]:
 
 def _name_values(command: Any) -> None:
     """Replace the Python types that Typer shows in the help, such as ``<list[str]>``, by placeholders."""
-    ctx = typer.Context(command)
+    ctx = typer.Context(command, help_option_names=HELP_OPTIONS)  # the command keeps the option that this creates
     for parameter in command.get_params(ctx):  # with --help
         label = parameter.display_type(ctx).strip("<>").removeprefix("list[").removesuffix("]")
         choices = label if parameter.type_descriptor.is_choice else ""

@@ -12,18 +12,26 @@ from gateway.settings.sources import Sources
 
 FILE: Final = Path("forebay.toml")
 _DATA: Final = Path("var")
+LOCAL_FILE: Final = _DATA / FILE  # written by forebay run --local
 _SOCKET: Final = "control.sock"
 _TIMEOUT_S: Final = 2.0
 
 
-def local_file() -> Path | None:
-    """Return ./forebay.toml, unless another user created that file."""
-    if not os.path.isfile(FILE):
+def default_file(data_dir: str | None) -> Path:
+    """Return ./forebay.toml, or ./var/forebay.toml if only that exists and no other data folder is meant."""
+    is_var = os.path.abspath(data_dir or os.environ.get("FOREBAY_DATA_DIR") or _DATA) == os.path.abspath(_DATA)
+    return LOCAL_FILE if is_var and not os.path.isfile(FILE) and os.path.isfile(LOCAL_FILE) else FILE
+
+
+def local_file(data_dir: str | None = None) -> Path | None:
+    """Return the default file if it exists, unless another user created it."""
+    file = default_file(data_dir)
+    if not os.path.isfile(file):
         return None
-    if hasattr(os, "getuid") and FILE.stat().st_uid not in (0, os.getuid(), int(os.environ.get("SUDO_UID") or 0)):
-        print_error(f"ignoring {FILE.absolute()}, which belongs to another user; use --config to read it")
+    if hasattr(os, "getuid") and file.stat().st_uid not in (0, os.getuid(), int(os.environ.get("SUDO_UID") or 0)):
+        print_error(f"ignoring {file.absolute()}, which belongs to another user; use --config to read it")
         return None
-    return FILE
+    return file
 
 
 def discover(data_dir: str | None, running: bool = True) -> Sources:
@@ -31,7 +39,7 @@ def discover(data_dir: str | None, running: bool = True) -> Sources:
 
     Without ``running``, only the working directory is searched. Raises UsageError if several gateways match.
     """
-    file = local_file()
+    file = local_file(data_dir)
     found = _running(data_dir or os.environ.get("FOREBAY_DATA_DIR"), file) if running else None
     if found is not None and (found.config is not None or file is None):
         if found.config is not None:
@@ -45,7 +53,7 @@ def discover(data_dir: str | None, running: bool = True) -> Sources:
 def _running(data_dir: str | None, file: Path | None) -> Sources | None:
     if data_dir is not None:
         return _ask(Path(data_dir, _SOCKET))
-    if file is None and _DATA.is_dir():
+    if file != FILE and _DATA.is_dir():
         return _ask(_DATA / _SOCKET)
     sockets = [_DATA / _SOCKET, *announcement.control_sockets()]
     found = {str(one.options[-1][1]): one for one in map(_ask, sockets) if one is not None}  # by data folder

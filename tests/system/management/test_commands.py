@@ -25,7 +25,7 @@ from tests.support.process.managed_gateway import PASSWORD, Managed
 
 LOCAL_BY_NATURE = {
     "init", "run", "web", "consume", "service", "appliance", "image", "update backend", "update confirm", "config init",
-    "profile check", "sparkplug decode", "login", "logout", "gateways",
+    "profile check", "sparkplug decode", "login", "logout", "gateways", "demo",
 }  # fmt: skip
 AS_ADMIN = "--user admin --password-file password"
 # In order: the arguments, the allowed exit codes, and a text that only the gateway can have supplied.

@@ -50,3 +50,12 @@ def test_help_shows_option_value_placeholders_and_choices(forebay: Forebay) -> N
     assert re.search(r"--config +-c +PATH ", forebay("queue", "peek", "--help").out)
     assert re.search(r"--count +-n +N ", forebay("queue", "peek", "--help").out)
     assert "tbmq|emqx|mosquitto" in forebay("config", "import", "--help").out
+
+
+@pytest.mark.parametrize(
+    ("words", "usage"), [("-h", "[OPTIONS]"), ("help", "[OPTIONS]"), ("help user add", "user add"), ("run -h", "run")]
+)
+def test_usual_ways_to_ask_for_help_work(forebay: Forebay, words: str, usage: str) -> None:
+    code, out, _ = forebay(*words.split())
+    assert code == 0 and f"Usage: forebay {usage}" in out
+    assert ("Start here: forebay demo" in out) == (usage == "[OPTIONS]")

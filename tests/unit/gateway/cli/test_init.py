@@ -20,3 +20,9 @@ def test_summary_matches_the_permissions(forebay: Forebay, options: tuple[str, .
 
 def test_every_built_in_role_is_described() -> None:
     assert PERMISSIONS.keys() == {*ROLES, "admin"}
+
+
+def test_relative_data_dir_gives_no_warning(forebay: Forebay) -> None:
+    ports = ("--port", str(free_port()), "--tls-port", str(free_port()))
+    code, _, err = forebay("init", "--bind", "127.0.0.1", *ports, "--data-dir", "data")
+    assert (code, err) == (0, "")

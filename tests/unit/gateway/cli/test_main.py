@@ -50,6 +50,9 @@ def test_help_prints_the_usage(forebay: Forebay, arguments: tuple[str, ...]) -> 
     ("arguments", "expected"),
     [
         (("frobnicate",), "frobnicate"),
+        (("pub", "a", "b", "-h", ".."), "--host ..: expected"),
+        (("start",), "forebay run"),
+        (("collector", "add"), "factry, telegraf"),
         (("status", "--jsn"), "--jsn"),
         (("sub",), "FILTERS"),
         (("pub", "a", "b", "--qos", "3"), "--qos"),

@@ -1,0 +1,62 @@
+"""``forebay demo`` fails on a loss, and leaves nothing behind. tests/system/install/test_readme.py has a good run."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from gateway.demo import outage
+from gateway.demo.process import environment
+from tests.support.process.command import Forebay
+from tests.support.process.harness import gateway_root
+from tests.unit.gateway.cli.conftest import forebay as forebay
+
+
+@pytest.mark.slow
+def test_demo_fails_if_the_store_loses_its_queue(
+    forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    for name in ("_VALUES_ONLINE", "_VALUES_OFFLINE", "_VALUES_AFTER_CRASH"):
+        monkeypatch.setattr(outage, name, 100)
+    kill = outage.DemoGateway.kill
+
+    async def kill_and_erase(gateway: outage.DemoGateway) -> None:
+        await kill(gateway)
+        for path in gateway.config.parent.glob("data/forebay.db*"):
+            path.unlink()
+
+    monkeypatch.setattr(outage.DemoGateway, "kill", kill_and_erase)
+    code, out, _ = forebay("demo", "--json")
+    result = json.loads(out)
+    assert (code, result["passed"]) == (1, False)
+    assert sum(counts["lost"] for counts in result["devices"].values()) >= 50
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_signal_ends_the_gateway_and_removes_its_folder(tmp_path: Path, number: signal.Signals) -> None:
+    env = {**os.environ, "PYTHONPATH": str(gateway_root()), "TMPDIR": str(tmp_path)}
+    with subprocess.Popen([sys.executable, "-P", "-m", "gateway", "demo"], env=env, stdout=subprocess.PIPE) as demo:
+        assert demo.stdout.readline().startswith(b"1. ")
+        tasks = Path(f"/proc/{demo.pid}/task")
+        (gateway,) = [pid for task in tasks.iterdir() for pid in (task / "children").read_text().split()]
+        demo.send_signal(number)
+        assert demo.wait(60) == 128 + number
+    assert not Path("/proc", gateway).exists()
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_gateway_inherits_no_settings_state_or_sockets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    names = ("FOREBAY_CONFIG", "FOREBAY_DATA_DIR", "MQTT_BUFFERED_IDLE_FLUSH_MS", "NOTIFY_SOCKET", "LISTEN_FDS")
+    for name in names:
+        monkeypatch.setenv(name, "1")
+    found = environment(tmp_path)
+    assert not found.keys() & set(names)
+    assert found["XDG_STATE_HOME"] == found["XDG_CONFIG_HOME"] == str(tmp_path)
