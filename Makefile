@@ -1,26 +1,27 @@
-.PHONY: help run test test-slow image container release soak soak-uplinks sweep-store sweep-settings sparkplug-model lint format bench drill docs lock clean
+.PHONY: help run compile test test-slow image container release soak soak-uplinks sweep-store sweep-settings sparkplug-model lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
 # More workers than cores, because many tests wait. Files start in directory order, so the short unit tests come last.
-JOBS ?= $(shell echo $$(( ($$(nproc) * 3 + 1) / 2 )))
+JOBS ?= $(shell echo $$(( $$(nproc) * 2 )))
 SUITE = $(PYTEST) -n $(JOBS) --dist loadfile --no-loadscope-reorder --durations=30 --ignore tests/image
-INSTALLED = FOREBAY_EXPECT=$$(cat .venv/.installed) $(SUITE)
-INTERPRETED = FOREBAY_EXPECT=interpreted PYTHONPATH=. $(SUITE)
+COMPILED = FOREBAY_EXPECT=compiled $(SUITE)
 
 help:  ## show this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/' | expand -t 21
 
-run: .venv/.installed  ## install into .venv and start the broker on 127.0.0.1:1883, data in ./var
-	@exec .venv/bin/forebay run --data-dir var
+run: .venv/.installed  ## install into .venv and start a local gateway with its web UI, data in ./var
+	@grep -q compiled .venv/.installed || echo "forebay: running interpreted; 'make compile' takes about five minutes and saves CPU time" >&2
+	@exec .venv/bin/forebay run --local --data-dir var
 
-test: .venv/.dev .venv/.installed  ## run the fast tests; those of compiled modules also run interpreted
-	$(INSTALLED) -m 'not slow'
-	$(INTERPRETED) -m 'both_builds and not slow'
+compile: .venv/.installed  ## compile the core with mypyc and install it; needs gcc, and takes about five minutes
+	@grep -q compiled .venv/.installed || tools/setup compile
 
-test-slow: .venv/.dev .venv/.installed  ## run the other tests: system, crash, browser, fuzzing, NATS and Kafka
-	$(INSTALLED) -m slow
-	$(INTERPRETED) -m 'both_builds and slow'
+test: .venv/.dev .venv/.installed  ## run the fast tests on the working tree, interpreted
+	FOREBAY_EXPECT=interpreted PYTHONPATH=$(CURDIR) $(SUITE) -m 'not slow'
+
+test-slow: .venv/.peers compile  ## test the compiled build: system, crash, browser, fuzzing, NATS, Kafka, and the core's fast tests again
+	$(COMPILED) -m 'slow or both_builds'
 
 image: $(if $(filter test journey recovery import plant upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=test, journey, recovery, import, plant, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
@@ -28,22 +29,23 @@ image: $(if $(filter test journey recovery import plant upgrade faults update-te
 container: $(if $(filter test,$(TASK)),.venv/.dev .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=test tests it with podman
 	@BASE=$(BASE) tools/container $(or $(TASK),build) $(or $(ARCH),amd64 arm64)
 
-release: .venv/.dev  ## gather the wheel, the sdist and the packages, containers and images that were built in dist/, with signed checksums
+release: .venv/.dev  ## gather the pure and compiled wheels, the sdist and the packages, containers and images that were built in dist/, with signed checksums
+	@tools/setup compile
 	PYTHONPATH=. .venv/bin/python tools/release.py
 
-soak: .venv/.dev .venv/.installed  ## soak-test a full store in 256 MiB with injected faults, for ten minutes or SOAK_S seconds
+soak: .venv/.dev compile  ## soak-test a full store in 256 MiB with injected faults, for ten minutes or SOAK_S seconds
 	PYTHONSAFEPATH=1 .venv/bin/python tests/soak $(if $(SOAK_S),--seconds $(SOAK_S)) $(SOAK_ARGS)
 
-soak-uplinks: .venv/.dev .venv/.installed  ## soak-test uplinks with random failures, then run their seeded scenarios in memory and against mosquitto
-	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/uplink/test_uplink_chaos.py
+soak-uplinks: .venv/.dev compile  ## soak-test uplinks with random failures, then run their seeded scenarios in memory and against mosquitto
+	FOREBAY_CHAOS_S=150 FOREBAY_EXPECT=compiled $(PYTEST) -s tests/system/uplink/test_uplink_chaos.py
 	PYTHONPATH=. .venv/bin/python -m tests.property.uplinks 2000 --jobs $(JOBS)
 	PYTHONPATH=. .venv/bin/python -m tests.property.uplinks 30 --mosquitto --jobs $(JOBS)
 
-sweep-settings: .venv/.dev .venv/.installed  ## give every setting and card key its plausible mistakes, and restart after each
-	SWEEP_ALL=1 FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -s tests/system/management/test_mistakes.py
+sweep-settings: .venv/.dev compile  ## give every setting and card key its plausible mistakes, and restart after each
+	SWEEP_ALL=1 FOREBAY_EXPECT=compiled $(PYTEST) -s tests/system/management/test_mistakes.py
 
-sweep-store: .venv/.dev .venv/.installed  ## destroy each block of a populated store in turn, and count what is delivered
-	FOREBAY_BLOCKS=all FOREBAY_EXPECT=$$(cat .venv/.installed) $(PYTEST) -n $(JOBS) tests/crash/test_sweep.py
+sweep-store: .venv/.dev compile  ## destroy each block of a populated store in turn, and count what is delivered
+	FOREBAY_BLOCKS=all FOREBAY_EXPECT=compiled $(PYTEST) -n $(JOBS) tests/crash/test_sweep.py
 
 lint: .venv/.dev  ## ruff, mypy --strict, import-linter
 	.venv/bin/ruff format --check .
@@ -55,24 +57,24 @@ format: .venv/.dev  ## format the code
 	.venv/bin/ruff format .
 	.venv/bin/ruff check --fix .
 
-bench: .venv/.dev .venv/.installed  ## benchmark plant traffic beside mosquitto and nats-server, in about ten minutes; BENCH=--help lists options
+bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto and nats-server, in about ten minutes; BENCH=--help lists options
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
 
-sparkplug-model: .venv/.dev .venv/.installed  ## check 5,000 seeds of the Sparkplug model, and real hosts with 30,000 values
-	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(INSTALLED) tests/property/sparkplug/test_sparkplug_model.py tests/system/sparkplug/test_sparkplug_backlog.py
+sparkplug-model: .venv/.peers compile  ## check 5,000 seeds of the Sparkplug model, and real hosts with 30,000 values
+	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(COMPILED) tests/property/sparkplug/test_sparkplug_model.py tests/system/sparkplug/test_sparkplug_backlog.py
 
-drill: .venv/.dev .venv/.installed  ## compare forebay report with what receivers got in 100 seeded plants (or SEEDS), then simulate a ten-hour collector outage
+drill: .venv/.dev compile  ## compare forebay report with what receivers got in 100 seeded plants (or SEEDS), then simulate a ten-hour collector outage
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill $(SEEDS)
 	$(if $(SEEDS),,PYTHONSAFEPATH=1 .venv/bin/python tests/drill outage)
 
-docs: .venv/.dev .venv/.installed  ## regenerate docs/reference/settings.md and the screenshots
+docs: .venv/.peers .venv/.installed  ## regenerate docs/reference/settings.md and the screenshots
 	PYTHONPATH=. .venv/bin/python -m gateway.cli.reference > docs/reference/settings.md
 	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py
 
 lock:  ## update the pinned dependencies (needs uv)
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group build pyproject.toml -o requirements/run.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra image --group build -c requirements/run.txt pyproject.toml -o requirements/builder.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra image --group build --group dev pyproject.toml -o requirements/dev.txt
+	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra image --group compile -c requirements/run.txt pyproject.toml -o requirements/builder.txt
+	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra image --group compile --group dev pyproject.toml -o requirements/dev.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --no-emit-package pip -c requirements/run.txt -c requirements/dev.txt pyproject.toml -o requirements/deb.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-pysparkplug -o requirements/peer-pysparkplug.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-tahu -o requirements/peer-tahu.txt
@@ -83,5 +85,8 @@ clean:  ## remove build output; keeps ./var
 .venv/.dev: requirements/dev.txt tools/setup
 	@tools/setup dev
 
-.venv/.installed: $(SOURCES) requirements/run.txt tools/setup tools/compiled.py tools/cflags
+.venv/.peers: .venv/.dev $(wildcard requirements/peer-* tests/system/*/pom.xml tests/system/node/package.json)
+	@tools/setup peers
+
+.venv/.installed: $(SOURCES) requirements/run.txt tools/setup tools/compiled.py tools/build_hook.py
 	@tools/setup run

@@ -1,8 +1,11 @@
 """Verify which build is under test, fix the random seeds and assign the test tiers."""
 
+import fcntl
+import gc
 import importlib
 import os
 import signal
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
@@ -31,6 +34,27 @@ def pytest_report_header() -> str:
 
     kind = "compiled" if _is_compiled("gateway.mqtt.packets") else "interpreted"
     return f"forebay: {kind}, from {Path(str(packets.__file__)).parent.parent}"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector away from the modules and test items, which live as long as the process."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Let one worker compile a test module, so that the others find its bytecode."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m deselects

@@ -20,16 +20,16 @@ SLOW: Final = (
     "unit/gateway/client/test_client_brokers.py*",
     "unit/tools/test_bench.py*",
 )
-# Exceptions to SLOW: they keep real sockets, crashes, clients and a browser in the fast tier.
+# Exceptions to SLOW: they keep real sockets, crashes and clients in the fast tier.
 SMOKE: Final = (
-    "browser/test_page.py::test_status_page_numbers_update_live",
     "conformance/test_delivery.py*",
     "conformance/test_parsing.py*",
     "crash/test_power.py::test_acknowledged_messages_survive_power_cuts",
     "system/storage/test_kill.py::test_real_clients_lose_no_message_when_the_broker_is_killed[device]",
+    "property/test_sessions.py::test_messages_are_freed_without_the_garbage_collector*",  # needs the interpreter
     "system/install/test_readme.py*",
 )
-# Tests of the modules that mypyc compiles. They run a second time, interpreted, except over TCP.
+# Tests of the modules that mypyc compiles. Those in the fast tier run a second time, compiled.
 BOTH_BUILDS: Final = (
     "conformance/*",
     "property/test_codec.py*",

@@ -1,10 +1,11 @@
 """Let tools/setup reuse compiled modules whose inputs have not changed.
 
 ``compiled.py key TREE`` prints a hash of the compiler's inputs.
-``compiled.py merge COMPILED PURE OUTPUT`` writes the wheel PURE plus the extension modules of the wheel COMPILED.
+``compiled.py merge COMPILED PURE`` adds the extension modules of the wheel COMPILED to the wheel PURE.
 """
 
 import ast
+import copy
 import hashlib
 import importlib.metadata
 import os
@@ -19,6 +20,7 @@ from typing import Any, Final
 from zipfile import ZipFile
 
 BUILD_PACKAGES: Final = ("mypy", "librt", "hatch-mypyc", "setuptools")
+FLAGS: Final = "tools/build_hook.py"
 BUILD_VARIABLES: Final = ("CC", "CFLAGS", "CPPFLAGS", "LDFLAGS", "LDSHARED")
 
 
@@ -70,30 +72,35 @@ def toolchain() -> list[str]:
 
 
 def key(tree: Path) -> str:
-    files = [(str(path.relative_to(tree)), path.read_bytes()) for path in sources(tree)]
+    files = [(str(path.relative_to(tree)), path.read_bytes()) for path in (*sources(tree), tree / FLAGS)]
     return hashlib.sha256(repr((toolchain(), mypyc_options(tree), files)).encode()).hexdigest()[:16]
 
 
-def merge(compiled: Path, pure: Path, output: Path) -> None:
-    """Merge the two wheels, and list the extension modules in RECORD so that pip removes them at the
-    next installation.
-    """
+def merge(compiled: Path, pure: Path) -> None:
+    """Replace the pure wheel by one that also has the extension modules and the platform tag of the compiled one."""
+    release, tag = pure.name.split("-")[:2], compiled.name.split("-")[2:]
+    output = pure.with_name("-".join(release + tag))
     with ZipFile(compiled) as cached, ZipFile(pure) as fresh, ZipFile(output, "w") as merged:
-        record = next(name for name in cached.namelist() if name.endswith(".dist-info/RECORD"))
-        rows = b"".join(row for row in cached.read(record).splitlines(keepends=True) if b".so," in row)
-        for entry in cached.infolist():
-            if entry.filename.endswith(".so"):
-                merged.writestr(entry, cached.read(entry))
-        for entry in fresh.infolist():
-            added = rows if entry.filename.endswith(".dist-info/RECORD") else b""
-            merged.writestr(entry, added + fresh.read(entry))
+        old, new = ("-".join(wheel.name.split("-")[:2]) + ".dist-info" for wheel in (compiled, pure))
+        rows = []
+        for wheel, info in ((cached, old), (fresh, new)):
+            for row in wheel.read(f"{info}/RECORD").decode().splitlines(keepends=True):
+                name = row.partition(",")[0]
+                if name.endswith((".so", ".dist-info/WHEEL")) == (wheel is cached):
+                    rows.append(row.replace(info, new))
+                    if name != f"{info}/RECORD":
+                        entry, content = copy.copy(wheel.getinfo(name)), wheel.read(name)
+                        entry.filename = name.replace(info, new)
+                        merged.writestr(entry, content)
+        merged.writestr(f"{new}/RECORD", "".join(rows))
+    pure.unlink()
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
         case ["key", directory]:
             print(key(Path(directory)))
-        case ["merge", *wheels] if len(wheels) == 3:
+        case ["merge", *wheels] if len(wheels) == 2:
             merge(*map(Path, wheels))
         case _:
             sys.exit(__doc__)

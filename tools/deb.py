@@ -36,7 +36,6 @@ PARTS: Final = (
 )
 PINS: Final = ROOT / "requirements" / "deb.txt"
 BUILD_PINS: Final = ROOT / "requirements" / "builder.txt"
-FLAGS: Final = ROOT / "tools" / "cflags"
 SCRIPTS: Final = ROOT / "images" / "deb"
 MAINTAINER: Final = "Forebay <forebay@localhost>"
 MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64"}  # as Debian and as Python call them
@@ -254,8 +253,7 @@ def _sources() -> Iterator[Path]:
 
 def _wheel(python: Path, target: Target, interpreted: bool) -> Path:
     """Build the wheel, unless the sources are unchanged."""
-    flags = " ".join(line for line in FLAGS.read_text().splitlines() if not line.startswith("#"))
-    digest = hashlib.sha256((run(python, "-VV") + flags).encode())
+    digest = hashlib.sha256(run(python, "-VV").encode())
     for file in _sources():
         digest.update(f"{file.relative_to(ROOT)}\0".encode() + file.read_bytes() + b"\0")
     kept = WORK / "wheel" / ("interpreted" if interpreted else target.architecture)
@@ -270,7 +268,7 @@ def _wheel(python: Path, target: Target, interpreted: bool) -> Path:
         # compiled code embeds its source path, so map that to a fixed one
         env = {**os.environ, "SOURCE_DATE_EPOCH": _epoch(), "PYTHONHASHSEED": "0"}
         env["HATCH_BUILD_HOOKS_ENABLE"] = "0" if interpreted else "1"
-        flags += f" -g0 -ffile-prefix-map={source}=/forebay {target.env.get('CPPFLAGS', '')}"
+        flags = f"-g0 -ffile-prefix-map={source}=/forebay {target.env.get('CPPFLAGS', '')}"
         env |= {**target.env, "CPPFLAGS": flags, "LDFLAGS": "-Wl,--build-id=none -s"}
         print("packing ..." if interpreted else "compiling ...", file=sys.stderr, flush=True)
         shutil.rmtree(kept, ignore_errors=True)

@@ -1,7 +1,7 @@
 """Gather a release in dist/, with signed checksums: ``make release``.
 
-It builds the wheel and the sdist, and copies the Debian packages, container archives, images and update bundles that
-were built from the current sources. The keys are those that sign the images.
+It builds the pure wheel and the sdist, and copies the compiled wheels, Debian packages, container archives, images and
+update bundles that were built from the current sources. The keys are those that sign the images.
 """
 
 import argparse
@@ -26,7 +26,7 @@ SUMS: Final = "SHA256SUMS"
 def main() -> None:
     asked = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     asked.add_argument("--output", type=Path, default=ROOT / "dist" / f"forebay-{__version__}")
-    asked.add_argument("--build", type=Path, default=ROOT / "build", help="the folder with deb/ and container/")
+    asked.add_argument("--build", type=Path, default=ROOT / "build", help="the folder with wheel/, deb/, container/")
     asked.add_argument("--images", type=Path, default=os.environ.get("FOREBAY_IMAGES", "/var/tmp/forebay-image"))
     options = asked.parse_args()
     try:
@@ -57,6 +57,8 @@ def gather(output: Path, build: Path, images: Path) -> None:
 
 
 def _built(build: Path, images: Path) -> Iterator[Path]:
+    for folder in ("wheel", "deb/wheel/*/*", "deb/*/work/wheel/*/*"):  # of make compile, and of each package
+        yield from build.glob(f"{folder}/forebay-{__version__}-cp*.whl")
     yield from build.glob(f"deb/forebay_{__version__}[+_]*.deb")
     yield from build.glob(f"container/forebay-{__version__}-*.tar.zst")
     yield from images.glob(f"*/forebay-{__version__}-*")

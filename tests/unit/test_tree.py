@@ -50,4 +50,5 @@ def test_requirements_pin_versions_and_contain_no_urls() -> None:
 
 
 def test_ci_script_runs_lint_and_the_fast_and_slow_tests() -> None:
-    assert {"make lint", "make test", "make test-slow"} <= set((ROOT / ".ci" / "run").read_text().splitlines())
+    lines = re.findall(r"^make ([^#\n]*)", (ROOT / ".ci" / "run").read_text(), re.MULTILINE)
+    assert {"lint", "test", "test-slow"} <= set(" ".join(lines).split())

@@ -5,6 +5,7 @@ import itertools
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Protocol, final
@@ -213,3 +214,7 @@ def nats_version(binary: str) -> str:
     """Return the nats-server version, such as ``2.12.15``."""
     shown = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True, timeout=30).stdout
     return shown.split()[-1].removeprefix("v")
+
+
+if __name__ == "__main__":
+    sys.exit(nats_binary()[1] or None)

@@ -67,26 +67,24 @@ def test_sdist_contains_the_files_that_make_needs(unpacked: Path) -> None:
         assert [path for path in wanted if not os.path.lexists(unpacked / path)] == []
 
 
-@pytest.mark.skipif(not shutil.which("mosquitto_sub"), reason="mosquitto-clients is not installed")
-def test_wheel_built_from_the_sdist_without_a_compiler_works(sdist: Path, tmp_path: Path) -> None:
-    said = run(sys.executable, "-m", "pip", "wheel", "-v", "--no-deps", sdist, cwd=tmp_path, CC="/nonexistent/cc")
-    assert "no C compiler" in said
-    (wheel,) = tmp_path.glob("*-py3-none-any.whl")
-    four_commands(tmp_path, wheel, "interpreted")
+@pytest.mark.skipif(not all(map(shutil.which, ("mosquitto_sub", "git"))), reason="needs mosquitto-clients and git")
+def test_install_from_a_git_url_needs_no_compiler_and_works(unpacked: Path, tmp_path: Path) -> None:
+    git = ("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid")
+    for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "Sources")):
+        run(*git, *words, cwd=unpacked)
+    four_commands(tmp_path, f"git+file://{unpacked}", "interpreted", CC="/nonexistent/cc")
 
 
-@pytest.mark.skipif(not all(map(shutil.which, ("mosquitto_sub", "git", "gcc"))), reason="needs mosquitto, git and gcc")
-def test_install_from_a_git_url_is_compiled_and_works(unpacked: Path, tmp_path: Path) -> None:
+@pytest.mark.skipif(not all(map(shutil.which, ("mosquitto_sub", "gcc"))), reason="needs mosquitto-clients and gcc")
+def test_install_compiles_on_request_and_leaves_the_sources_clean(unpacked: Path, tmp_path: Path) -> None:
     """Only two modules are compiled here. The build that the other tests run on has compiled them all."""
     project = unpacked / "pyproject.toml"
     text, found = re.subn(
         r'include = \[.*"/gateway/core/.*',
         'include = ["/gateway/core/router.py", "/sparkplug/scan.py"]',
-        project.read_text(),
+        project.read_text().replace('opt_level = "3"', 'opt_level = "0"'),
     )
     assert found == 1
     project.write_text(text)
-    git = ("git", "-c", "user.name=test", "-c", "user.email=test@example.invalid")
-    for words in (("init", "-q"), ("add", "."), ("commit", "-qm", "Sources")):
-        run(*git, *words, cwd=unpacked)
-    four_commands(tmp_path, f"git+file://{unpacked}", "compiled", MYPYC_OPT_LEVEL="0")
+    four_commands(tmp_path, unpacked, "compiled", HATCH_BUILD_HOOKS_ENABLE="1")
+    assert list(unpacked.rglob("*.so")) == []

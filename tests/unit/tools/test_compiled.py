@@ -15,6 +15,7 @@ FILES = {
     "sparkplug/names.py": "import sparkplug.constants\n",
     "sparkplug/constants.py": "",
     "gateway/cli/main.py": "import gateway.core.nested.queue\n",
+    "tools/build_hook.py": "",
 }
 
 
@@ -33,6 +34,7 @@ def tree(tmp_path: Path) -> Path:
         ("gateway/core/nested/queue.py", True),
         ("gateway/core/new.py", True),
         ("sparkplug/constants.py", True),
+        ("tools/build_hook.py", True),
         ("gateway/cli/main.py", False),
         ("pyproject.toml", False),
     ],
@@ -54,16 +56,22 @@ def test_cache_key_changes_with_compiler_flags_and_options(tree: Path, monkeypat
     assert len(keys) == 3
 
 
-def test_merge_takes_only_extension_modules_from_the_cache(tmp_path: Path) -> None:
-    for wheel, names in {"old": ["a.so", "a.py", "removed.py"], "new": ["a.py"]}.items():
+def test_merge_takes_only_the_extension_modules_and_the_tag_from_the_cache(tmp_path: Path) -> None:
+    wheels = {"a-1-cp311-cp311-linux.whl": ["a.so", "a.py", "removed.py"], "a-2-py3-none-any.whl": ["a.py"]}
+    for wheel, names in wheels.items():
+        version, info = wheel[2], f"{wheel[:3]}.dist-info"
         with ZipFile(tmp_path / wheel, "w") as archive:
-            for name in names:
-                archive.writestr(name, wheel)
-            archive.writestr(f"{wheel}.dist-info/RECORD", "".join(f"{name},{wheel},3\n" for name in names))
-    TOOL["merge"](tmp_path / "old", tmp_path / "new", tmp_path / "merged")
-    with ZipFile(tmp_path / "merged") as merged:
+            for name in (*names, f"{info}/WHEEL"):
+                archive.writestr(name, version)
+            rows = [f"{name},hash{version},1\n" for name in archive.namelist()]
+            archive.writestr(f"{info}/RECORD", "".join([*rows, f"{info}/RECORD,,\n"]))
+    TOOL["merge"](*(tmp_path / wheel for wheel in wheels))
+    assert list(tmp_path.glob("a-2-*")) == [tmp_path / "a-2-cp311-cp311-linux.whl"]
+    with ZipFile(tmp_path / "a-2-cp311-cp311-linux.whl") as merged:
         assert {name: merged.read(name) for name in merged.namelist()} == {
-            "a.so": b"old",
-            "a.py": b"new",
-            "new.dist-info/RECORD": b"a.so,old,3\na.py,new,3\n",
+            "a.so": b"1",
+            "a.py": b"2",
+            "a-2.dist-info/WHEEL": b"1",
+            "a-2.dist-info/RECORD": b"a.so,hash1,1\na-2.dist-info/WHEEL,hash1,1\n"
+            b"a.py,hash2,1\na-2.dist-info/RECORD,,\n",
         }

@@ -12,6 +12,8 @@ ROOT = Path(__file__).parents[3]
 
 def test_release_has_the_current_files_and_signed_checksums(tmp_path):
     current = [
+        f"build/wheel/forebay-{__version__}-cp311-cp311-linux_x86_64.whl",
+        f"build/deb/trixie/work/wheel/arm64/0123/forebay-{__version__}-cp313-cp313-linux_aarch64.whl",
         f"build/deb/forebay_{__version__}+deb13_amd64.deb",
         f"build/container/forebay-{__version__}-container-amd64.tar.zst",
         f"images/rpi/forebay-{__version__}-rpi.img.xz",
