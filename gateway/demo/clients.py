@@ -43,7 +43,7 @@ class PlainDevice:
         self._pending: list[int] = []
 
     async def run(self, stop: asyncio.Event) -> None:
-        client = Client(HOST, self._port, client_id=self._name)
+        client = Client(HOST, self._port, client_id=self._name, clean=False, expiry_s=_SESSION_EXPIRY_S)
         await client.open()
         closing = asyncio.create_task(_close_when_lost(client))  # fails the publishes that wait
         try:

@@ -2,8 +2,11 @@
 
 import asyncio
 import contextlib
+import ctypes
+import functools
 import json
 import os
+import signal
 import socket
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
@@ -20,6 +23,7 @@ HOST: Final = "127.0.0.1"
 TIMEOUT_S: Final = 60.0  # of each step; only a fault takes this long
 _POLL_S: Final = 0.05
 _STOP_S: Final = 10.0
+_PR_SET_PDEATHSIG: Final = 1
 _OF_SYSTEMD: Final = ("LISTEN_", "NOTIFY_SOCKET", "WATCHDOG_", "INVOCATION_ID", "JOURNAL_STREAM", "RUNTIME_DIRECTORY")
 
 
@@ -115,9 +119,15 @@ class DemoGateway:
         return True
 
     async def _spawn(self, *words: str, stdout: Any, stderr: Any) -> Process:
+        """Start a command in its own process group, so that Ctrl-C reaches only the demo, which stops it in order.
+
+        Linux ends the command if the demo is killed.
+        """
+        end_with_parent = functools.partial(ctypes.CDLL(None).prctl, _PR_SET_PDEATHSIG, int(signal.SIGTERM))
         process = await asyncio.create_subprocess_exec(
             sys.executable, "-P", "-m", "gateway", *words, "--config", str(self.config),
             cwd=self._folder, env=environment(self._folder), stdin=DEVNULL, stdout=stdout, stderr=stderr,
+            process_group=0, preexec_fn=end_with_parent,
         )  # fmt: skip
         self._children.append(process)
         return process

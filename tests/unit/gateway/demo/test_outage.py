@@ -18,24 +18,26 @@ from tests.unit.gateway.cli.conftest import forebay as forebay
 
 
 @pytest.mark.slow
-def test_demo_fails_if_the_store_loses_its_queue(
+def test_demo_fails_if_the_store_loses_one_message(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     for name in ("_VALUES_ONLINE", "_VALUES_OFFLINE", "_VALUES_AFTER_CRASH"):
         monkeypatch.setattr(outage, name, 100)
-    kill = outage.DemoGateway.kill
+    start = outage.DemoGateway.start
 
-    async def kill_and_erase(gateway: outage.DemoGateway) -> None:
-        await kill(gateway)
-        for path in gateway.config.parent.glob("data/forebay.db*"):
-            path.unlink()
+    async def start_and_lose_one(gateway: outage.DemoGateway) -> None:
+        await start(gateway)
+        if gateway.backlog("historian"):  # after the crash
+            rows = await gateway.command("queue", "peek", "historian", "--count", "50")
+            victim = [row for row in rows if row["topic"].startswith("line/")][-1]
+            await gateway.command("queue", "drop", "historian", "--position", str(victim["position"]), "--yes")
 
-    monkeypatch.setattr(outage.DemoGateway, "kill", kill_and_erase)
+    monkeypatch.setattr(outage.DemoGateway, "start", start_and_lose_one)
     code, out, _ = forebay("demo", "--json")
     result = json.loads(out)
     assert (code, result["passed"]) == (1, False)
-    assert sum(counts["lost"] for counts in result["devices"].values()) >= 50
+    assert {kind: counts["lost"] for kind, counts in result["devices"].items()} == {"plain MQTT": 1, "Sparkplug": 0}
     assert list(tmp_path.iterdir()) == []
 
 
