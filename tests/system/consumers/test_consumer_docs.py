@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import signal
 import sqlite3
 import subprocess
@@ -23,9 +24,17 @@ def rows(database: sqlite3.Connection) -> list[tuple[int, float]]:
     return database.execute("SELECT press, celsius FROM readings ORDER BY celsius").fetchall()
 
 
+def printed(command: str) -> list[str]:
+    (line,) = re.findall(rf"forebay ({command} [^`\n]*)", PAGE.read_text())
+    return [sys.executable, "-m", "gateway", *shlex.split(line)]
+
+
 def started(broker: Broker, path: Path) -> "subprocess.Popen[bytes]":
-    line = [sys.executable, "-m", "gateway", "consume", "presses:app"]
-    return subprocess.Popen(line, cwd=path, env=broker.environment())
+    return subprocess.Popen(printed("consume"), cwd=path, env=broker.environment())
+
+
+def publish_as_printed(broker: Broker) -> None:
+    subprocess.run([*printed("pub"), "--port", str(broker.port)], env=broker.environment(), check=True)
 
 
 async def test_first_tutorial_example_handles_archiving_retries_and_dead_lettering(tmp_path: Path) -> None:
@@ -47,6 +56,8 @@ async def test_first_tutorial_example_handles_archiving_retries_and_dead_letteri
             assert (packet["topic"], packet["payload"], packet.prop(mqtt.USER_PROPERTY)) == ("dead/press", b"?", None)
             database.execute("COMMIT")
             await until(lambda: rows(database) == [(7, 21.5), (8, 22.5)])
+            publish_as_printed(broker)
+            await until(lambda: rows(database) == [(7, 21.5), (7, 21.5), (8, 22.5)])
         finally:
             process.send_signal(signal.SIGTERM)
             assert process.wait(TIMEOUT_S) == 0

@@ -1,13 +1,17 @@
-"""Run the tutorial that the README links to, on a free loopback port."""
+"""Run the commands of the README and of the tutorial that it links to, on free loopback ports."""
 
+import os
 import re
 import shlex
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
 from tests.support.process.harness import REPO, free_port, gateway_root
+from tests.support.process.status_page import Page
 
+README = (REPO / "README.md").read_text()
 WRAPPER = """#!/bin/sh
 export PYTHONPATH={root} PYTHONSAFEPATH=1
 command=$1; shift
@@ -44,7 +48,46 @@ def test_store_and_forward_tutorial_works_as_written(tmp_path: Path) -> None:
     assert any(re.match(r"\s*collector +(away|offline) +1000\b", line) for line in lines[:-1000])
 
 
+def command_line(printed: str) -> list[str]:
+    return [sys.executable, "-P", "-m", "gateway", *shlex.split(printed)[1:]]
+
+
+def test_demo_prints_what_the_readme_shows_and_ignores_another_gateway(tmp_path: Path) -> None:
+    (printed,) = re.findall(r"(?m)^forebay demo$", README)
+    (shown,) = re.findall(r"(?ms)^```text\n(1\. .*?)^```", README)
+    (tmp_path / "forebay.toml").write_text("not TOML")
+    other = {"FOREBAY_DATA_DIR": "other", "FOREBAY_CONFIG": "none.toml", "FOREBAY_LISTEN": "nonsense"}
+    own = dict.fromkeys(("TMPDIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME"), str(tmp_path))
+    env = {**os.environ, **other, **own, "PYTHONPATH": str(gateway_root())}
+    ended = subprocess.run(command_line(printed), cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+
+    def words(text: str) -> list[str]:
+        """Leave out the numbers, and the last line, which depends on the moment of the kill."""
+        return re.sub(r"\d[\d,]*", "N", text.partition("The kill left")[0]).split()
+
+    assert (ended.returncode, ended.stderr) == (0, ""), ended.stdout
+    assert words(ended.stdout) == words(shown)
+    assert [path.name for path in tmp_path.iterdir()] == ["forebay.toml"]
+
+
+def test_make_run_serves_the_web_ui_although_its_port_is_taken(tmp_path: Path) -> None:
+    (recipe,) = re.findall(r"\.venv/bin/(forebay run .*)", (REPO / "Makefile").read_text())
+    env = {**os.environ, "PYTHONPATH": str(gateway_root()), "FOREBAY_LISTEN": f"127.0.0.1:{free_port()}"}
+    (tmp_path / "var").mkdir()
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        (tmp_path / "var/forebay.toml").write_text(f'http.listen = ["127.0.0.1:{taken.getsockname()[1]}"]\n')
+        with subprocess.Popen(command_line(recipe), cwd=tmp_path, env=env, stdout=subprocess.PIPE, text=True) as broker:
+            try:
+                (port,) = re.findall(r"^Web UI +http://127.0.0.1:(\d+) .* is taken", broker.stdout.readline())
+                page = Page(int(port))
+                page.wait()
+                assert "var/forebay.toml" in page.get("/settings").text
+            finally:
+                broker.terminate()
+    assert broker.returncode == 0
+
+
 def test_readme_commands_are_make_targets() -> None:
-    readme, makefile = (REPO / "README.md").read_text(), (REPO / "Makefile").read_text()
-    for target in re.findall(r"make ([a-z]+)", readme):
+    makefile = (REPO / "Makefile").read_text()
+    for target in re.findall(r"make ([a-z]+)", README):
         assert re.search(rf"^{target}:", makefile, re.MULTILINE), target
