@@ -76,7 +76,7 @@ def _confinement(settings: Settings) -> Confinement:
 
 
 def _named_files(settings: Settings) -> list[Path]:
-    skipped = (settings.data_dir, settings.listeners_unix, settings.import_mosquitto_db)
+    skipped = (settings.data_dir, settings.listeners_unix, settings.import_mosquitto_db, settings.sources.folder)
     return list(dict.fromkeys(path for path in _named(settings) if path not in skipped))
 
 

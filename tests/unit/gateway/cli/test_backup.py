@@ -316,3 +316,9 @@ def test_remote_restore_recognises_the_certificate_of_the_backup(tmp_path, monke
     monkeypatch.setattr(command, "first_reachable", lambda found, _, attempt: found[-1] if attempt(found[-1]) else None)
     command._restore_remote(Remote("127.0.0.1", 1, "Bearer x"), file, False, False)
     assert "run forebay login" in capfd.readouterr().out
+
+
+def test_backup_of_a_discovered_gateway_does_not_miss_its_working_directory(forebay: Forebay, tmp_path: Path) -> None:
+    with Broker(tmp_path / "data"):
+        code, _, err = forebay("backup", "one.backup", "--data-dir", "data")
+    assert code == 0 and "skipped" not in err
