@@ -8,6 +8,7 @@ from typing import Final
 
 SLOW: Final = (
     "browser/*",
+    "compat/*",
     "conformance/*[tcp*",  # the same cases run in memory in the fast tier
     "crash/*",
     "drill/outage/test_drill.py*",
@@ -22,6 +23,9 @@ SLOW: Final = (
 )
 # Exceptions to SLOW: they keep real sockets, crashes and clients in the fast tier.
 SMOKE: Final = (
+    "compat/test_interface.py*",
+    "compat/test_rollback.py::test_updater_of_the_released_version_accepts_a_bundle_of_this_version*",
+    "compat/test_upgrade.py::test_data_directory_of_a_killed_release_opens_without_loss[0.3.0]",
     "conformance/test_delivery.py*",
     "conformance/test_parsing.py*",
     "crash/test_power.py::test_acknowledged_messages_survive_power_cuts",

@@ -1,4 +1,5 @@
-import functools
+import fcntl
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -9,8 +10,19 @@ from tests.compat.release import RELEASES, extract
 
 @pytest.fixture(scope="session")
 def source_of(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], Path]:
-    """Map a released version to the folder with its code."""
-    return functools.cache(lambda version: extract(tmp_path_factory.mktemp("released"), version))
+    """Map a released version to the folder with its code. The workers share it, and with it the bytecode."""
+    top = tmp_path_factory.getbasetemp()
+    top = top.parent if "PYTEST_XDIST_WORKER" in os.environ else top
+
+    def source(version: str) -> Path:
+        folder = top / f"released-{version}"
+        with (top / "released.lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not folder.exists():
+                extract(tmp_path_factory.mktemp("released"), version).rename(folder)
+        return folder
+
+    return source
 
 
 @pytest.fixture(params=RELEASES)

@@ -23,7 +23,7 @@ def copy(folder: Path) -> Path:
     return shutil.copytree(folder, folder.with_name("copy"), ignore=SOCKETS)
 
 
-@pytest.mark.parametrize(("creator", "stop"), [("old", "sigterm"), pytest.param("new", "kill", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("creator", "stop"), [("old", "sigterm"), ("new", "kill")])
 def test_rollback_and_second_upgrade_lose_no_data(released: Path, tmp_path: Path, creator: str, stop: str) -> None:
     folder = configure(tmp_path / "site")
     tokens: dict[str, str] = {}
@@ -46,7 +46,6 @@ def test_rollback_and_second_upgrade_lose_no_data(released: Path, tmp_path: Path
     verify(gateway_root(), folder, tokens)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])  # 0.3.0 has that format
 def test_released_version_refuses_the_newest_store_format_and_its_backup(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
@@ -82,7 +81,6 @@ def test_rollback_reads_a_new_store_and_its_backup_with_default_settings(release
     verify(released, folder, tokens)
 
 
-@pytest.mark.slow
 def test_rollback_works_after_eviction_and_compaction(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     alarms = [str(number).encode() for number in range(200)]
@@ -128,7 +126,6 @@ def test_released_version_refuses_imported_acl_rules_that_it_cannot_enforce(rele
         Gateway(released, folder).cli("config check -c imported.toml")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.2.0"])
 def test_compression_dictionaries_and_log_survive_update_and_rollback(released: Path, tmp_path: Path) -> None:
     """Each version is killed in turn. The last one confirms the update, which switches the store format."""

@@ -11,14 +11,11 @@ from tests.support.process.harness import gateway_root
 from tests.support.process.status_page import wait_for
 
 
-@pytest.mark.parametrize("stop", ["kill", pytest.param("sigterm", marks=pytest.mark.slow)])
-def test_data_directory_of_a_release_opens_without_loss(released: Path, tmp_path: Path, stop: str) -> None:
+def test_data_directory_of_a_killed_release_opens_without_loss(released: Path, tmp_path: Path) -> None:
+    """test_rollback.py upgrades after a clean stop."""
     folder = configure(tmp_path / "site")
     with Gateway(released, folder) as old:
         token = fill(old, "old")
-        if stop == "sigterm":
-            old.peer.close()
-            assert old.broker.sigterm() == 0
     verify(gateway_root(), folder, {"old": token})
 
 
@@ -36,7 +33,6 @@ def test_backup_of_a_release_restores_without_loss(released: Path, tmp_path: Pat
     verify(gateway_root(), folder, {"old": token})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.1.0"])
 @pytest.mark.parametrize(("retained", "delayed"), [(50, 50), (95, 5), (5, 95)])
 def test_upgrade_keeps_retained_and_delayed_messages_above_their_quota(

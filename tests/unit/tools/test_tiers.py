@@ -10,6 +10,7 @@ from tests.support.process.harness import REPO
 def test_each_tier_pattern_matches_existing_tests(pattern: str) -> None:
     """Without this check, a rename would silently remove a test from the smoke tier or the interpreted run."""
     path, _, function = pattern.partition("[")[0].partition("::")
+    function = function.removesuffix("*")
     files = list((REPO / "tests").glob(path))
     assert files
     assert not function or f"def {function}(" in files[0].read_text()
