@@ -86,8 +86,6 @@ def verdict(counts: dict[str, Counts]) -> str:
     ]
     if unconfirmed := total("published") - total("acknowledged"):
         missing = total("published") - total("collected")
-        lines.append(
-            f"The kill left {unconfirmed:,} Sparkplug values unacknowledged. QoS 0 is not repeated, so {missing:,} did "
-            "not arrive."
-        )
+        outcome = f"QoS 0 is not repeated, so {missing:,} did not arrive." if missing else "They arrived too."
+        lines.append(f"The kill left {unconfirmed:,} Sparkplug values unacknowledged. {outcome}")
     return "\n".join(lines)
