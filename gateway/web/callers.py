@@ -1,7 +1,5 @@
 """Identify the caller of an API request: by bearer token, by password, or by the web UI's session."""
 
-import time
-from collections.abc import Callable
 from typing import Final, final
 
 from starlette.requests import Request
@@ -11,7 +9,7 @@ from gateway.manage.gateway import Caller
 from gateway.util.hostname import is_host
 from gateway.util.log import Log
 from gateway.web.access import Access, Visitor, address_of, basic_credentials
-from gateway.web.login_lockout import BusyError, LoginLockout
+from gateway.web.login_lockout import BusyError
 
 CSRF_HEADER: Final = "x-csrf-token"
 _CHALLENGE: Final = {"www-authenticate": 'Bearer realm="forebay"'}
@@ -28,13 +26,12 @@ class HttpError(Exception):
 
 @final
 class Callers:
-    """Identifies API callers. Its methods raise HttpError. ``clock`` returns monotonic seconds."""
+    """Identifies API callers. Its methods raise HttpError."""
 
-    def __init__(self, access: Access, tokens: Tokens, log: Log, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, access: Access, tokens: Tokens, log: Log) -> None:
         self._access = access
         self._tokens = tokens
         self._log = log
-        self._lockout = LoginLockout(clock)
         for line in tokens.damage:
             log.warning(line)
 
@@ -55,12 +52,9 @@ class Callers:
         return self._user(visitor.user, address_of(request))
 
     def by_token(self, request: Request) -> Caller:
+        """Tokens have no lockout: they cannot be guessed, and behind a port forwarder all clients share an address."""
         _require_https(request, "token")
         address = address_of(request)
-        try:
-            self._lockout.check(address)
-        except BusyError as error:
-            raise _too_many(error) from None
         kind, _, token = request.headers.get("authorization", "").partition(" ")
         self._tokens.refresh()
         holder = self._tokens.holder(token.strip()) if kind.lower() == "bearer" else None
@@ -68,7 +62,6 @@ class Callers:
             return Caller(f"the token {holder.name}", holder.role, address=address, token=holder.name)
         if holder is not None and self._access.role_of(holder.user) and self._access.mark(holder.user) == holder.mark:
             return self._user(holder.user, address)._replace(token=holder.name)
-        self._lockout.wrong(address)
         self._log.noise("remote control", f"{address} requested remote control without a valid token", "warning")
         raise HttpError(401, "the token is unknown or was revoked", _CHALLENGE)
 
@@ -80,11 +73,10 @@ class Callers:
         try:
             visitor = await self._access.login(address, *credentials)
         except BusyError as error:
-            raise _too_many(error) from None
+            raise HttpError(429, str(error), {"retry-after": str(error.wait_s)}) from None
         if visitor is None:
             self._log.noise("remote control", f"{address} failed to log in to the management API", "warning")
             raise HttpError(401, "wrong user, password or setup code, or the user is no operator or admin", _CHALLENGE)
-        self._lockout.right(address)  # its earlier token may have been revoked
         return self._user(visitor.user, address)
 
     def _user(self, user: str, address: str) -> Caller:
@@ -101,7 +93,3 @@ def with_host(caller: Caller, request: Request) -> Caller:
 def _require_https(request: Request, secret: str) -> None:
     if request.url.scheme != "https":
         raise HttpError(403, f"HTTPS is required to protect the {secret}")
-
-
-def _too_many(error: BusyError) -> HttpError:
-    return HttpError(429, str(error), {"retry-after": str(error.wait_s)})

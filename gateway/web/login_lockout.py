@@ -1,4 +1,4 @@
-"""Lock an address out of the web UI and the remote API after repeated failed logins.
+"""Lock an address out of password logins to the web UI and the remote API after repeated failures.
 
 MQTT logins use a rate limit instead (net/throttle.py), because devices retry unattended and may share an address.
 """

@@ -80,25 +80,32 @@ async def test_control_api_is_refused_without_tls(tmp_path: Path) -> None:
         assert rig.asked == []
 
 
-async def test_invalid_token_reveals_nothing_and_leads_to_a_lockout(tmp_path: Path) -> None:
+async def test_invalid_token_reveals_nothing_and_locks_nobody_out(tmp_path: Path) -> None:
     """A web UI cookie or password is not accepted as a token."""
     async with Rig(tmp_path) as rig:
         rig.answers["status"] = 1
         good = token(tmp_path, OPERATOR)
         rig.passwords.add("ann", b"right")
         await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)
-        for wrong in ("", "x", good[:-1], good.upper(), "right"):
+        for wrong in ("", "x", good[:-1], good.upper(), "right") * 2:
             said = await ask(rig, wrong, {"cmd": "status"})
             assert said.status == 401
             assert said.headers["www-authenticate"].startswith("Bearer")
-        assert FAILURES_MAX == 5
-        said = await ask(rig, good, {"cmd": "status"})
-        assert said.status == 429
-        assert int(said.headers["retry-after"]) > 0
         assert rig.asked == []
-        assert (await ask(rig, good, {"cmd": "status"}, client="10.0.0.9")).status == 200
+        assert (await ask(rig, good, {"cmd": "status"})).status == 200
+        assert (await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)).status == 303
         assert "10.0.0.5 requested remote control without a valid token" in rig.text.getvalue()
         assert good[:-1] not in rig.text.getvalue()
+
+
+async def test_valid_token_works_during_a_password_lockout_and_does_not_end_it(tmp_path: Path) -> None:
+    async with Rig(tmp_path) as rig:
+        rig.answers["status"] = 1
+        rig.passwords.add("ann", b"right")
+        for _ in range(FAILURES_MAX):
+            await rig.post("/login", form={"user": "ann", "password": "wrong"}, **FAR)
+        assert (await ask(rig, token(tmp_path, OPERATOR), {"cmd": "status"})).status == 200
+        assert (await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)).status == 429
 
 
 async def test_revoked_token_is_refused(tmp_path: Path) -> None:
