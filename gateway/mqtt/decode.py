@@ -11,6 +11,7 @@ from gateway.mqtt.fields import check_topic_name as check_topic_name
 from gateway.mqtt.packets import V5, V31, Packet, Publish
 from gateway.mqtt.properties import scan_message
 from gateway.mqtt.reasons import PACKET_TOO_LARGE
+from gateway.mqtt.wrong_protocol import MQTT, protocol_of
 
 __all__ = ["Decoder"]
 
@@ -151,8 +152,12 @@ class Decoder:
         """Reject an invalid first byte without waiting for the rest of the packet."""
         packet_type = first >> 4
         if self.version == 0:
+            protocol = protocol_of(self._data)
+            wrong = f"the client uses {protocol}, but this port expects MQTT" if protocol not in ("", MQTT) else ""
             if packet_type != packets.CONNECT:
-                raise ProtocolError("first packet is not CONNECT")  # [MQTT-3.1.0-1]
+                raise ProtocolError(wrong or "first packet is not CONNECT")  # [MQTT-3.1.0-1]
+            if wrong:  # a TLS record starts like a CONNECT with invalid flags
+                raise MalformedPacket(f"{wrong} without TLS")
         elif self._server:
             if packet_type == packets.CONNECT:
                 raise ProtocolError("second CONNECT")  # [MQTT-3.1.0-2]

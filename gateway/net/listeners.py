@@ -40,6 +40,11 @@ _SAID: Final = {
     WSS: " (WebSocket, TLS)",
     UNIX: "",
 }
+_NOT_TLS: Final = {  # OpenSSL's error -> the protocol that usually causes it
+    "WRONG_VERSION_NUMBER": "plain MQTT",
+    "RECORD_LAYER_FAILURE": "plain MQTT",  # from OpenSSL 3.2
+    "HTTP_REQUEST": "plain HTTP or WebSocket",
+}
 
 
 class ListenError(Exception):
@@ -283,6 +288,7 @@ def _why(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"certificate verify failed: {error.verify_message}"
     if isinstance(error, ssl.SSLError) and error.reason:
-        hint = " (the client may be using plain MQTT on a TLS port)" if error.reason == "WRONG_VERSION_NUMBER" else ""
+        protocol = _NOT_TLS.get(error.reason)
+        hint = f" (the client may be using {protocol} on a TLS port)" if protocol else ""
         return error.reason.replace("_", " ").lower() + hint
     return str(error) or type(error).__name__

@@ -25,6 +25,8 @@ from wsproto.events import (
 from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
+from gateway.mqtt.wrong_protocol import HTTP, protocol_of
+
 SUBPROTOCOL: Final = "mqtt"  # [MQTT-6.0.0-3]
 OLD_SUBPROTOCOL: Final = "mqttv3.1"  # used by clients older than 3.1.1
 HANDSHAKE_TIMEOUT_S: Final = 10.0
@@ -122,7 +124,9 @@ class WebSocket(asyncio.Protocol, ABC):
                 if not self._over:
                     self._on_event(event)
         except RemoteProtocolError as e:
-            self._fail(str(e), e.event_hint)
+            protocol = protocol_of(data)
+            wrong = f"the peer uses {protocol}, but WebSocket is expected" if protocol not in ("", HTTP) else ""
+            self._fail(wrong or str(e), e.event_hint)
         except (LocalProtocolError, UnicodeError) as e:  # header lines are decoded by the library
             self._fail(str(e), None)
 

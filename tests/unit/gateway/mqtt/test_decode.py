@@ -307,3 +307,21 @@ def test_only_a_publish_can_be_skipped() -> None:
     whole = fed(make_publish("t", bytes(20), version=4).frame, 4, 10)
     with pytest.raises(PacketError):
         whole.next()
+
+
+@pytest.mark.parametrize(
+    ("start", "named"),
+    [
+        (b"\x16\x03\x01\x02\x00\x01", "uses TLS, but this port expects MQTT without TLS"),
+        (b"GET /mqtt HTTP/1.1\r\n", "uses HTTP or WebSocket"),
+        (b"POST /write HTTP/1.1\r\n", "uses HTTP or WebSocket"),
+        (b"PROXY TCP4 192.0.2.1 192.0.2.2 5000 1883\r\n", "uses the PROXY protocol"),
+        (b"\r\n\r\n\0\r\nQUIT\n", "uses the PROXY protocol"),
+        (b"SSH-2.0-x\r\n", "uses SSH"),
+        (b"\x50\x02\x00\x01", "first packet is not CONNECT"),
+    ],
+)
+def test_another_protocol_on_the_mqtt_port_is_named(start: bytes, named: str) -> None:
+    with pytest.raises(PacketError) as caught:
+        fed(start).next()
+    assert named in caught.value.text

@@ -271,6 +271,14 @@ async def test_invalid_handshakes_are_refused(listening: Listening, head: bytes,
     assert not listening.sides[0].lost
 
 
+@pytest.mark.parametrize(("start", "name"), [(b"\x16\x03\x01\x02\0", "TLS"), (b"\x10\x0c\0\x04MQTT", "plain MQTT")])
+async def test_another_protocol_is_named(listening: Listening, start: bytes, name: str) -> None:
+    raw = await Raw.connect(listening.port)
+    raw.send(start)
+    await raw.end()
+    assert listening.refused == [f"the peer uses {name}, but WebSocket is expected"]
+
+
 async def test_header_with_invalid_bytes_is_refused(listening: Listening) -> None:
     raw = await Raw.connect(listening.port)
     raw.send(request().replace(b"Protocol: mqtt", b"Protocol: \xff"))
