@@ -84,7 +84,7 @@ def was_set() -> bool:
 def ntp_synchronised() -> bool:
     """Return whether the wall clock is synchronised; False if unknown.
 
-    If the sandbox blocks adjtimex, use systemd-timesyncd's marker file.
+    If a sandbox blocks adjtimex, as the appliance's does, use the marker file.
     """
     from gateway.system.process import LIBC  # the remote CLI imports this module on any system
 

@@ -186,6 +186,13 @@ def test_sandbox_is_strict_for_every_installation_prefix(
     assert exposure(tmp_path, text.replace("NoNewPrivileges=yes\n", "")) > 1.2  # it is measured at all
 
 
+def test_sandbox_lets_the_broker_read_the_clock_state_but_not_set_the_clock() -> None:
+    lines = unit(SERVICE, Path("/opt/forebay"), Path("/usr"), Path(CONFIG), Path("/var/lib/forebay")).splitlines()
+    last_filter = [line for line in lines if line.startswith("SystemCallFilter=")][-1]
+    assert {"adjtimex", "clock_adjtime"} <= set(last_filter.partition("=")[2].split())
+    assert "ProtectClock=yes" not in lines and "CapabilityBoundingSet=" in lines
+
+
 def test_sandbox_hides_home_folders_except_the_python_installation() -> None:
     text = unit(SERVICE, Path("/home/pi/env"), Path("/home/pi/python"), Path(CONFIG), Path("/srv/data"))
     assert "ProtectHome=tmpfs\nBindReadOnlyPaths=/home/pi/env /home/pi/python\n" in text
