@@ -72,7 +72,10 @@ def _fill_pi(plan: Plan, root: Path, out: Path) -> None:
         (slot / "overlays/README").write_text("The firmware reads this folder only if this file exists.\n")
         run(["dtc", "-q", "-O", "dtb", "-o", slot / "overlays" / f"{source.stem}.dtbo", source], environment(0))
     (out / "config.txt").write_text(pi_settings(SLOT))
-    (out / OWNER_SETTINGS).write_text("# Your own lines for config.txt. Updates keep this file.\n")
+    (out / OWNER_SETTINGS).write_text(
+        "# Your own lines for config.txt. Updates keep this file.\n"
+        "# Settings of the first boot stage, such as gpu_mem and total_mem, have no effect here.\n"
+    )
     (slot / "cmdline.txt").write_text(plan.command_line(SLOT) + "\n")
 
 

@@ -89,7 +89,7 @@ def test_boot_partition_has_no_extra_files(pi: Pi) -> None:
     the intended ones.
     """
     found = {str(path.relative_to(pi.boot)) for path in pi.boot.rglob("*") if path.is_file()}
-    read = {"config.txt", *(name for model in MODELS for name in STAGES[model.chip])}
+    read = {"config.txt", "usercfg.txt", *(name for model in MODELS for name in STAGES[model.chip])}
     others = {"bcm2712d0-rpi-5-b.dtb", "overlays/README", "overlays/bcm2712d0.dtbo"}
     others = others if IMAGE == "rpi5" else {"bcm2837-rpi-3-b.dtb"}
     slot = {"vmlinuz", "initrd.img", "cmdline.txt", *others, *(model.tree for model in MODELS)}
