@@ -38,6 +38,7 @@ DRAINED_OVERFLOW: Final = 0.08  # and of the overflow pages
 DICTIONARY: Final = 34  # of each row in the two copies of its dictionary, at most
 
 JOURNAL: Final = 8_000  # of an ext4's own for a commit by itself: descriptor, inode, commit, and some written back
+BTRFS_COMMIT: Final = 111_500  # bytes that btrfs adds to each commit, because it copies its trees on every sync
 ID_BLOCK: Final = 1024  # packet ids: a commit for so many messages to a collector that is there,
 ID_BLOCK_MAX: Final = 8192
 ID_RUSH_S: Final = 3  # for twice as many when they lasted no longer
@@ -75,6 +76,7 @@ class Load:
     drain: float = 5_000  # messages/s that a collector takes
     compression: float = 1  # ratio for a batch of messages; 1 = they do not compress
     sparkplug: bool = False  # published at QoS 0, so that commits are batched
+    btrfs: bool = False  # the data folder is on btrfs, not on ext4 or XFS
 
 
 @final
@@ -132,7 +134,7 @@ def costs(load: Load, interval_ms: float) -> Costs:
     interval_ms = QOS0_DELAY_MS if load.sparkplug else interval_ms
     commits = load.rate / max(load.burst, load.rate * interval_ms / 1000, 1.0)
     row = row_bytes(load, load.rate / commits)
-    written = written_bytes(row) + drained_bytes(row)
+    written = written_bytes(row) + drained_bytes(row) + BTRFS_COMMIT * load.btrfs
     return Costs(commits, commits * disk_bytes(load, load.rate / commits), commits * written)
 
 
@@ -142,7 +144,7 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
     """
     fast, paced = costs(load, board.commit_ms), costs(load, max(board.commit_ms, board.paced_interval_ms))
     earned, reserve = earned_per_s(board), board.lifetime_bytes * RESERVE_SHARE
-    quiet = (STAMP_PAGES * FRAME + JOURNAL) / STAMP_S
+    quiet = (STAMP_PAGES * FRAME + JOURNAL + BTRFS_COMMIT * load.btrfs) / STAMP_S
     deferred = load.prompt and not (load.sparkplug and load.collectors > 1)
     idle = quiet + ids_bytes_s(load)
 
@@ -250,7 +252,7 @@ def ids_bytes_s(load: Load) -> float:
     block = ID_BLOCK
     while block < ID_BLOCK_MAX and block < load.rate * ID_RUSH_S:
         block *= 2
-    return load.collectors * load.rate / block * (FRAME + JOURNAL)
+    return load.collectors * load.rate / block * (FRAME + JOURNAL + BTRFS_COMMIT * load.btrfs)
 
 
 def ram_bytes(load: Load, together: float) -> float:

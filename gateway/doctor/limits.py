@@ -114,6 +114,12 @@ def _flash(case: Case) -> Iterator[Finding]:
     left, years = gateway.flash_left, gateway.flash_years
     why = "worn-out flash usually fails suddenly and completely"
     replace = "run forebay backup, then replace the storage"
+    if case.snapshot.store and case.snapshot.store.get("file_system") == "btrfs":
+        yield Finding(
+            "store_on_btrfs", WARNING, "the data folder is on btrfs, which multiplies small writes",
+            "a small commit writes over 20 times as much as on ext4, which wears flash (docs/how-to/size-storage.md)",
+            "data_dir, or the container's volume, on ext4 or XFS", GATEWAY, HERE,
+        )  # fmt: skip
     if gateway.flash_spares_low or (left is not None and left <= 0):
         said = "its spare blocks are nearly used up" if gateway.flash_spares_low else "its write endurance is used up"
         yield Finding("flash_failing", ERROR, f"the storage is about to fail: {said}", why, replace, GATEWAY, HERE)

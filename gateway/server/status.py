@@ -81,6 +81,7 @@ class Reporter:
             **status["store"],
             "free_bytes": stats.free_bytes,
             "file_bytes": stats.file_bytes,
+            "file_system": stats.file_system,
             "old_copies": [{"name": name, "bytes": size} for name, size in stats.old_copies.items()],
             "start_damage": stats.start_damage,
             "commits": stats.commits,

@@ -57,6 +57,7 @@ class PacingStatus(TypedDict):
 class StoreStatus(LogStatus):
     free_bytes: int
     file_bytes: int
+    file_system: str  # such as "ext4"; "" if unknown
     old_copies: list[OldCopy]
     start_damage: list[str]
     commits: int

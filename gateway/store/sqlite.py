@@ -20,6 +20,7 @@ from gateway.store.reserve_file import ReserveFile, is_full
 from gateway.store.startup import Startup
 from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone, Writer
+from gateway.system.disk_info import mount_of
 
 _READER_CACHE_BYTES: Final = 256 * 1024  # small, because each segment is read once
 _DAMAGE_LINES: Final = 5
@@ -56,6 +57,7 @@ class Store:
         self._reader: SegmentReader | None = None
         self._running = False
         self._old_copies: list[Path] = []
+        self._file_system = mount_of(path).file_system
         self._start_damage: list[str] = []
 
     def open(self) -> Snapshot:
@@ -158,7 +160,7 @@ class Store:
         stats = StoreStats()
         stats.file_bytes = sum(map(file_bytes, (self._path, self._wal, beside(self._path, ENDING))))
         stats.old_copies = {path.name: size for path in self._old_copies if (size := file_bytes(path))}
-        stats.start_damage = self._start_damage
+        stats.start_damage, stats.file_system = self._start_damage, self._file_system
         if self._writer is not None:
             self._writer.report(stats)
         if self._reader is not None:

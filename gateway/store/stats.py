@@ -46,6 +46,7 @@ class StoreStats:
         self.used_bytes = 0  # pages in use
         self.file_bytes = 0  # database, write-ahead log and journal as files
         self.free_bytes = 0  # left on the file system for this user
+        self.file_system = ""  # type of the data folder's file system, such as "ext4"
         self.old_copies: dict[str, int] = {}  # bytes of the damaged and replaced databases that were kept, by name
         self.start_damage: list[str] = []  # the first lines about what start-up found damaged or missing
         self.commits = 0

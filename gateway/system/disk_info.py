@@ -4,10 +4,12 @@ Tests pass their own file system ``root``.
 """
 
 import os
+import re
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 ROOT: Final = Path("/")
+MOUNTS: Final = Path("/proc/self/mountinfo")
 SECTOR_BYTES: Final = 512  # of the counters, whatever the disk's own sectors are
 _WRITTEN: Final = 6  # field of ``stat``: sectors written
 _CF: Final = ("compactflash", "compact flash", "cf card", "cfast")
@@ -71,6 +73,26 @@ class Disk:
         return _number(_text(self._folder / "device/pre_eol_info")) in (2, 3)
 
 
+class Mount(NamedTuple):
+    point: str = "/"
+    folder: str = ""  # the part of the file system that is mounted, such as a bind mount's source
+    file_system: str = ""
+    device: str = ""
+
+
+def mount_of(path: Path, mounts: Path = MOUNTS) -> Mount:
+    """Return the mount that holds a path, which need not exist yet."""
+    real, found = Path(os.path.realpath(path)), Mount()
+    for line in _text(mounts).splitlines():
+        before, _, after = line.partition(" - ")
+        fields = [*before.split(" ")[3:5], *after.split(" ")[:2]]
+        if len(fields) == 4:
+            folder, point, kind, device = (re.sub(r"\\([0-7]{3})", lambda m: chr(int(m[1], 8)), one) for one in fields)
+            if real.is_relative_to(point) and len(point) >= len(found.point):
+                found = Mount(point, folder, kind, device)
+    return found
+
+
 def disk_of(path: Path, root: Path = ROOT) -> Disk | None:
     """Return the disk for a path, which need not exist yet; None if there is no block device."""
     while not path.exists() and path != path.parent:
@@ -98,12 +120,7 @@ def disk_of(path: Path, root: Path = ROOT) -> Disk | None:
 
 def _source(path: Path, root: Path) -> int:
     """Return the number of the device on which the path's file system is stored; 0 = none."""
-    here, best, source = str(path.resolve()), "", ""
-    for line in _text(root / "proc/self/mountinfo").splitlines():
-        fields, _, more = line.partition(" - ")
-        point, what = fields.split(" ")[4:5], more.split(" ")[1:2]
-        if point and what and len(point[0]) >= len(best) and f"{here}/".startswith(point[0].rstrip("/") + "/"):
-            best, source = point[0], what[0]
+    source = mount_of(path, root / "proc/self/mountinfo").device
     try:
         return os.stat(source).st_rdev if source.startswith("/dev/") else 0
     except OSError:

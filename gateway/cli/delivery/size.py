@@ -84,6 +84,14 @@ def size_command(
             autocompletion=board_names,
         ),
     ] = "",
+    btrfs: Annotated[
+        bool | None,
+        typer.Option(
+            "--btrfs/--no-btrfs",
+            help="The data folder is on btrfs, which multiplies small writes (default: if this gateway's is).",
+            show_default=False,
+        ),
+    ] = None,
     endurance: Annotated[str, typer.Option("--endurance", help="Write endurance of the storage, such as 40TiB.")] = "",
     measure: Annotated[
         str, typer.Option("--measure", metavar="TIME", help="Measure what the running broker queues for this long.")
@@ -100,7 +108,8 @@ def size_command(
     Exit code 1 if the load does not fit on the board.
     """
     gateway = gateway_at(config, data_dir)
-    own = gateway.call(machine.board)["board"]
+    host = gateway.call(machine.board)
+    own = host["board"]
     where = _board(board or (own if own != NONE else "x86"), endurance)
     notes = {}
     if payload is None:
@@ -115,7 +124,7 @@ def size_command(
     load = Load(
         rate=rate, payload=payload, topic=topic, burst=burst, collectors=sessions, connections=connections,
         outage_s=seconds_of("--outage", outage), away_days=away, prompt=not batching, drain=drain,
-        sparkplug=sparkplug,
+        sparkplug=sparkplug, btrfs=host.get("file_system") == "btrfs" if btrfs is None else btrfs,
     )  # fmt: skip
     origin = "given" if compression else "assumed; set it with --compression"
     if measure:
@@ -190,6 +199,9 @@ def measured(load: Load, before: Status, after: Status, seconds: float) -> Load:
 def _warnings(load: Load, board: Board, sized: Sized) -> list[str]:
     """Return warnings for the costs that ``fits`` does not cover."""
     found = []
+    if load.btrfs:
+        times = sized.written_s_away / size(dataclasses.replace(load, btrfs=False), board).written_s_away
+        found.append(f"btrfs writes {times:.1f} times as much as ext4 or XFS for this load (--no-btrfs).")
     if sized.years < LASTS_YEARS:
         advice = "Use storage with more endurance, such as an SSD (--endurance), or send fewer messages."
         cause = "" if load.prompt else ", because every message is written even while the collectors are online"

@@ -12,7 +12,7 @@ from gateway.settings.groups.board import defaults_of, found
 from gateway.settings.table import TABLE
 from gateway.system import boards
 from gateway.system.clock import read_clocks, was_set
-from gateway.system.disk_info import disk_of, model
+from gateway.system.disk_info import disk_of, model, mount_of
 
 
 @operation("GET", "/board", READ_ONLY)
@@ -33,6 +33,7 @@ def board(gateway: Gateway) -> dict[str, Any]:
         "found": seen,
         "model": model(),
         "disk": None if disk is None else {"name": disk.name, "storage": disk.storage() or None},
+        "file_system": mount_of(settings.data_dir).file_system,
         "settings": defaults,
         "profile": None if profile is None else dataclasses.asdict(profile),
     }

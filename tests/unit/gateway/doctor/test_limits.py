@@ -120,3 +120,8 @@ def test_disk_quota_check_uses_the_measured_compression() -> None:
     plant = scene(gateway={"store_max": 1 << 30, "message_bytes": 1259}, session={"rate": 100.0})
     assert codes(plant) == ["disk_budget"]
     assert codes(dataclasses.replace(plant, store={"stored_share": 0.2})) == []
+
+
+@pytest.mark.parametrize(("kind", "expected"), [("btrfs", ["store_on_btrfs"]), ("ext4", []), ("", [])])
+def test_store_on_btrfs_is_reported(kind: str, expected: list[str]) -> None:
+    assert codes(dataclasses.replace(scene(), store={"file_system": kind})) == expected

@@ -10,6 +10,8 @@ import pytest
 from gateway.cli.common.options import UsageError
 from gateway.cli.delivery.size import measured
 from gateway.commission.sizing import Load
+from gateway.manage.operations import machine
+from gateway.system.disk_info import Mount
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker
@@ -123,3 +125,12 @@ def test_load_is_computed_from_two_status_reports() -> None:
     assert (found.rate, found.payload, found.connections, found.collectors) == (10, 200, 7, 2)
     with pytest.raises(UsageError, match="nothing was published"):
         measured(Load(rate=0, payload=0), status(10, 1000), status(10, 1000), 10)
+
+
+def test_btrfs_is_detected_and_its_writes_are_counted(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(machine, "mount_of", lambda path: Mount(file_system="btrfs"))
+    load = ("size", "--rate", "1", "--board", "x86", "--json")
+    btrfs, ext4 = json.loads(forebay(*load).out), json.loads(forebay(*load, "--no-btrfs").out)
+    assert btrfs["written_per_message"] - ext4["written_per_message"] == pytest.approx(109 * 1024, rel=0.01)
+    assert btrfs["years"] < ext4["years"]
+    assert "btrfs" in btrfs["warnings"][0] and not ext4["warnings"]
