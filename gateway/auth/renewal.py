@@ -6,7 +6,6 @@ The broker checks ``is_due``, which is cheap, and runs ``python -m gateway.auth.
 A clock that is not synchronised may be wrong in either direction, so a renewal then only widens the validity.
 """
 
-import ipaddress
 import json
 import sys
 import time
@@ -18,6 +17,7 @@ from gateway.auth.ca import Authority, CertificateError, Issued
 from gateway.auth.certificates import read_chain
 from gateway.system.clock import ntp_synchronised
 from gateway.util.files import replace
+from gateway.util.hostname import is_address
 
 AUTOMATIC: Final = "automatic.json"  # the hosts that were added here, as opposed to those the owner asked for
 FORMER_ADDRESSES_MAX: Final = 8  # kept, because a port may be down or waiting for DHCP
@@ -60,7 +60,7 @@ def renew(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchroni
     if plan is None:
         return False
     if names:
-        note_automatic(folder, [*_automatic(folder, ()), *plan.automatic])  # both, in case the next step fails
+        note_automatic(folder, [*automatic_hosts(folder), *plan.automatic])  # both, in case the next step fails
     Authority(folder, now_ms).recertify(plan.name, plan.hosts, plan.days, widen=not synchronised)
     if names:
         note_automatic(folder, plan.automatic)
@@ -82,7 +82,7 @@ def _plan(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchroni
     if entry is None or not chain or not root or not root[0].not_before <= now < root[0].not_after:
         return None
     hosts = entry.hosts or (entry.name,)
-    automatic = _automatic(folder, hosts) if names else ()
+    automatic = automatic_hosts(folder, hosts) if names else ()
     lifetime = entry.expires - entry.issued
     aging = entry.expires - now < lifetime / 3 and entry.expires < root[0].not_after
     has_chain = chain[-1].der == root[0].der
@@ -91,7 +91,7 @@ def _plan(folder: Path, path: Path, names: Sequence[str], now_ms: int, synchroni
     if not aging and not too_wide and has_chain and chain[0].not_before <= now and set(names) <= set(hosts):
         return None
     owners = [host for host in hosts if host not in automatic]
-    former = [host for host in automatic if host not in names and _is_address(host)][:FORMER_ADDRESSES_MAX]
+    former = [host for host in automatic if host not in names and is_address(host)][:FORMER_ADDRESSES_MAX]
     added = tuple(host for host in (*names, *former) if host not in owners)
     return _Renewal(entry.name, (*added, *owners), added, max(1, round(lifetime / _DAY_S)))
 
@@ -105,19 +105,12 @@ def _entry(authority: Authority, path: Path) -> Issued | None:
     return next((one for one in mine if one.server and not one.revoked), None)
 
 
-def _automatic(folder: Path, hosts: tuple[str, ...]) -> tuple[str, ...]:
+def automatic_hosts(folder: Path, hosts: tuple[str, ...] = ()) -> tuple[str, ...]:
+    """Return the hosts that were added to the certificate automatically. ``hosts`` are all that it covers."""
     try:
         return tuple(map(str, json.loads((folder / AUTOMATIC).read_bytes())))
     except (OSError, ValueError, TypeError):  # the first release issued NAME and NAME.local, and kept no record
         return hosts if len(hosts) == 2 and hosts[1] == f"{hosts[0]}.local" else ()
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 if __name__ == "__main__":

@@ -113,8 +113,8 @@ def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
             else _telegraf_parsers(wanted)
         ),
         "",
-        "# Telegraf subscribes only at its first connection, so later changes to topics have no effect.",
-        "# To change them, let it catch up, then remove the collector and its session and add it again.",
+        "# Use Telegraf 1.38 or later: 1.32 to 1.37 stop collecting after an outage of the gateway.",
+        "# To change the topics, let it catch up, then remove the collector and its session and add it again.",
     ]
 
 

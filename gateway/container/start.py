@@ -12,8 +12,9 @@ from gateway.auth.ca import CertificateError
 from gateway.auth.certificates import read_chain
 from gateway.auth.passwords import AuthError, Passwords
 from gateway.auth.policy import ADMIN, Access, AccessError
-from gateway.container import paths
+from gateway.container import hosts, paths
 from gateway.manage.operations.login import PASSWORD_CHARS_MIN
+from gateway.net.listeners import address_text
 from gateway.provisioning import effects, identity, setup_code
 from gateway.provisioning.effects import Places
 from gateway.settings.entry import PREFIX
@@ -21,13 +22,14 @@ from gateway.settings.sources import read_secret
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.addresses import addresses
 from gateway.system.clock import read_clocks, utc_now
-from gateway.system.container import ADMIN_VARIABLE, HOSTS_VARIABLE
+from gateway.system.container import ADMIN_VARIABLE, HOSTS_VARIABLE, published_port
 from gateway.util.fingerprint import fingerprint
 
 PLACES: Final = Places(paths.OWN, paths.OWN, paths.CONFIG, paths.DATA)
 _ERRORS: Final = (SettingsError, CertificateError, AuthError, AccessError, OSError, ValueError)
 _TEMPORARY: Final = paths.OWN / "tmp"  # uploads can be larger than the RAM
 _FIRST_ADMIN: Final = "admin"
+_BIND_TO: Final = ("0.0.0.0", "[::]")  # some port forwarders pass IPv6 on as IPv6
 
 
 def main() -> int:
@@ -56,10 +58,10 @@ def _prepare(environment: dict[str, str]) -> None:
         Path(os.path.realpath(folder)).mkdir(parents=True, exist_ok=True)
     stamp = utc_now().replace(":", "").replace("-", "")
     if not paths.CONFIG.exists():
-        effects.first_settings(PLACES, stamp)
+        effects.first_settings(PLACES, stamp, _BIND_TO)
+    names = hosts.remember(PLACES, environment.get(HOSTS_VARIABLE, ""))
     effects.name_machine(PLACES, socket.gethostname())
-    hosts = [*environment.get(HOSTS_VARIABLE, "").replace(",", " ").split(), *(one.ip for one in addresses())]
-    identity.make_certificate(PLACES, read_clocks().wall_ms, stamp, hosts)
+    identity.make_certificate(PLACES, read_clocks().wall_ms, stamp, [*names, *(a.ip for a in addresses())], _BIND_TO)
     settings = load(Sources(paths.CONFIG, folder=paths.DATA), environment)
     passwords, access = Passwords(settings.passwords), Access(settings.access_file)
     if environment.get(ADMIN_VARIABLE) and setup_code.is_needed(passwords, access):
@@ -70,8 +72,11 @@ def _prepare(environment: dict[str, str]) -> None:
     if settings.tls_cert is not None and (chain := read_chain(settings.tls_cert)):
         print(f"Fingerprint: {fingerprint(chain[-1].der)}", flush=True)
     if code:
-        print(f"Setup code: {code}\nLog in: forebay login HOST --setup-code {code}", flush=True)
-        print(f"HOST is localhost, or a name or address from {HOSTS_VARIABLE}.", flush=True)
+        print(f"Setup code: {code}", flush=True)
+    for _, port in settings.http_listen_tls[:1]:
+        address = address_text(names[0] if names else "localhost", published_port(port, environment))
+        login = f"forebay login {address}" + (f" --setup-code {code}" if code else "")
+        print(f"Open https://{address}/ in a browser, or log in with: {login}", flush=True)
 
 
 def _add_admin(passwords: Passwords, access: Access, password: str) -> None:

@@ -17,6 +17,9 @@ def check(rows: Iterable[SettingsFault]) -> Iterator[Finding]:
         elif row["source"] == "container":
             why, remedy = "queues, users and settings are stored there", "start the container with --volume NAME:/data"
             yield Finding("no_volume", WARNING, row["text"], why, remedy, GATEWAY, HERE)
+        elif row["source"] == "memory":
+            why, remedy = "the kernel kills the web UI or the broker", "start the container with --memory 256m"
+            yield Finding("low_memory", ERROR, row["text"], why, remedy, GATEWAY, HERE)
         else:
             why = "the gateway does not run as it was configured"
             remedy = "correct the setting with forebay config set; forebay config dismiss accepts an undone change"

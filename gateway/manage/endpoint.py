@@ -7,6 +7,7 @@ from gateway.auth.ca import Authority, CertificateError
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
 from gateway.system.clock import read_clocks
+from gateway.system.container import published_port
 
 
 class Endpoint(NamedTuple):
@@ -17,9 +18,10 @@ class Endpoint(NamedTuple):
     ca_pem: str = ""  # empty unless the gateway's own CA issued its certificate
 
 
-def endpoint(gateway: Gateway, host: str, tls: bool | None) -> Endpoint:
+def endpoint(gateway: Gateway, host: str, tls: bool | None, port: int | None = None) -> Endpoint:
     """Pick a listener, with TLS if there is one. Without ``host``, use the address by which a remote caller came, if
-    the listener is there too, or else guess a name that the certificate covers.
+    the listener is there too, or else guess a name that the certificate covers. Without ``port``, use the
+    listener's, as a container's host publishes it.
     """
     settings = gateway.settings
     tls = bool(settings.listeners_tls) if tls is None else tls
@@ -28,19 +30,27 @@ def endpoint(gateway: Gateway, host: str, tls: bool | None) -> Endpoint:
         raise UsageError("--tls: the gateway has no TLS listener; set listeners.tls, tls.cert and tls.key")
     if not listeners and settings.listeners_tls:
         raise UsageError("--no-tls: the gateway has only TLS listeners")
-    bound, port = min(listeners or [("0.0.0.0", 1883)], key=lambda one: one[0] in ("127.0.0.1", "::1", "localhost"))
+    bound, inner = min(listeners or [("0.0.0.0", 1883)], key=lambda one: one[0] in ("127.0.0.1", "::1", "localhost"))
     is_everywhere = bound in ("0.0.0.0", "::")
     host = host or (gateway.caller.host if is_everywhere or bound == gateway.caller.interface else "")
     guess = socket.gethostname() if is_everywhere else bound
     own = _own_certificate(gateway) if tls else None
     if own is None:
-        return Endpoint(host or guess, port, tls)
+        return Endpoint(host or guess, port or _port_at(host or guess, inner), tls)
     authority, names = own
     host = host or (guess if guess.lower() in names or not names else names[0])
     if host.lower().strip("[]") not in names:
         gateway.warn(f"the gateway's certificate is for {', '.join(names)}, so clients reject it at {host}")
     path = "ca.crt" if gateway.caller.address else str(authority.certificate)
-    return Endpoint(host, port, True, path, authority.certificate.read_text())
+    return Endpoint(host, port or _port_at(host, inner), True, path, authority.certificate.read_text())
+
+
+def _port_at(host: str, inner: int) -> int:
+    """Return a listener's port at ``host``. Other containers reach this one by its own name, without a forwarder."""
+    try:
+        return inner if host == socket.gethostname() else published_port(inner)
+    except ValueError as error:
+        raise UsageError(str(error)) from None
 
 
 def _own_certificate(gateway: Gateway) -> tuple[Authority, list[str]] | None:

@@ -17,6 +17,7 @@ from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Connection, Turn
 from gateway.net.control_path import ShortPath
 from gateway.net.pending import Pending
+from gateway.system.container import is_container
 from gateway.system.sd_daemon import InheritedSockets
 from gateway.util.log import Log
 
@@ -77,6 +78,8 @@ def bind(host: str, port: int, handed: InheritedSockets | None = None) -> list[s
     except OSError as e:
         for sock in bound:
             sock.close()
+        if host == "::" and e.errno == errno.EAFNOSUPPORT and is_container():
+            return []  # a container's first settings name both families, and its host may have no IPv6
         raise ListenError(f"cannot listen on {name}: {e.strerror or e}") from e
     return bound
 

@@ -124,8 +124,8 @@ class WebSocket(asyncio.Protocol, ABC):
                 if not self._over:
                     self._on_event(event)
         except RemoteProtocolError as e:
-            protocol = protocol_of(data)
-            wrong = f"the peer uses {protocol}, but WebSocket is expected" if protocol not in ("", HTTP) else ""
+            protocol = "" if self._session.client else protocol_of(data)
+            wrong = f"the client uses {protocol}, but this port expects WebSocket" if protocol not in ("", HTTP) else ""
             self._fail(wrong or str(e), e.event_hint)
         except (LocalProtocolError, UnicodeError) as e:  # header lines are decoded by the library
             self._fail(str(e), None)

@@ -25,13 +25,15 @@ CA_FILE: Final = "ca.crt"
 OTHER_CA_FILE: Final = "forebay-ca.crt"  # if the owner has a ca.crt of their own on the card
 FINGERPRINT_FILE: Final = "forebay-fingerprint.txt"
 _NAME: Final = "gateway"
-_LISTENERS: Final = {"listeners.tls": ["0.0.0.0:8883"], "http.listen_tls": ["0.0.0.0:8443"]}
+_PORTS: Final = {"listeners.tls": 8883, "http.listen_tls": 8443}
 
 
-def make_certificate(places: Places, now_ms: int, stamp: str, hosts: Sequence[str] = ()) -> None:
+def make_certificate(
+    places: Places, now_ms: int, stamp: str, hosts: Sequence[str] = (), bind_to: Sequence[str] = ("0.0.0.0",)
+) -> None:
     """Create the CA and turn TLS on if the settings have no certificate yet; otherwise renew it if it is due.
 
-    ``hosts`` are further names and addresses for it.
+    ``hosts`` are further names and addresses for it. ``bind_to`` are the addresses of the new TLS listeners.
     """
     folder, name = places.data / "ca", hostname(places)
     names = renewal.machine_names(name, [*static_addresses(read_host(places.own).networks), *hosts])
@@ -44,15 +46,16 @@ def make_certificate(places: Places, now_ms: int, stamp: str, hosts: Sequence[st
         if not authority.certificate.exists():
             (folder / "ca.key").unlink(missing_ok=True)  # left by a power cut, and never used
             authority.create(f"Forebay {name}"[:64])
-        elif (folder / "issued" / f"{_NAME}.crt").exists() and any(key in present for key in _LISTENERS):
+        elif (folder / "issued" / f"{_NAME}.crt").exists() and any(key in present for key in _PORTS):
             return  # the owner turned TLS off
         renewal.note_automatic(folder, names)
         is_new = all(one.name != _NAME or one.revoked for one in authority.issued())
         files = authority.issue(_NAME, server=True, hosts=names) if is_new else authority.renew(_NAME)
-        changes = {"tls.cert": str(files[0]), "tls.key": str(files[1]), **_LISTENERS}
+        listeners = {key: [f"{host}:{port}" for host in bind_to] for key, port in _PORTS.items()}
+        changes = {"tls.cert": str(files[0]), "tls.key": str(files[1]), **listeners}
         set_keys(places, {key: value for key, value in changes.items() if key not in present}, stamp)
         if "http.listen_tls" not in present:  # the card may replace it before it is ever served
-            served_https.record(places.settings, Addresses().parse(_LISTENERS["http.listen_tls"]))
+            served_https.record(places.settings, Addresses().parse(listeners["http.listen_tls"]))
 
 
 def served_authority(places: Places) -> bytes | None:

@@ -67,6 +67,8 @@ def _faults(settings: Settings) -> Iterator[tuple[str, str]]:
         )
     if container.is_container() and (text := container.volume_fault(settings.data_dir)):
         yield "container", text
+    if container.is_container() and (text := container.memory_fault(container.memory_limit())):
+        yield "memory", text
     if text := last_good.reverted(settings.sources.config):
         yield "settings", text
     for port in displaced(settings):

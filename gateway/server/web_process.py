@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import signal
 import sys
 from asyncio.subprocess import PIPE, Process
 from collections.abc import Callable
@@ -10,6 +11,7 @@ from typing import Final, final
 
 from gateway.server import listener_trial
 from gateway.settings.table import Settings, SettingsError
+from gateway.system.container import memory_limit
 from gateway.util.log import Log
 from gateway.util.threads import in_thread
 
@@ -75,6 +77,9 @@ class ChildProcess:
                 self._process = await asyncio.create_subprocess_exec(*self._command, stdin=PIPE)
                 status = await self._process.wait()
                 why = f"exited with status {status}"
+                if status == -signal.SIGKILL:
+                    limit = f" (the limit is {memory_limit() >> 20} MiB)" if memory_limit() else ""
+                    why += f": it was killed, probably for lack of memory{limit}"
             except OSError as e:
                 why = f"cannot be started: {e.strerror or e}"
             if loop.time() - began >= LASTED_S:

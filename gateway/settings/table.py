@@ -61,7 +61,7 @@ _CODES: dict[str, dict[str, int]] = {  # limit -> word -> value
 }
 _OF_COMMANDS = (  # variables that are no settings
     "FOREBAY_CONFIG", "FOREBAY_PASSWORD", "FOREBAY_ROOT_SOCKET", container.VARIABLE, container.HOSTS_VARIABLE,
-    container.ADMIN_VARIABLE,
+    container.PORTS_VARIABLE, container.ADMIN_VARIABLE,
 )  # fmt: skip
 
 

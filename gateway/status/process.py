@@ -6,7 +6,7 @@ from gateway.status.store import WearStatus
 
 
 class SettingsFault(TypedDict):
-    source: str  # "card", "settings" or "container"
+    source: str  # "card", "settings", "container" or "memory"
     text: str
 
 

@@ -1,4 +1,4 @@
-"""Facts about the container that the gateway runs in: its memory limit and its volume."""
+"""Facts about the container that the gateway runs in: its memory limit, its volume and its published ports."""
 
 import contextlib
 import os
@@ -7,16 +7,20 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from gateway.system.disk_info import MOUNTS, mount_of
+
 VARIABLE: Final = "FOREBAY_CONTAINER"  # set by the image
 HOSTS_VARIABLE: Final = "FOREBAY_HOSTS"
+PORTS_VARIABLE: Final = "FOREBAY_PORTS"
 ADMIN_VARIABLE: Final = "FOREBAY_ADMIN_PASSWORD_FILE"
 CGROUP: Final = Path("/sys/fs/cgroup")
-MOUNTS: Final = Path("/proc/self/mountinfo")
 MEMINFO: Final = Path("/proc/meminfo")
 PROGRAM_BYTES: Final = 96 << 20  # of the gateway's processes without any traffic
+LIMIT_BYTES_MIN: Final = 128 << 20
 _SPARE_BYTES_MIN: Final = 16 << 20
 _UNLIMITED: Final = 1 << 60  # cgroup v1 shows a huge number
-_ANONYMOUS: Final = re.compile(r"/[0-9a-f]{64}/_data$")
+_ANONYMOUS: Final = re.compile(r"/[0-9a-f]{64}/_data$|/containers/[0-9a-f]{64}/volumes/")  # Docker or podman; containerd
+_EMPTY_DIR: Final = "/kubernetes.io~empty-dir/"
 
 
 def is_container(environ: Mapping[str, str] = os.environ) -> bool:
@@ -36,6 +40,13 @@ def memory_limit(cgroup: Path = CGROUP) -> int:
             limit = int((cgroup / name).read_text())
             return limit if limit < _UNLIMITED else 0
     return 0
+
+
+def memory_fault(limit: int) -> str:
+    """Return why a memory limit is too low, or ""."""
+    if not 0 < limit < LIMIT_BYTES_MIN:
+        return ""
+    return f"the container's memory limit is {limit >> 20} MiB, but the gateway needs {LIMIT_BYTES_MIN >> 20} MiB"
 
 
 def spare_memory() -> int:
@@ -58,18 +69,24 @@ def memory_shares(limit: int) -> dict[str, int]:
 
 def volume_fault(folder: Path, mounts: Path = MOUNTS) -> str:
     """Return why a folder would be lost with the container, or ""."""
-    real, found = Path(os.path.realpath(folder)), ("", "/", "")
-    with contextlib.suppress(OSError):
-        for line in mounts.read_text(errors="replace").splitlines():
-            fields = line.split()
-            point = re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), fields[4])
-            if real.is_relative_to(point) and len(point) >= len(found[1]):
-                found = fields[3], point, fields[fields.index("-") + 1]
-    source, point, kind = found
-    if kind in ("tmpfs", "ramfs"):
+    real, mount = os.path.realpath(folder), mount_of(folder, mounts)
+    if mount.file_system in ("tmpfs", "ramfs"):
         return f"{real} is in RAM: all data is lost when the container stops"
-    if point == "/":
+    if mount.point == "/":
         return f"{real} is not on a volume: all data is lost when the container is removed"
-    if _ANONYMOUS.search(source):
+    if _EMPTY_DIR in mount.folder:
+        return f"{real} is on an emptyDir: all data is lost when the pod is removed"
+    if _ANONYMOUS.search(mount.folder):
         return f"{real} is on an unnamed volume: a new container will not find the data"
     return ""
+
+
+def published_port(port: int, environ: Mapping[str, str] = os.environ) -> int:
+    """Return the host's port that leads to a listener's port. Raises ValueError."""
+    published = {}
+    for pair in environ.get(PORTS_VARIABLE, "").replace(",", " ").split():
+        match = re.fullmatch(r"(\d{1,5}):(\d{1,5})", pair)
+        if match is None or not all(0 < int(number) <= 65_535 for number in match.groups()):
+            raise ValueError(f"{PORTS_VARIABLE}: {pair}: expected HOST_PORT:CONTAINER_PORT, such as 18883:8883")
+        published[int(match[2])] = int(match[1])
+    return published.get(port, port)

@@ -1,25 +1,31 @@
 # Forebay with Telegraf and InfluxDB. docs/how-to/container.md has the steps.
-# It expects the files admin-password, influxdb-password and influxdb-token, and later historian.conf, beside it.
+# It expects the files .env, admin-password, influxdb-password and influxdb-token, and later historian.conf, beside it.
+x-logging: &logging
+  driver: json-file
+  options: {max-size: 10m, max-file: "3"}
+
 services:
   forebay:
     image: forebay:0.4.0
     hostname: forebay
-    restart: unless-stopped
+    restart: always
+    logging: *logging
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     mem_limit: 256m
     stop_grace_period: 20s
     environment:
-      FOREBAY_HOSTS: ${FOREBAY_HOSTS:-}
+      FOREBAY_HOSTS: ${FOREBAY_HOSTS}
       FOREBAY_ADMIN_PASSWORD_FILE: /run/secrets/admin-password
     secrets: [admin-password]
     ports: ["8883:8883", "8443:8443"]  # add "1883:1883" for devices without TLS
     volumes: ["forebay:/data"]
 
   telegraf:
-    image: telegraf:1.37
-    restart: unless-stopped
+    image: telegraf:1.38  # 1.32 to 1.37 stop collecting after an outage of the gateway
+    restart: always
+    logging: *logging
     depends_on: [forebay, influxdb]
     entrypoint: [/bin/sh, -c]
     command:
@@ -39,7 +45,8 @@ services:
 
   influxdb:
     image: influxdb:2.7
-    restart: unless-stopped
+    restart: always
+    logging: *logging
     environment:
       DOCKER_INFLUXDB_INIT_MODE: setup
       DOCKER_INFLUXDB_INIT_USERNAME: admin
@@ -52,10 +59,10 @@ services:
     volumes: ["influxdb:/var/lib/influxdb2", "influxdb-config:/etc/influxdb2"]
 
 secrets:
-  admin-password: {file: admin-password}
-  influxdb-password: {file: influxdb-password}
-  influxdb-token: {file: influxdb-token}
-  historian.conf: {file: historian.conf}
+  admin-password: {file: ./admin-password}
+  influxdb-password: {file: ./influxdb-password}
+  influxdb-token: {file: ./influxdb-token}
+  historian.conf: {file: ./historian.conf}
 
 volumes:
   forebay:

@@ -46,6 +46,9 @@ def add(
     host: Annotated[
         str, typer.Option("--host", help="Address at which the collector reaches this gateway (default: the login's).")
     ] = "",
+    port: Annotated[
+        int | None, typer.Option(min=1, max=65_535, help="Port at that address, if it is forwarded to the listener's.")
+    ] = None,
     host_id: Annotated[
         str, typer.Option(metavar="ID", help="Sparkplug primary host id; for Ignition, NAME by default.")
     ] = "",
@@ -81,7 +84,7 @@ def add(
     outage_s = seconds_of("--outage", outage)
     added = gateway_at(config, data_dir).call(
         collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded, payload,
-        max_inflight, drain_rate, failover_client_id,
+        max_inflight, drain_rate, failover_client_id, port=port,
         **timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format),
     )  # fmt: skip
     added["set"] = [line.replace(CA_COMMAND, _ca_command(config, data_dir)) for line in added["set"]]

@@ -48,6 +48,7 @@ def add(
     max_inflight: Annotated[int, Range(1, 65_535)] | None = None,
     drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None, failover_client_id: str = "",
     timestamp: str = OFF, timestamp_field: str = NO_STAMP.field, timestamp_format: str = NO_STAMP.format,
+    port: Annotated[int, Range(1, 65_535)] | None = None,
 ) -> dict[str, Any]:  # fmt: skip
     """Create a collector's user, ACL rules, settings and session. Return its password, once, and its configuration.
 
@@ -55,6 +56,7 @@ def add(
     Sparkplug topics are collected as JSON. It uses TLS if the gateway has a TLS listener, unless `tls` is false.
     A client whose id matches `failover_client_id` takes turns with the main one on the same queue.
     `timestamp` is `off`, or where the collector gets each message's arrival time: `payload` or `property`.
+    `host` and `port` are the gateway's address as the collector sees it, such as behind a forwarded port.
     """
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
@@ -66,7 +68,7 @@ def add(
     filters, decoding = _decoded_topics(gateway, topics) if decoded else (tuple(topics), {})
     prefix = settings.decoded_prefix if decoded or settings.decoded_enabled else ""
     reads_decoded = bool(prefix) and any(sources_of(prefix, split_share(one)[1]) for one in filters)
-    end = endpoint(gateway, host, tls)
+    end = endpoint(gateway, host, tls, port)
     wanted = CollectorSpec(
         product, name, client_id or name, filters, end.host, end.port, outage_s, host_id, end.tls, end.ca_file,
         end.ca_pem, payload, prefix if reads_decoded else "",

@@ -1,4 +1,5 @@
 import asyncio
+import errno
 import io
 import os
 import socket
@@ -39,6 +40,19 @@ def test_loopback_addresses_are_recognized(host: str, expected: bool) -> None:
 def test_ipv6_address_is_formatted_in_brackets() -> None:
     assert address_text("::1", 1883) == "[::1]:1883"
     assert address_text("127.0.0.1", 1883) == "127.0.0.1:1883"
+
+
+def test_container_skips_the_ipv6_wildcard_on_a_host_without_ipv6(monkeypatch: pytest.MonkeyPatch) -> None:
+    def unsupported(*_: object) -> None:
+        raise OSError(errno.EAFNOSUPPORT, "Address family not supported")
+
+    monkeypatch.setattr("gateway.net.listeners._bind_one", unsupported)
+    with pytest.raises(ListenError):
+        bind("::", 0)
+    monkeypatch.setenv("FOREBAY_CONTAINER", "1")
+    assert bind("::", 0) == []
+    with pytest.raises(ListenError):
+        bind("::1", 0)
 
 
 def test_error_names_a_port_that_is_in_use() -> None:

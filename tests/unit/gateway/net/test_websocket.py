@@ -276,7 +276,7 @@ async def test_another_protocol_is_named(listening: Listening, start: bytes, nam
     raw = await Raw.connect(listening.port)
     raw.send(start)
     await raw.end()
-    assert listening.refused == [f"the peer uses {name}, but WebSocket is expected"]
+    assert listening.refused == [f"the client uses {name}, but this port expects WebSocket"]
 
 
 async def test_header_with_invalid_bytes_is_refused(listening: Listening) -> None:

@@ -46,7 +46,7 @@ async def test_killed_child_is_restarted(monkeypatch: pytest.MonkeyPatch) -> Non
     assert first is not None
     os.kill(first, signal.SIGKILL)
     await until(lambda: one.pid not in (None, first), "not started again")
-    assert "helper exited with status -9" in text.getvalue()
+    assert "helper exited with status -9: it was killed, probably for lack of memory" in text.getvalue()
     await one.stop()
 
 

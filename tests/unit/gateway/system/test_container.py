@@ -8,6 +8,8 @@ from gateway.system import container
 
 ROOT = "1 0 0:1 / / ro - overlay overlay rw\n"
 VOLUMES = "/var/lib/docker/volumes"
+CONTAINERD = "/var/lib/containerd/io.containerd.grpc.v1.cri/containers"
+POD = "/var/lib/kubelet/pods/1/volumes"
 
 
 @pytest.mark.parametrize(
@@ -43,6 +45,9 @@ def test_memory_defaults_follow_the_limit_but_given_values_stay(monkeypatch, lim
         ("2 1 8:1 /srv/x /my\\040data2 rw - ext4 /dev/sda1 rw", "not on a volume"),
         ("2 1 0:2 / /my\\040data rw shared:1 - tmpfs tmpfs rw", "in RAM"),
         (f"2 1 8:1 {VOLUMES}/{'ab' * 32}/_data /my\\040data rw - ext4 /dev/sda1 rw", "unnamed volume"),
+        (f"2 1 8:1 {CONTAINERD}/{'ab' * 32}/volumes/{'cd' * 32} /my\\040data rw - ext4 /dev/sda1 rw", "unnamed volume"),
+        (f"2 1 8:1 {POD}/kubernetes.io~empty-dir/data /my\\040data rw - ext4 /dev/sda1 rw", "emptyDir"),
+        (f"2 1 8:1 {POD}/kubernetes.io~local-volume/data /my\\040data rw - ext4 /dev/sda1 rw", ""),
         (f"2 1 8:1 {VOLUMES}/forebay/_data /my\\040data rw - ext4 /dev/sda1 rw", ""),
         ("2 1 8:1 /srv/forebay /my\\040data rw - ext4 /dev/sda1 rw", ""),
     ],
@@ -64,6 +69,18 @@ def test_nothing_is_anonymous_unless_a_setting_allows_it():
 def test_doctor_names_the_missing_volume():
     (finding,) = settings_faults.check([{"source": "container", "text": "/data is in RAM"}])
     assert (finding.code, finding.what) == ("no_volume", "/data is in RAM")
+
+
+def test_doctor_names_a_memory_limit_that_is_too_low():
+    assert container.memory_fault(0) == container.memory_fault(128 << 20) == ""
+    (finding,) = settings_faults.check([{"source": "memory", "text": container.memory_fault(64 << 20)}])
+    assert finding.code == "low_memory" and "is 64 MiB, but the gateway needs 128 MiB" in finding.what
+
+
+@pytest.mark.parametrize("text", ["18883", "0:8883", "70000:8883", "a:b", "127.0.0.1:18883:8883"])
+def test_invalid_published_ports_are_refused(text):
+    with pytest.raises(ValueError, match=r"FOREBAY_PORTS: .* expected HOST_PORT:CONTAINER_PORT"):
+        container.published_port(8883, {container.PORTS_VARIABLE: text})
 
 
 def test_a_setting_can_come_from_a_secret_file(tmp_path):

@@ -1,6 +1,7 @@
 """``forebay collector``: the settings rows, the user, and the printed configuration."""
 
 import json
+import socket
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -153,3 +154,19 @@ def test_ignition_collector_without_a_sparkplug_topic_has_no_write_permission(fo
     assert forebay("collector", "add", "ignition", "ign", "-t", "#", "-c", str(file)).code == 0
     assert "primary_host" not in file.read_text()
     assert forebay("acl", "check", "write", "spBv1.0/g/NCMD/n", "--user", "ign", "-c", str(file)).code == 1
+
+
+@pytest.mark.parametrize(
+    ("options", "address"),
+    [
+        (("--host", "ipc-4"), "ipc-4:11883"),
+        (("--host", "ipc-4", "--port", "21883"), "ipc-4:21883"),
+        (("--host", "2001:db8::4"), "[2001:db8::4]:11883"),
+        (("--host", socket.gethostname()), f"{socket.gethostname()}:1883"),  # from another container
+    ],
+    ids=["published", "given", "ipv6", "own_name"],
+)
+def test_printed_port_is_the_one_that_the_collector_reaches(forebay, file, monkeypatch, options, address) -> None:
+    monkeypatch.setenv("FOREBAY_PORTS", "18883:8883, 11883:1883")
+    out = forebay("collector", "add", "telegraf", "h", "-t", "#", "-c", str(file), *options).out
+    assert tomllib.loads(out)["inputs"]["mqtt_consumer"][0]["servers"] == [f"tcp://{address}"]
