@@ -19,7 +19,9 @@ PROGRAM_BYTES: Final = 96 << 20  # of the gateway's processes without any traffi
 LIMIT_BYTES_MIN: Final = 128 << 20
 _SPARE_BYTES_MIN: Final = 16 << 20
 _UNLIMITED: Final = 1 << 60  # cgroup v1 shows a huge number
-_ANONYMOUS: Final = re.compile(r"/[0-9a-f]{64}/_data$|/containers/[0-9a-f]{64}/volumes/")  # Docker or podman; containerd
+_ANONYMOUS: Final = re.compile(
+    r"/[0-9a-f]{64}/_data$|/containers/[0-9a-f]{64}/volumes/"
+)  # Docker or podman; containerd
 _EMPTY_DIR: Final = "/kubernetes.io~empty-dir/"
 
 
