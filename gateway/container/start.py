@@ -58,7 +58,8 @@ def _prepare(environment: dict[str, str]) -> None:
         Path(os.path.realpath(folder)).mkdir(parents=True, exist_ok=True)
     stamp = utc_now().replace(":", "").replace("-", "")
     if not paths.CONFIG.exists():
-        effects.first_settings(PLACES, stamp, _BIND_TO)
+        effects.first_settings(PLACES, stamp)
+        effects.set_keys(PLACES, {"listen": [f"{host}:{effects.PORT}" for host in _BIND_TO]}, stamp)
     names = hosts.remember(PLACES, environment.get(HOSTS_VARIABLE, ""))
     effects.name_machine(PLACES, socket.gethostname())
     identity.make_certificate(PLACES, read_clocks().wall_ms, stamp, [*names, *(a.ip for a in addresses())], _BIND_TO)

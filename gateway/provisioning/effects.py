@@ -5,7 +5,7 @@ import dataclasses
 import hashlib
 import os
 import tomllib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
@@ -116,14 +116,15 @@ def _remove_damaged_networks(places: Places) -> None:
         write_files(places.own, dict.fromkeys(names))
 
 
-def first_settings(places: Places, stamp: str, bind_to: Sequence[str] = ("0.0.0.0",)) -> None:
+def first_settings(places: Places, stamp: str) -> None:
     """Write the initial settings: plain MQTT for clients with a password."""
     if places.settings.exists():
         return
     places.settings.parent.mkdir(parents=True, exist_ok=True)
-    listen = ", ".join(f'"{host}:{PORT}"' for host in bind_to)
-    text = "# Settings of this gateway; forebay config show lists all settings.\n"
-    text += f'listen = [{listen}]\ndata_dir = "{places.data}"\n'
+    text = (
+        f'# Settings of this gateway; forebay config show lists all settings.\nlisten = ["0.0.0.0:{PORT}"]\ndata_dir '
+        f'= "{places.data}"\n'
+    )
     with as_owner_of(places.data):
         write(places.settings, text, stamp)
 
