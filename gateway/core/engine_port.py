@@ -4,17 +4,19 @@ from typing import final
 
 from mypy_extensions import i64
 
+from gateway.core.base.stamp import NO_STAMP, OFF, PROPERTY, Stamp
+from gateway.core.client import engine_reader
+from gateway.core.client.policy import ClientPolicy, reader_of
 from gateway.core.log import outcomes
 from gateway.core.log.deferred_write import commit_for_session
-from gateway.core.model.broker_state import Core
+from gateway.core.model.broker_state import CHECKPOINT_ACKS, Core, Kind
 from gateway.core.model.engine_state import ENGINE_ID, Arrived, EngineEvent
 from gateway.core.model.outcomes import SENT as SENT_TOTAL
+from gateway.core.model.policy import FOREVER_MS, OUTAGE_MS, Policy
 from gateway.core.model.session import Channel, Session
-from gateway.core.outbound.client_policy import apply
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.subscriber_acks import on_puback
-from gateway.core.session import engine_reader
 from gateway.core.session.internal import ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import detach, disconnect, end_session, resume_session
 from gateway.core.status import report
@@ -22,6 +24,48 @@ from gateway.mqtt.decode import Decoder
 from gateway.mqtt.packets import PUBACK, V5, Ack, Filter, Publish
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER
 from gateway.status.sessions import SessionRow
+
+
+@final
+class EnginePolicy(Policy):
+    """The session that writes to the engine."""
+
+    def __init__(self, core: Core, s: Session) -> None:
+        super().__init__()
+        self._core = core
+        self._session = s
+        self.in_process = True
+
+    def apply(self) -> None:
+        """The engine stores the arrival times for the collectors that read from it."""
+        on = self._core.engine.on
+        self.checkpoint_acks = CHECKPOINT_ACKS if on else 0
+        self.outage_ms = FOREVER_MS if on else OUTAGE_MS
+        c = self._session.client
+        if c is not None:
+            wanted = any(one.stamp.place != OFF for one in self._core.limits.declared)
+            c.set_times(Stamp(PROPERTY) if wanted else NO_STAMP, False)
+
+    def on_checkpoint(self) -> None:
+        self._core.engine.news = True
+
+    def on_removed(self, now: i64) -> None:
+        if self._core.engine.on:
+            set_up(self._core, now)
+
+
+@final
+class EngineKind(Kind):
+    def policy(self, core: Core, s: Session) -> Policy:
+        return EnginePolicy(core, s)
+
+
+def set_up(core: Core, now: i64) -> None:
+    s = ensure_session(core, ENGINE_ID)
+    s.packet_ids.stop_reserving()  # no acknowledgement from the engine survives a crash
+    s.policy.apply()
+    core.engine.writer = s
+    set_subscriptions(core, s, [Filter(filter, 1, False, True, 2) for filter in core.engine.capture], now)
 
 
 @final
@@ -45,7 +89,7 @@ class EnginePort:
         core.engine.settled = []
         s = core.sessions.get(ENGINE_ID)
         if on:
-            self._write(now)
+            set_up(core, now)
         elif s is not None:
             set_subscriptions(core, s, [], now)
             if s.owed():
@@ -53,17 +97,10 @@ class EnginePort:
             else:
                 end_session(core, s, now)
         for one in list(core.by_sid.values()):
-            engine_reader.announce(core, one)
+            policy = one.policy
+            if isinstance(policy, ClientPolicy):
+                policy.announce()
         core.trie.generation += 1
-
-    def _write(self, now: i64) -> None:
-        """Set up the session that writes to the engine."""
-        core = self._core
-        s = ensure_session(core, ENGINE_ID)
-        s.packet_ids.stop_reserving()  # no acknowledgement from the engine survives a crash
-        core.engine.writer = s
-        core.engine.recorded = core.engine.drained
-        set_subscriptions(core, s, [Filter(filter, 1, False, True, 2) for filter in core.engine.capture], now)
 
     # writing
 
@@ -76,13 +113,12 @@ class EnginePort:
         c = Channel(link, name, core.limits.max_packet_bytes, now)
         c.decoder = Decoder(0, V5)
         c.version = V5
-        c.session = s
         c.window = window
         c.in_sends = True  # no socket: the driver polls after each loop iteration
-        s.client = c
+        s.attach(c)
         s.version = V5
-        s.slow = False
-        apply(core, s)
+        s.pace.set_slow(False)
+        s.policy.apply()
         core.engine.client = c
         resume_session(core, c, s, now)
 
@@ -92,9 +128,9 @@ class EnginePort:
         c = core.engine.client
         core.engine.client = None
         if c is not None:
-            core.waiting -= c.unsent
+            core.memory.waiting -= c.unsent
             c.unsent = 0
-            c.closing = True
+            c.close()
             c.closed = True
             s = c.session
             if s is not None:
@@ -148,8 +184,7 @@ class EnginePort:
         """
         s = self._core.engine.writer
         if s is not None:
-            s.slow = on
-            s.prompt = 0
+            s.pace.set_slow(on)
             if on:
                 commit_for_session(self._core, s.sid)
 
@@ -172,9 +207,10 @@ class EnginePort:
         """Count the stored messages that a crash would redeliver to the engine; 0 while the disk fails."""
         core = self._core
         committing = core.committing
-        if core.health.error_since or (committing is not None and committing.hangs):
+        s = core.engine.writer
+        if s is None or core.health.error_since or (committing is not None and committing.hangs):
             return 0
-        return core.engine.drained - core.engine.recorded
+        return s.checkpoint.advanced - s.checkpoint.stored
 
     def take_news(self) -> bool:
         """Tell whether the count of ``repeats()`` may have fallen since the last call."""
@@ -194,20 +230,20 @@ class EnginePort:
     def room(self, client_id: str, most: int) -> int:
         """Return how many more messages the client can take, out of ``most`` pending ones; 0 while offline."""
         s = self._core.sessions.get(client_id)
-        if s is None:
+        if s is None or (reader := reader_of(s)) is None:
             return 0
-        return engine_reader.room(self._core, s, most)
+        return engine_reader.room(self._core, s, reader, most)
 
     def bring(self, client_id: str, arrived: list[Arrived], now: int) -> None:
         """Deliver messages that were read from the engine at the client's cursor."""
         s = self._core.sessions.get(client_id)
-        if s is not None:
-            engine_reader.deliver(self._core, s, arrived, now)
+        if s is not None and (reader := reader_of(s)) is not None:
+            engine_reader.deliver(self._core, s, reader, arrived, now)
 
     def caught_up(self, client_id: str, now: int) -> None:
         """Note that the engine has no unread message for this client."""
         s = self._core.sessions.get(client_id)
-        o = None if s is None else s.external
+        o = None if s is None else reader_of(s)
         if o is not None:
             o.caught_up = now
 
@@ -222,7 +258,7 @@ class EnginePort:
         s = self._core.sessions.get(client_id)
         if s is None:
             return 0
-        return s.drain_rate
+        return s.limits.drain_rate
 
     def earliest(self, client_id: str) -> bool:
         """Tell whether a new session of this client replays from the earliest message."""
@@ -242,8 +278,3 @@ class EnginePort:
         """Return the ``forebay sessions`` row of the session that writes to the engine."""
         s: Session | None = self._core.engine.writer
         return None if s is None else report.session_row(self._core, s, now, True)
-
-    def removed(self, client_id: str, now: int) -> None:
-        """Recreate the engine's session, empty, after an operator removed it."""
-        if self._core.engine.on and client_id == ENGINE_ID:
-            self._write(now)

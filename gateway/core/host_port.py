@@ -6,9 +6,10 @@ sends them through this port instead.
 
 from typing import final
 
+from gateway.core.model.backlog import Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Channel, Delivery, Route, Target
+from gateway.core.model.session import Channel, Route, Target, channel
 from gateway.core.outbound.send import write
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import add_targets, target
@@ -24,7 +25,8 @@ class HostPort:
 
     def client(self) -> Channel | None:
         """Return the host's connection."""
-        c = self._core.nodes.host
+        host = self._core.nodes.host
+        c = None if host is None else channel(host)
         return c if c is not None and c.connected and not c.closing and c.session is not None else None
 
     def states(self) -> list[tuple[str, bytes]]:

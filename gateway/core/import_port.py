@@ -8,11 +8,11 @@ from gateway.core.base.limits import NEVER
 from gateway.core.log.durable_queue import await_reload, delivery, restore_released
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets
 from gateway.core.log.priority_queues import backlog_for
+from gateway.core.model.backlog import SENT
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
 from gateway.core.model.message import UNDATED, Message
 from gateway.core.model.session import Session, Target
-from gateway.core.outbound.client_policy import rights_for, set_realm, set_user
+from gateway.core.outbound.permissions import rights_for, set_realm, set_user
 from gateway.core.routing.fanout import deliver_all, enqueue_durable, store_retained
 from gateway.core.routing.route_cache import local_route
 from gateway.core.session.lifecycle import end_session, new_session
@@ -67,8 +67,7 @@ class ImportPort:
     def create(self, client_id: str, expiry_s: int, left_s: int, last_packet_id: int) -> Session:
         """Create an offline session that has ``left_s`` of its expiry interval left."""
         core = self._core
-        s = new_session(core, core.next_sid, client_id, True)
-        core.next_sid += 1
+        s = new_session(core, client_id, True)
         s.proof = UNVERIFIED
         s.expiry_s = min(expiry_s, core.limits.max_session_expiry_s)
         s.deadline = 0 if s.expiry_s == NEVER else self._now + 1000 * min(left_s, s.expiry_s)
@@ -123,7 +122,7 @@ class ImportPort:
 
     def await_release(self, s: Session, packet_id: int) -> None:
         """Treat the client's next PUBLISH with this id as a duplicate, until its PUBREL."""
-        s.awaiting[packet_id] = 0
+        s.awaiting.add(packet_id, 0)
         self._core.dirty_session(s)
 
     def publish(self, m: Message, publisher: Session | None) -> bool:

@@ -1,25 +1,26 @@
 """The core's interface for a resend: read the whole log, and queue copies of its messages for one destination."""
 
+from collections.abc import Iterable
 from typing import Final, final
 
 from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import as_late
 from gateway.core.base.topics import matches
-from gateway.core.base.uplink_config import STREAM_PREFIX
+from gateway.core.client.policy import reader_of
 from gateway.core.log.deferred_write import append_copy, commit_all
 from gateway.core.log.durable_queue import is_queued
-from gateway.core.log.readahead import request, rows_by_segment
-from gateway.core.log.replay import segment_id
 from gateway.core.log.replay_retention import trim
 from gateway.core.log.retention import backlog_bytes
+from gateway.core.log.scan import next_batch, pin, rows_by_segment, schedule_read
 from gateway.core.log.segments import unpin
 from gateway.core.log.write_stall import disk_behind, waiting_bytes
-from gateway.core.model.broker_state import STREAM_READ, Core, Reading
+from gateway.core.model.backlog import LANE
+from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import Entry
-from gateway.core.model.session import LANE, Session, Target
+from gateway.core.model.session import Session, Target
 from gateway.core.outbound.shared_subscriptions import pump_owner
 from gateway.core.routing.route_cache import route_of
 from gateway.core.sparkplug.ingest import ID_BLOCK, reserve
@@ -39,19 +40,19 @@ class ResendPort:
 
     def keeps_times(self) -> bool:
         """Tell whether the store's format has room for the arrival time of a copy."""
-        return self._core.arrivals.stored
+        return self._core.log.stores_times
 
     def has_queue(self, name: str) -> bool:
         """Tell whether a session or shared group has a queue in this store, rather than in RAM or in an engine."""
         s = self._core.sessions.get(name)
         if s is not None:
-            return s.backlog is not None and s.external is None
+            return s.backlog is not None and reader_of(s) is None
         g = self._core.groups.get(name)
         return g is not None and g.backlog is not None
 
     def reads_engine(self, name: str) -> bool:
         s = self._core.sessions.get(name)
-        return s is not None and s.external is not None
+        return s is not None and reader_of(s) is not None
 
     def next_offset(self) -> int:
         return int(self._core.log.next_seq)
@@ -69,13 +70,7 @@ class ResendPort:
         """Return the committed segments, oldest first. Each one stays in the log until ``unpin``."""
         trim(self._core, now)  # pinned segments could not make room
         log = self._core.log
-        found = sorted(
-            [one for one in [*log.segments.values(), *log.replayable.values()] if one.committed], key=segment_id
-        )
-        for segment in found:
-            segment.pending += 1
-            log.reactivate(segment)
-        log.sort()
+        found = pin(self._core, -1, log.next_seq)
         if found:
             log.seal(found[-1])
         return found
@@ -111,16 +106,14 @@ class ResendPort:
         first_ms, last_ms = self._core.arrivals.range_of(segment)
         return int(first_ms), int(last_ms)
 
-    def read(self, segments: list[Segment]) -> Reading:
-        """Start reading pinned segments. The result's ``rows`` are set when they have arrived."""
-        reading = Reading(None, segments, 0, STREAM_READ)
-        request(self._core, reading)
+    def read(self, segments: Iterable[Segment]) -> Reading:
+        """Start reading the first of these pinned segments. The result's ``rows`` are set when they have arrived."""
+        reading = Reading(None, next_batch(segments), None)
+        schedule_read(self._core, reading)
         return reading
 
     def parts(self, reading: Reading) -> list[Part]:
-        rows = reading.rows
-        assert rows is not None
-        return [part for _, parts in rows_by_segment(self._core, reading, rows, None) for part in parts.values()]
+        return [part for _, parts in rows_by_segment(self._core, reading, None) for part in parts.values()]
 
     def time_of(self, m: Message) -> int:
         """Return a message's arrival time in UTC ms, or 0."""
@@ -130,7 +123,7 @@ class ResendPort:
         """Return the origin of a late Sparkplug message, which only the targets of streams record."""
         for t in e.targets:
             s = self._core.by_sid.get(t.sid)
-            if s is not None and s.client_id.startswith(STREAM_PREFIX):
+            if s is not None and s.policy.reads_log:
                 return stored_origin(t)
         return stored_origin(None)
 
@@ -154,14 +147,14 @@ class ResendPort:
         s = t.owner
         if s is None or not t.no_local or is_addressed(e, s):
             return False
-        uplink = s.uplink
+        uplink = self._core.uplinks.of(s)
         return uplink is None or any(matches(rule.here, e.message.topic.decode()) for rule in uplink.in_rules())
 
     def is_pending(self, t: Target, e: Entry) -> bool:
         """Tell whether the destination has yet to acknowledge the original. A stream also holds what it has sent."""
         s = t.owner
         b = t.backlog
-        if b is None or (s is not None and s.client_id.startswith(STREAM_PREFIX)):
+        if b is None or (s is not None and s.policy.reads_log):
             return False
         m = e.message
         for queue in [b] if s is None else s.backlogs():
@@ -189,7 +182,7 @@ class ResendPort:
             return "the store is nearly full"
         s = t.owner
         if s is not None:
-            for most in [int(s.full_bytes), int(s.max_bytes)]:
+            for most in [int(s.limits.full_bytes), int(s.limits.max_bytes)]:
                 if most and backlog_bytes(s) + size > most * QUEUE_PERCENT // 100:
                     return "the destination's queue is nearly at its limit"
         return ""

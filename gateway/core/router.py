@@ -3,44 +3,46 @@
 The core has no I/O and no clock: ``now`` is monotonic time in ms. A peer's errors never raise out of the router.
 """
 
-from collections.abc import Iterator
-from typing import Final, final
+from collections.abc import Callable, Iterator
+from typing import Final, TypeVar, final
 
 from mypy_extensions import i64
 
-from gateway.core import startup, store_events, timers
+from gateway.core import dead_letters, startup, store_events, timers
 from gateway.core.base.limits import Limits
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.core.engine_port import EnginePort
 from gateway.core.host_port import HostPort
 from gateway.core.import_port import ImportPort
-from gateway.core.inbound import backpressure, publish, rate_limit
+from gateway.core.inbound import backpressure, qos2, rate_limit
 from gateway.core.inbound.publisher_acks import pong, release_acks
+from gateway.core.kinds import KINDS
 from gateway.core.log import arrival, priority_queues
 from gateway.core.log.write_stall import take_batch
 from gateway.core.model.broker_state import Core
 from gateway.core.model.probe_capture import Watch
 from gateway.core.model.read_gate import OUTPUT_UNREAD
-from gateway.core.model.session import Channel, Session
-from gateway.core.outbound import client_policy, flush_policy, subscriber_acks
+from gateway.core.model.session import Channel, Session, channel
+from gateway.core.outbound import flush_policy, permissions, subscriber_acks
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
 from gateway.core.pressure import full_store, memory_limit, reclaim, write_errors
-from gateway.core.queue_edit import EDIT, QueueEditor
+from gateway.core.queue_edit import QueueEditor
 from gateway.core.resend_port import ResendPort
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session import declared, lifecycle, owners, probe, stored_state, subscribe
 from gateway.core.session.purge import NO_QUEUE, PRESENT, discard
 from gateway.core.sparkplug import births
+from gateway.core.sparkplug.mapped_port import MappedNodePort
 from gateway.core.sparkplug.port import BridgePort
+from gateway.core.sparkplug.primary_host import identify_host
 from gateway.core.status import report
 from gateway.core.status.diagnostics import facts
 from gateway.core.status.outcome_port import OutcomePort
 from gateway.core.stream_port import StreamPort
-from gateway.core.uplink import dead_letter, handshake
 from gateway.core.uplink.port import UplinkPort
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError
@@ -77,6 +79,7 @@ from gateway.status.broker import CoreStatus
 from gateway.status.diagnostics import CoreFacts
 from gateway.status.sessions import SessionRow
 
+Port = TypeVar("Port")
 READS_MAX: Final = 8  # with the store at a time, since their answers wait in RAM
 FLUSH_BYTES: Final = 4_194_304
 _NOBODY: Final[list[Channel]] = []  # shared empty list; never mutated
@@ -96,24 +99,29 @@ class Router:
         era: str = "",
         outcomes: bool = False,
     ) -> None:
-        self.core = Core(limits, now, seed)
+        self.core = Core(limits, now, seed, KINDS)
         self.bridge = BridgePort(self.core)
         self.arrivals = arrival.ArrivalPort(self.core)
         self.core.outcomes.on = outcomes
         self.outcomes = OutcomePort(self.core)
-        self.uplinks = UplinkPort(self.core)
+        self.queue_editor = QueueEditor(self.core)
+        self.uplinks = UplinkPort(self.core, self.queue_editor)
         self.engine = EnginePort(self.core)
         self.streams = StreamPort(self.core)
+        self.mapped_nodes = MappedNodePort(self.core)
         self.host = HostPort(self.core)
-        self.queue_editor = QueueEditor(self.core)
         self.resends = ResendPort(self.core)
-        self.dead_letters = dead_letter.DeadLetterPort(self.core)
+        self.dead_letters = dead_letters.DeadLetterPort(self.core, self.queue_editor)
         self.bridge.set_utc(utc_ms, utc_exact, now)
         self.core.flush = flush_policy.flush_cache(limits)
         self.core.admission.meter = rate_limit.shared_meter(self.core, now)
         self.version = version
         if snapshot is not None:
             startup.load(self.core, snapshot, now, era)
+
+    def port(self, make: Callable[[Core], Port]) -> Port:
+        """Create the interface through which a service uses a kind of session that has no attribute here."""
+        return make(self.core)
 
     # start-up
 
@@ -153,9 +161,9 @@ class Router:
                 lifecycle.on_connect(core, c, p)
             elif s is not None:
                 self._on_other(c, s, p, now)
-            elif c.remote is not None:
-                handshake.on_connack(core, c, c.remote, p, now)
-                self._on_early(c, now)
+            elif c.policy.connects_out:
+                c.policy.on_server_packet(c, p, now)
+                self._on_buffered(c, now)
             else:
                 raise PacketError(PROTOCOL_ERROR, "CONNECT must come first")  # [MQTT-3.1.0-1]
         except PacketError as e:
@@ -174,12 +182,12 @@ class Router:
             assert isinstance(p, Ack)
             if c.paused is not None:
                 backpressure.on_pubrel(core, c.paused, p.packet_id)
-            publish.on_pubrel(core, c, s, p)
+            qos2.on_pubrel(core, c, s, p)
         elif type == PUBCOMP:
             assert isinstance(p, Ack)
             subscriber_acks.on_pubcomp(core, s, p, now)
-        elif c.remote is not None:
-            handshake.on_other(core, c, s, c.remote, p, now)
+        elif c.policy.connects_out:
+            c.policy.on_server_packet(c, p, now)
         elif type == PINGREQ:
             pong(core, c)
         elif type == SUBSCRIBE:
@@ -202,8 +210,7 @@ class Router:
         core = self.core
         name = c.session.client_id if c.session is not None else c.peer
         core.log_lines.append(f"{name}: {text} ({reason_name(reason)}): closed")
-        if c.remote is not None:
-            c.remote.close_reason = text
+        c.policy.on_closing(c, text, False)
         if c.seen is not None:
             c.seen.rejected(text, now)
         if not c.connected and c.session is None:
@@ -235,11 +242,10 @@ class Router:
     def on_closed(self, c: Channel, now: int) -> None:
         core = self.core
         c.closed = True
-        core.waiting -= c.unsent
+        core.memory.waiting -= c.unsent
         c.unsent = 0
         core.clients.pop(c, False)
-        c.closing = True
-        c.set_quick()
+        c.close()
         c.unwritten = None
         s = c.session
         if s is not None:
@@ -249,15 +255,13 @@ class Router:
         c.recs.clear()
         if c.watch is not None:
             probe.closed(c, now)
-        if c.remote is not None:
-            successor = handshake.closed(core, c, c.remote, now)
-            if successor is not None:
-                self._on_early(successor, now)
+        successor = c.policy.on_closed(c, now)
+        if successor is not None:
+            self._on_buffered(channel(successor), now)
 
-    def _on_early(self, c: Channel, now: i64) -> None:
-        """Handle the packets that an uplink connection received before it was attached to the session."""
-        while c.connected and c.remote is not None and c.remote.early:
-            self.on_packet(c, c.remote.early.pop(0), now)
+    def _on_buffered(self, c: Channel, now: i64) -> None:
+        while (p := c.policy.take_buffered(c)) is not None:
+            self.on_packet(c, p, now)
 
     def on_unread(self, c: Channel, data: bytes) -> None:
         """Count the messages in the data that is read after a connection has ended under backpressure."""
@@ -267,8 +271,8 @@ class Router:
     def on_writable(self, c: Channel, unsent: int, now: int) -> None:
         """Take the transport's count of ``unsent`` bytes, after every write and when it becomes writable again."""
         core = self.core
-        c.batch = 0
-        if core.flush is not None and c.waiting == 0:
+        c.flush.batch = 0
+        if core.flush is not None and c.flush.waiting == 0:
             core.flush.flushed(c, now)
         s = c.session
         if update_congestion(core, c, unsent, c.out.size):
@@ -283,8 +287,8 @@ class Router:
             # Deliveries stop at the high watermark, so the excess is responses that the client does not read.
             if unsent > 2 * core.limits.out_high_bytes + core.limits.max_packet_bytes and c.connected:
                 c.gate.close(OUTPUT_UNREAD)
-        elif c.more:
-            c.more = False
+        elif c.flush.more:
+            c.flush.more = False
             if s is not None:
                 pump(core, s, now)
                 pump_groups(core, s, now)
@@ -300,8 +304,8 @@ class Router:
         """Remove moved messages from their source queue once their copies are durable. A copy that is delivered early
         is never committed.
         """
-        if self.core.uplinks.copying:
-            dead_letter.settle_copied(self.core, now)
+        if self.core.dead_letters.copying:
+            dead_letters.settle_copied(self.core, now)
         if self.queue_editor.running():
             self.queue_editor.advance(now)
 
@@ -309,11 +313,7 @@ class Router:
         write_errors.failed(self.core, text, now)
 
     def on_segments(self, token: int, rows: list[ReadRow], now: int) -> None:
-        reading = self.core.readings.get(token)
-        if reading is not None and reading.reason == EDIT:
-            self.queue_editor.arrived(self.core.readings.pop(token), rows, now)
-        else:
-            store_events.arrived(self.core, token, rows, now)
+        store_events.arrived(self.core, token, rows, now)
 
     def on_store_usage(self, used_bytes: int, now: int) -> None:
         core = self.core
@@ -350,9 +350,9 @@ class Router:
         self.core.limits = limits
         flush_policy.reload(self.core)
         rate_limit.reload(self.core, now)
-        client_policy.apply_all(self.core)
+        permissions.apply_all(self.core)
         for s in self.core.sessions.values():
-            client_policy.identify_host(self.core, s)
+            identify_host(self.core, s)
         priority_queues.reload(self.core, now)
         owners.disconnect_unauthorized(self.core, now)
         subscribe.withdraw(self.core, now)
@@ -399,8 +399,8 @@ class Router:
         return self.core.memory.unflushed > FLUSH_BYTES
 
     def take_batch(self, now: int) -> Batch | None:
-        if self.core.uplinks.dead:
-            dead_letter.publish(self.core, now)
+        if self.core.dead_letters.new:
+            dead_letters.publish(self.core, now)
         batch = take_batch(self.core, now)
         if batch is not None and self.core.log.spans:
             batch.spans = self.core.log.take_spans()
@@ -414,7 +414,7 @@ class Router:
     def awaiting_commit(self) -> set[str]:
         """Return the client ids of the publishers whose acknowledgements wait for the commit in progress."""
         committing = self.core.committing
-        sessions = [] if committing is None else [a.client.session for a in committing.acks if not a.done]
+        sessions = [] if committing is None else [channel(a.client).session for a in committing.acks if not a.done]
         return {s.client_id for s in sessions if s is not None}
 
     def take_reads(self) -> list[tuple[int, list[int]]]:
@@ -468,7 +468,7 @@ class Router:
         core = self.core
         if core.admission.pending or core.reads or core.wake_at or core.log_lines or core.alarms or core.nodes.events:
             return True
-        if core.uplinks.events or core.nodes.news or (core.engine.on and core.engine.busy()):
+        if core.uplinks.events or core.news or (core.engine.on and core.engine.busy()):
             return True
         committing = core.committing
         if committing is not None:
@@ -530,12 +530,9 @@ class Router:
             return False
         if s.client is not None:
             lifecycle.disconnect(core, s.client, ADMINISTRATIVE_ACTION, now)
-        s = core.sessions.get(client_id)
-        if s is not None:
+        if client_id in core.sessions:  # unless it has ended with its connection
             lifecycle.end_session(core, s, now)
-        self.uplinks.removed(client_id, now)
-        self.engine.removed(client_id, now)
-        self.streams.removed(client_id, now)
+        s.policy.on_removed(now)
         return True
 
     def importer(self, now: int) -> ImportPort:

@@ -8,7 +8,7 @@ from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import ReadRow, Snapshot
 from gateway.core.base.topics import Subscription, split_share
 from gateway.core.inbound.delayed import load_delayed
-from gateway.core.log import arrival, gaps, outcomes, priority_queues, replay
+from gateway.core.log import arrival, drops, gaps, priority_queues, replay
 from gateway.core.log.durable_queue import (
     add_pending,
     all_backlogs,
@@ -16,15 +16,14 @@ from gateway.core.log.durable_queue import (
     by_sid,
     delivery,
     open_restored,
-    placeholder,
     restore_cursor,
     restore_released,
 )
 from gateway.core.log.priority_queues import enable, find, restored
 from gateway.core.log.readahead import target_of
 from gateway.core.log.segments import RECORD_BYTES, absorb, can_merge, part_of, retire
+from gateway.core.model.backlog import LANE, RELEASED, SENT, ZERO, Backlog, Gap, placeholder
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
-from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import PROVISIONAL, UNSYNCHRONISED, Segment
 from gateway.core.model.record_format import (
@@ -37,9 +36,9 @@ from gateway.core.model.record_format import (
     unpack_will,
     will_publisher,
 )
-from gateway.core.model.session import LANE, ZERO, Backlog, Gap, Session
+from gateway.core.model.session import Session, session_of
 from gateway.core.outbound import retained_delivery
-from gateway.core.outbound.client_policy import apply_all, rights_of
+from gateway.core.outbound.permissions import apply_all
 from gateway.core.pressure import full_store
 from gateway.core.session import stored_state
 from gateway.core.session.lifecycle import end_session
@@ -47,7 +46,6 @@ from gateway.core.session.subscribe import end_group, new_group, withdraw
 from gateway.core.session.wills import publish_will
 from gateway.core.sparkplug.births import load_births
 from gateway.core.sparkplug.ingest import IDS_KEY
-from gateway.core.uplink import remote_session
 from gateway.status.drop_reasons import DAMAGED
 
 
@@ -62,7 +60,8 @@ def load(core: Core, snapshot: Snapshot, now: int, era: str = "") -> None:
     stored_state.restore_counters(core, snapshot)
     load_states(core, snapshot)
     stored_state.restore(core, snapshot, now)
-    remote_session.load(core, snapshot.meta)
+    for kind in core.kinds:
+        kind.restore(core, snapshot)
     load_subscriptions(core, snapshot)
     load_segments(core, snapshot)
     priority_queues.load(core, snapshot, now)
@@ -87,11 +86,9 @@ def load_sessions(core: Core, snapshot: Snapshot) -> None:
                 core.alarms.append(f"stored group {client_id!r} is not a shared subscription: skipped")
                 continue
             g = new_group(core, sid, client_id, plain)
-            g.backlog = Backlog(sid, 0, group=g)
+            g.backlog = Backlog(sid, 0, g, shared=True)
         else:
-            s = Session(sid, client_id)
-            core.sessions[client_id] = s
-            core.by_sid[sid] = s
+            s = core.add_session(sid, client_id)
             s.backlog = Backlog(sid, 0, s)
             enable(core, s)
             s.expiry_s = expiry_s
@@ -114,7 +111,7 @@ def load_states(core: Core, snapshot: Snapshot) -> None:
             continue
         restore_cursor(b, state.cursor, state.ahead)
         core.log.skip_to(max([state.cursor, *state.ahead]) + 1)
-        s = b.session
+        s = session_of(b)
         if s is not None and s.backlog is b:
             load_state(core, s, state)
 
@@ -123,13 +120,13 @@ def load_state(core: Core, s: Session, state: SessionState) -> None:
     s.packet_ids.start_at(state.id_end)
     s.user = state.user
     s.proof = state.proof
-    s.rights = rights_of(core, s)
+    s.policy.apply()
     b = s.backlog
     if b is not None and state.history >= 0:
         filters = [Subscription.from_row(s.sid, filter, options, id) for filter, options, id in state.filters]
         replay.prepare(core, b, state.history, filters, s.rights)
     for packet_id in state.awaiting:
-        s.awaiting[packet_id] = 0
+        s.awaiting.add(packet_id, 0)
     for packet_id, owner, seq in state.sent:
         core.sent_loads.append((s, packet_id, owner, seq))
         core.log.skip_to(seq + 1)
@@ -155,7 +152,7 @@ def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
         if g is None:
             g = new_group(core, core.next_sid, filter, plain)
             core.next_sid += 1
-            g.backlog = Backlog(g.sid, 0, group=g)
+            g.backlog = Backlog(g.sid, 0, g, shared=True)
             core.commit.put_session((g.sid, filter, 1, 0, 0))
         g.members.append(s)
         g.options[sid] = sub
@@ -234,7 +231,7 @@ def count_lost_gaps(core: Core, stored: dict[int, dict[int, Gap]]) -> None:
         for sid, gap in by_queue.items():
             gap.corrupt = gap.corrupt or id not in gap.rows
             if not gap.rows and gap.count:
-                outcomes.drop_unread(core, by_sid(core, sid) or placeholder(None), DAMAGED, [], gap.count)
+                drops.drop_unread(core, by_sid(core, sid) or placeholder(), DAMAGED, [], gap.count)
                 core.alarms.append(f"{gap.count} messages are lost: an unreadable range of the log is damaged or gone")
                 gap.count = 0
     if stored:
@@ -350,7 +347,7 @@ def count_partial_row(core: Core, b: Backlog, id: int, part: Part, total: int) -
         replay.rewind_to_cursor(b)
         gaps.add_row(core, b, gaps.begin(b, segment, missing), id, segment)
     elif part.damaged and missing > 0:
-        outcomes.drop_unread(core, b, DAMAGED, [segment], missing)
+        drops.drop_unread(core, b, DAMAGED, [segment], missing)
 
 
 def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, read: dict[int, Part]) -> None:
@@ -375,7 +372,7 @@ def restore_sent(core: Core, s: Session, packet_id: int, owner: int, seq: int, r
         d.packet_id = abs(packet_id)
         d.state = RELEASED if packet_id in s.inflight.by_id else SENT  # an uplink keeps the message until PUBCOMP
         s.inflight.add(d)
-        if b.session is s and d.state == SENT:
+        if b.owner is s and d.state == SENT:
             await_reload(b, d)
         else:
             b.held.add(d)

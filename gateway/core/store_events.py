@@ -4,17 +4,18 @@ from mypy_extensions import i64
 
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.inbound.publisher_acks import release_acks
-from gateway.core.log import readahead, replay, retention
+from gateway.core.log import readahead, replay
 from gateway.core.log.segments import written
 from gateway.core.log.write_stall import clear_error
-from gateway.core.model.broker_state import STREAM_READ, Core
+from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import CONNACKED, HISTORY, IDS, RELEASE, REPLAYED, RETAINED, SEND, STAGED_SEND, Waiter
-from gateway.core.model.message import Message, PendingAck
-from gateway.core.model.session import Channel, Group, Session
+from gateway.core.model.connection import PendingAck
+from gateway.core.model.message import Message
+from gateway.core.model.session import Channel, Group, Session, channel, targets_of
 from gateway.core.outbound import retained_delivery, subscriber_acks
 from gateway.core.outbound.scheduler import pump, send_staged
 from gateway.core.outbound.shared_subscriptions import pump_group, pump_groups, pump_owner
-from gateway.core.pressure import memory_limit, read_errors, reclaim
+from gateway.core.pressure import memory_limit, read_errors
 from gateway.core.session import lifecycle, subscribe
 
 
@@ -28,15 +29,15 @@ def committed(core: Core, number: int, stored: int, now: i64) -> None:
     written(core, commit, stored, now)
     if core.read_errors.closing:
         read_errors.close_recovered(core, now)
-    if commit.drained:
-        core.engine.recorded = commit.drained
-        core.engine.news = True
+    for s, advanced in commit.checkpoints:
+        s.checkpoint.stored = advanced
+        s.policy.on_checkpoint()
     touched: list[Channel] = []
     last: PendingAck | None = None
     for a in commit.acks:
         a.done = True
         if last is None or a.client is not last.client:
-            touched.append(a.client)
+            touched.append(channel(a.client))
         last = a
     for c in touched:
         if not c.closed and not c.closing:
@@ -45,8 +46,8 @@ def committed(core: Core, number: int, stored: int, now: i64) -> None:
         release_staged(core, commit.staged, now)
     for w in commit.waiters:
         run_commit_waiter(core, w, now)
-    if core.nodes.streams:
-        core.nodes.news = True
+    if core.has_streams:
+        core.news = True
     core.retry = True
 
 
@@ -56,7 +57,7 @@ def release_staged(core: Core, staged: list[Message], now: i64) -> None:
     groups: dict[int, Group] = {}
     for m in staged:
         m.waits = False
-        for t in m.targets:
+        for t in targets_of(m):
             s = t.owner
             g = t.group
             if s is not None:
@@ -108,25 +109,12 @@ def arrived(core: Core, token: int, rows: list[ReadRow], now: i64) -> None:
             read_errors.failed(core, id, now)
         else:
             core.memory.traffic += len(data)
-    b = reading.backlog
-    if reading.reason == reclaim.RECLAIM:
-        reclaim.arrived(core, reading, rows, now)
-    elif reading.reason == STREAM_READ:
-        reading.rows = rows
-        core.nodes.news = True
-    elif b is None:
-        readahead.expire(core, reading, rows, now)
-    elif reading.reason == read_errors.PROBE:
-        read_errors.probed(core, b, rows)
-    elif reading.reason == read_errors.RECOVER:
-        read_errors.recover(core, b, reading, rows, now)
-    elif reading.reason == replay.COUNT:
-        if replay.counted(core, b, reading, rows, now):
-            pump_owner(core, b, now)
-    elif reading.reason:
-        retention.trimmed(core, b, reading, rows, now)
+    reading.rows = rows
+    done = reading.done
+    if done is None:
+        core.news = True
+        return
+    for b in done(core, reading, now):
         pump_owner(core, b, now)
-    else:
-        for ready in readahead.loaded(core, reading, rows, now):
-            pump_owner(core, ready, now)
-            memory_limit.after_read(core, ready, now)
+        if done is readahead.loaded:
+            memory_limit.after_read(core, b, now)

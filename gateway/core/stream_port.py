@@ -4,28 +4,27 @@ A stream is an internal session that never connects. Its service reads from any 
 and releases messages separately. It can therefore keep several cursors, and rewind, with the backlog on disk.
 """
 
-from typing import final
+from typing import cast, final
 
 from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import is_late
-from gateway.core.base.uplink_config import DEAD_PREFIX, MAPPING_ID, STREAM_PREFIX, is_replay
-from gateway.core.log import outcomes
+from gateway.core.base.uplink_config import DEAD_PREFIX, STREAM_PREFIX
+from gateway.core.log import outcomes, retention
 from gateway.core.log.durable_queue import release_segment
-from gateway.core.log.readahead import count_damage, entries_for, has_unreadable, request, rows_by_segment, target_of
+from gateway.core.log.readahead import count_damage, entries_for, target_of
+from gateway.core.log.scan import has_unreadable, next_batch, rows_by_segment, schedule_read
 from gateway.core.log.write_stall import no_room
-from gateway.core.model.arrival_clock import CLOCK_STATES
-from gateway.core.model.broker_state import STREAM_READ, Core, Reading
-from gateway.core.model.message import NO_TIME, PROVISIONAL, UNSYNCHRONISED, Message, Segment
-from gateway.core.model.outcomes import ACKNOWLEDGED, SENT
-from gateway.core.model.session import Backlog, Channel
-from gateway.core.model.sparkplug_nodes import COMMAND
-from gateway.core.outbound.client_policy import apply
+from gateway.core.model.backlog import Backlog
+from gateway.core.model.broker_state import Core, Kind, Reading
+from gateway.core.model.message import PROVISIONAL, Message, Segment
+from gateway.core.model.outcomes import ACKNOWLEDGED
+from gateway.core.model.policy import Policy
+from gateway.core.model.session import Session
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session.internal import ensure_session, set_subscriptions
 from gateway.core.session.lifecycle import end_session
-from gateway.core.sparkplug.ingest import MAPPED_KEY, publish_mapped
 from gateway.core.sparkplug.origin import stored_origin
 from gateway.core.status import report
 from gateway.core.uplink import queues
@@ -58,42 +57,70 @@ class Read:
 
 
 @final
+class StreamPolicy(Policy):
+    def __init__(self, core: Core, s: Session, kind: "StreamKind") -> None:
+        super().__init__()
+        self._core = core
+        self._session = s
+        self.reads_log = True
+        self.outage_ms = 0  # a stream is never connected, so being offline is no outage
+        self.queues_qos0 = kind.queues_qos0
+        self.total = kind.total
+        self.settings: tuple[list[str], int, int] | None = None  # filters, bytes and seconds, while it is configured
+        self.refused: int = 0
+
+    def configure(self, filters: list[str], max_bytes: int, max_age_s: int, now: i64) -> None:
+        self.settings = (filters, max_bytes, max_age_s)
+        set_subscriptions(self._core, self._session, [Filter(text, 1, False, False, 2) for text in filters], now)
+        retention.set_limits(self._core, self._session, max_bytes, max_age_s)
+
+    def priority(self, topic: bytes) -> int:
+        return 0  # the service reads in the order of the log
+
+    def on_removed(self, now: i64) -> None:
+        if self.settings is not None:
+            filters, max_bytes, max_age_s = self.settings
+            _policy(ensure_session(self._core, self._session.client_id)).configure(filters, max_bytes, max_age_s, now)
+
+
+@final
+class StreamKind(Kind):
+    """``total`` is what a released message counts as in the report: SENT if the receiver gets it at QoS 0."""
+
+    def __init__(self, name: str, total: int = ACKNOWLEDGED, queues_qos0: bool = False) -> None:
+        super().__init__(name)
+        self.total = total
+        self.queues_qos0 = queues_qos0
+
+    def policy(self, core: Core, s: Session) -> Policy:
+        return StreamPolicy(core, s, self)
+
+
+def _policy(s: Session) -> StreamPolicy:
+    return cast(StreamPolicy, s.policy)
+
+
+@final
 class StreamPort:
     def __init__(self, core: Core) -> None:
         self._core = core
-        self._filters: dict[str, list[str]] = {}  # of the configured streams, by client id
-        self._refused: dict[int, int] = {}  # by sid
-        self._node_channel: Channel | None = None  # stands for the connection of all mapped nodes
 
     def open(self, name: str, filters: list[str], max_bytes: int, max_age_s: int, now: int) -> bool:
         """Create or update a stream; return True if it is new."""
         core = self._core
         new = STREAM_PREFIX + name not in core.sessions
-        s = ensure_session(core, STREAM_PREFIX + name)
-        self._filters[s.client_id] = filters
-        core.nodes.streams = True
-        set_subscriptions(core, s, [Filter(text, 1, False, False, 2) for text in filters], now)
-        core.nodes.stream_limits[s.client_id] = (max_bytes, max_age_s)
-        apply(core, s)
+        core.has_streams = True
+        _policy(ensure_session(core, STREAM_PREFIX + name)).configure(filters, max_bytes, max_age_s, now)
         return new
-
-    def removed(self, client_id: str, now: int) -> None:
-        """Recreate a configured stream, empty, after an operator removed its session."""
-        filters = self._filters.get(client_id)
-        if filters is not None:
-            max_bytes, max_age_s = self._core.nodes.stream_limits[client_id]
-            self.open(client_id[len(STREAM_PREFIX) :], filters, max_bytes, max_age_s, now)
 
     def rename(self, old: str, new: str, now: int) -> None:
         """Move a stream and its dead letters to an unused name. Open it again afterwards."""
-        self._filters.pop(STREAM_PREFIX + old, None)
-        self._core.nodes.stream_limits.pop(STREAM_PREFIX + old, None)
         queues.rename(self._core, STREAM_PREFIX, old, new, now)
         queues.rename(self._core, DEAD_PREFIX + STREAM_PREFIX, old, new, now)
 
     def names(self) -> list[str]:
         """List the streams, including those that are no longer configured."""
-        return [name[len(STREAM_PREFIX) :] for name in self._core.sessions if name.startswith(STREAM_PREFIX)]
+        return [name[len(STREAM_PREFIX) :] for name, s in self._core.sessions.items() if s.policy.reads_log]
 
     def exists(self, name: str) -> bool:
         return STREAM_PREFIX + name in self._core.sessions
@@ -106,7 +133,7 @@ class StreamPort:
     def lost(self, name: str) -> int:
         """Count the messages that were dropped from the stream, by the quota, a limit or an operator."""
         s = self._core.sessions.get(STREAM_PREFIX + name)
-        return -1 if s is None else self._core.ledger.dropped(s.sid) - self._refused.get(s.sid, 0)
+        return -1 if s is None else self._core.ledger.dropped(s.sid) - _policy(s).refused
 
     def queued(self, name: str) -> int:
         s = self._core.sessions.get(STREAM_PREFIX + name)
@@ -119,10 +146,10 @@ class StreamPort:
     def retire(self, name: str, now: int) -> bool:
         """Stop a stream that is no longer configured. If it is empty, delete it and return True."""
         core = self._core
-        self._filters.pop(STREAM_PREFIX + name, None)
         s = core.sessions.get(STREAM_PREFIX + name)
         if s is None:
             return True
+        _policy(s).settings = None
         if not s.owed():
             end_session(core, s, now)
             return True
@@ -148,21 +175,14 @@ class StreamPort:
         if b is None:
             return None
         core.outcomes.read_to[b.sid] = after
-        segments: list[Segment] = []
-        size: i64 = 0
-        more = False
-        for segment in self._after(b, after):
-            if not segment.committed or size >= most_bytes:
-                more = segment.committed
-                break
-            segments.append(segment)
-            size += segment.bytes
+        ahead = self._after(b, after)
+        segments = next_batch(ahead, most_bytes)
         if not segments or segments[-1].upto <= row:
             return None
-        reading = Reading(b, segments, row + 1, STREAM_READ)
-        request(core, reading)
+        reading = Reading(b, segments, None, row + 1)
+        schedule_read(core, reading)
         read = Read(after, max([segment.last for segment in segments]), segments[-1].upto, reading)
-        read.more = more
+        read.more = len(ahead) > len(segments) and ahead[len(segments)].committed
         return read
 
     def finish(self, read: Read, now: int) -> None:
@@ -170,9 +190,8 @@ class StreamPort:
         core = self._core
         reading = read.reading
         b = reading.backlog
-        rows = reading.rows
-        assert b is not None and rows is not None
-        for segment, parts in rows_by_segment(core, reading, rows, None):
+        assert b is not None and read.arrived
+        for segment, parts in rows_by_segment(core, reading, None):
             before = len(read.messages)
             for id, part in parts.items():
                 for e in entries_for(b, id, part):
@@ -200,8 +219,9 @@ class StreamPort:
     def release(self, name: str, offset: int, now: int) -> None:
         """Acknowledge the messages up to an offset, in whole segments."""
         core = self._core
-        b = self._backlog(name)
-        if b is None or b.session is None:
+        s = core.sessions.get(STREAM_PREFIX + name)
+        b = None if s is None else s.backlog
+        if s is None or b is None:
             return
         done: list[Segment] = []
         for id in b.owed:
@@ -210,17 +230,16 @@ class StreamPort:
                 break
             done.append(segment)
         for segment in done:
-            b.session.settled += b.owed[segment.id]
-            outcomes.released(core, b.session, segment, b.owed[segment.id], not is_replay(b.session.client_id))
+            s.settled += b.owed[segment.id]
+            outcomes.released(core, s, segment, b.owed[segment.id], _policy(s).total)
             release_segment(core, b, segment, now)
 
     def refused(self, name: str, topic: str = "", utc_ms: int = 0, kept: bool = False) -> None:
         """Count a message that the service could not forward. It is released together with the forwarded messages."""
         s = self._core.sessions.get(STREAM_PREFIX + name)
         if s is not None:
-            total = SENT if is_replay(s.client_id) else ACKNOWLEDGED
-            outcomes.drop_taken(self._core, s, REFUSED, topic.encode(), utc_ms, kept, total)
-            self._refused[s.sid] = self._refused.get(s.sid, 0) + 1
+            outcomes.drop_taken(self._core, s, REFUSED, topic.encode(), utc_ms, kept, _policy(s).total)
+            _policy(s).refused += 1
             s.settled -= 1
 
     def row(self, name: str, now: int) -> SessionRow | None:
@@ -268,76 +287,6 @@ class StreamPort:
         fanout.deliver_all(core, route, m, None, False, now)
         return m
 
-    def is_real_node(self, key: str) -> bool:
-        """Tell whether a client has published for the edge node "GROUP/NODE"."""
-        node = self._core.nodes.by_key.get(key)
-        if node is None or node.mapped:
-            return False
-        return node.stays() or any(s.kind < COMMAND and s.qos0 + s.qos1 + s.qos2 > 0 for s in node.sources)
-
-    def restore_node(self, key: str, data: bytes, now: int) -> None:
-        """Mark a node as mapped from its stored row, unless the last birth is of another session."""
-        node = self._core.nodes.by_key.get(key)
-        if node is not None and data == b"%d" % int(node.bd_seq):
-            node.mapped = True
-            node.born = False
-            node.birth_time = node.left_time = -1
-        else:
-            self._core.commit.put_bridge(MAPPED_KEY + key, None)
-            self._core.commit_lazily(now)
-
-    def claim_node(self, group: str, edge: str) -> int | None:
-        """Reserve an edge node id for a mapping, and return its last bdSeq, or -1. Return None if it is a real node's
-        id, or the limit of nodes is reached.
-        """
-        node = self._core.nodes.by_key.get(group + "/" + edge)
-        if node is None or not node.mapped:
-            source = route_of(self._core, f"spBv1.0/{group}/NBIRTH/{edge}").source
-            if source is None or self.is_real_node(source.node.key):
-                return None
-            node = source.node
-            node.mapped = True
-        return int(node.bd_seq)
-
-    def reclaim_node(self, key: str, now: int) -> bool:
-        """Make a real node's id available to the mappings, until its next birth. Return False if it is connected."""
-        core = self._core
-        node = core.nodes.by_key[key]
-        speaker = node.speaker
-        if node.client is not None or (speaker is not None and not speaker.closed):
-            return False
-        node.mapped = True
-        node.born = False
-        core.commit.put_bridge(MAPPED_KEY + key, b"%d" % int(node.bd_seq))
-        core.commit_by(now)
-        return True
-
-    def begin_node(self, key: str, bd_seq: int, will: bytes, now: int) -> None:
-        """Record the session of a claimed node, before its NBIRTH. ``will`` is published if a real node appears."""
-        core = self._core
-        node = core.nodes.by_key[key]
-        node.bd_seq = bd_seq
-        node.will = will
-        core.commit.put_bridge(MAPPED_KEY + key, b"%d" % bd_seq)
-        core.commit_lazily(now)
-
-    def publish_for_node(
-        self, topic: str, payload: bytes, at: int, qos: int, now: int, clock: str = "", offset: int = 0
-    ) -> None:
-        """Publish a Sparkplug message of a claimed node, as received at the UTC time ``at``. If that is the time of a
-        queued message, ``clock`` and ``offset`` are those of that message.
-        """
-        arrivals = self._core.arrivals
-        state = CLOCK_STATES.get(clock, NO_TIME)
-        if state == UNSYNCHRONISED and arrivals.state == PROVISIONAL and offset >= arrivals.first:
-            state = PROVISIONAL
-        c = self._node_channel
-        if c is None:  # it has no socket; through its session, the bridge sees that the node listens for commands
-            c = Channel(None, MAPPING_ID, 0, now)
-            self._node_channel = c
-        c.session = self._core.sessions.get(MAPPING_ID)
-        publish_mapped(self._core, c, topic, payload, at, qos, now, state)
-
     def clear_retained(self, filter: str) -> None:
         for topic, _ in self._core.retained.match(filter):
             self._core.retained.remove(topic)
@@ -345,9 +294,8 @@ class StreamPort:
 
     def take_news(self) -> bool:
         """Tell whether a commit or a read has completed since the last call."""
-        nodes = self._core.nodes
-        news = nodes.news
-        nodes.news = False
+        news = self._core.news
+        self._core.news = False
         return news
 
     def _backlog(self, name: str) -> Backlog | None:

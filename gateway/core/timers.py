@@ -6,19 +6,18 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.inbound import delayed
-from gateway.core.log import replay_retention, retention
+from gateway.core.log import readahead, replay_retention, retention
 from gateway.core.log.deferred_write import expire, next_expiry
-from gateway.core.log.readahead import request
+from gateway.core.log.scan import schedule_read
 from gateway.core.model.broker_state import PACED, SEGMENT_EXPIRED, SESSION_END, WILL, Core, Reading
-from gateway.core.model.session import RATE, Channel
-from gateway.core.model.uplink.progress import CLOSED
+from gateway.core.model.connection import RATE
+from gateway.core.model.session import Channel
 from gateway.core.outbound import drain_stats, flush_policy, retained_delivery, retransmit
 from gateway.core.pressure import full_store, memory_limit, read_errors, write_errors
 from gateway.core.session import wills
 from gateway.core.session.lifecycle import disconnect, session_due
 from gateway.core.session.subscribe import release_queue
 from gateway.core.sparkplug.births import prune
-from gateway.core.uplink import handshake
 from gateway.mqtt.reasons import KEEP_ALIVE_TIMEOUT
 from gateway.status.drop_reasons import EXPIRED
 
@@ -72,7 +71,7 @@ def run_timers(core: Core, now: i64) -> None:
         elif kind == SEGMENT_EXPIRED:
             segment = core.log.segments.get(id)
             if segment is not None and segment.expires <= now:
-                request(core, Reading(None, [segment], 0, EXPIRED))
+                schedule_read(core, Reading(None, [segment], readahead.expire))
 
 
 def check(core: Core, now: i64) -> None:
@@ -85,15 +84,14 @@ def check(core: Core, now: i64) -> None:
     full_store.check(core, now)
     write_errors.check_disk(core, now)
     write_errors.check_hang(core, now)
-    if core.nodes.superseded:
-        prune(core, now)
+    prune(core, now)
     retention.trim(core, now)
     replay_retention.trim(core, now)
     drain_stats.measure(core, now)
-    if core.uplinks.dead:
+    if core.dead_letters.new:
         core.commit.hurry()  # the disk had no room for them
-    if core.uplinks.calls:
-        handshake.check(core, now)
+    for kind in core.kinds:
+        kind.check(core, now)
     retained_delivery.check(core, now)
     read_errors.check(core, now)
     memory_limit.audit(core, now)
@@ -125,9 +123,7 @@ def check_clients(core: Core, now: i64) -> None:
             core.log_lines.append(f"{name}: keep alive timeout: closed")
             if c.seen is not None:
                 c.seen.timeouts += 1
-        if c.remote is not None:
-            c.remote.close_reason = "keep alive timeout"
-            c.remote.failure = CLOSED
+        c.policy.on_closing(c, "keep alive timeout", True)
         disconnect(core, c, KEEP_ALIVE_TIMEOUT, now)
 
 

@@ -10,11 +10,11 @@ from gateway.core.base.commands import is_command
 from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.core.base.limits import NEVER, Limits, users_of
 from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
-from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX
+from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.core.import_port import ImportPort, Recipient
+from gateway.core.kinds import KINDS
 from gateway.core.model.message import Message
 from gateway.core.model.session import Session
-from gateway.core.outbound.client_policy import is_internal
 from gateway.imports import mosquitto_db
 from gateway.imports.table import ImportFileError
 from gateway.settings.table import Settings
@@ -27,7 +27,7 @@ _LOCAL: Final = "local."  # precedes a bridge's remote client id in the id of it
 def sessions_of(database: mosquitto_db.Database, settings: Settings) -> dict[str, mosquitto_db.Session]:
     """Return the database's sessions by their client ids on this gateway. Raises ImportFileError."""
     for name in database.sessions:
-        if is_internal(name) or name.startswith(DEAD_PREFIX):
+        if any(kind.name and kind.owns(name) for kind in KINDS):
             raise ImportFileError(f"the client id {name!r} is reserved for the gateway")
     bridges = {_LOCAL + row.client_id: SESSION_PREFIX + row.name for row in settings.uplink if row.client_id}
     return {bridges.get(name, name): given for name, given in database.sessions.items()}

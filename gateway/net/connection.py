@@ -227,7 +227,7 @@ class Connection:
         """
         pieces: Fifo[bytes] = client.unwritten or Fifo()
         client.unwritten = pieces
-        client.waiting = 0
+        client.flush.waiting = 0
         self._unwritten += client.out.size
         for taken in client.out.take_pieces():
             pieces.append(taken)

@@ -106,7 +106,7 @@ class AccessControl:
                     router.disconnect(client, BANNED, self._turn.now())
                 elif (
                     session is not None
-                    and client.remote is None
+                    and not client.policy.connects_out
                     and client.proof == PASSWORD
                     and self._admission.logins(client).verify is None
                 ):

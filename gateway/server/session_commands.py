@@ -56,12 +56,13 @@ def discard(context: Context, request: dict[str, Any]) -> int:
 def start_edit(context: Context, request: dict[str, Any]) -> dict[str, Any]:
     """Start ``queue_drop`` or ``queue_requeue``."""
     turn, client_id = context.turn, client_id_of(request)
-    name, editor = request["cmd"], turn.router.queue_editor
+    name = request["cmd"]
+    start = turn.router.queue_editor.drop if name == "queue_drop" else turn.router.dead_letters.requeue
     positions: Any = request.get("positions")
     valid = isinstance(positions, list) and all(type(one) is int and 0 < one < 2**62 for one in positions)
     if not valid and (positions is not None or name == "queue_drop"):
         raise CommandError(f"{name} needs positions: a list of positive whole numbers")
-    if refusal := (editor.drop if name == "queue_drop" else editor.requeue)(client_id, positions, turn.now()):
+    if refusal := start(client_id, positions, turn.now()):
         raise CommandError(refusal)
     what = "all messages" if positions is None else f"{len(positions)} positions"
     context.log.warning(f"{name.replace('_', ' ')} on {client_id}: {what}")

@@ -7,7 +7,6 @@ from gateway.core.base.stamp import time_properties
 from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.log.arrival import adopt_time, set_time
 from gateway.core.model.message import ROW_TIME, Message, Segment
-from gateway.core.uplink.dead_letter import is_durable
 from gateway.net.connection import Turn
 from sparkplug._cache.stored_message import Origin, Record
 
@@ -37,7 +36,7 @@ class Confirmation(NamedTuple):
     @property
     def durable(self) -> bool:
         """Whether the message is acknowledged or stored on disk for every persistent subscriber."""
-        return is_durable(self.message)
+        return self.message.is_durable()
 
 
 @final

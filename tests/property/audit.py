@@ -4,10 +4,9 @@ from gateway.core.log.durable_queue import all_backlogs
 from gateway.core.log.group_commit import pending_targets, sid_of
 from gateway.core.log.priority_queues import drops, in_memory
 from gateway.core.log.readahead import target_of
+from gateway.core.model.backlog import RELEASING, STAGED, Backlog, Delivery
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import RELEASING, STAGED
 from gateway.core.model.record_format import Entry
-from gateway.core.model.session import Backlog, Delivery
 from tests.support.core.memory import DictStore, entries
 
 Place = tuple[int, int, int]  # position, segment, size
@@ -103,7 +102,7 @@ def audit_backlog(core: Core, b: Backlog, places: list[Place]) -> None:
 
 def audit_sessions(core: Core) -> None:
     unsent = sum(int(c.unsent) for c in core.clients)
-    assert core.waiting == unsent + sum(int(s.queue.bytes) for s in core.by_sid.values())
+    assert core.memory.waiting == unsent + sum(int(s.queue.bytes) for s in core.by_sid.values())
     for s in core.by_sid.values():
         counted = [d for d in s.inflight.by_id.values() if d.counted]
         assert s.inflight.used == len(counted), f"{s.client_id}: {s.inflight.used} slots, {len(counted)} in use"
@@ -115,7 +114,7 @@ def audit_sessions(core: Core) -> None:
         )
         assert s.queue.bytes == sum(int(d.message.size) for d in waiting), s.client_id
         here = len(s.inflight) + len(waiting)
-        dying = [one for one in [*core.uplinks.dead, *core.uplinks.copying] if one.session is s]
+        dying = [one for one in [*core.dead_letters.new, *core.dead_letters.copying] if one.session is s]
         progress = core.uplinks.progress.get(s.client_id)
         suspects = [x.delivery for x in progress.suspects.values()] if progress else []
         here += len([d for d in suspects if d.held and s.inflight.by_id.get(d.packet_id) is not d])

@@ -5,8 +5,9 @@ import os
 
 import pytest
 
-from gateway.core.model.message import Message, PendingAck
-from gateway.core.model.session import Delivery
+from gateway.core.model.backlog import Delivery
+from gateway.core.model.connection import PendingAck
+from gateway.core.model.message import Message
 from gateway.mqtt.packets import Ack, Publish
 from tests.property.walk import Walk
 

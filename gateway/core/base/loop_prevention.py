@@ -3,7 +3,7 @@
 Two user properties carry the first forwarding gateway and the hop count. A gateway drops messages with its own origin.
 """
 
-from typing import Final
+from typing import Final, final
 
 from gateway.mqtt.user_properties import encode_pair, find_value
 
@@ -44,3 +44,13 @@ def add_hop(props: bytes, mark: bytes) -> bytes:
         return props + mark
     n = str(min(hops(props) + 1, 999)).encode()
     return props[: start - 2] + len(n).to_bytes(2, "big") + n + props[end:]
+
+
+@final
+class Origin:
+    """This gateway's identity towards other brokers, by which it recognizes its own messages."""
+
+    def __init__(self, id: str = "", hops_max: int = 0, forwards: bool = False) -> None:
+        self.id = id
+        self.hops_max = hops_max  # gateways through which a message may pass
+        self.mark: bytes = origin_pair(id) if forwards else b""  # the encoded origin property; b"" = none is sent

@@ -11,10 +11,11 @@ from mypy_extensions import i64
 
 from gateway.core.base.fifo import Fifo
 from gateway.core.inbound import publish, rate_limit
-from gateway.core.log import outcomes
+from gateway.core.log import drops
 from gateway.core.model.broker_state import Core
+from gateway.core.model.connection import COMMIT, FULL, RATE, Paused
 from gateway.core.model.read_gate import PUBLISHES_PAUSED
-from gateway.core.model.session import COMMIT, FULL, RATE, Channel, Paused, Session
+from gateway.core.model.session import Channel, Session
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import Packet, Publish
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
@@ -65,7 +66,7 @@ def _count(core: Core, paused: Paused, size: i64) -> None:
 
 
 def _discard(core: Core, c: Channel, p: Publish) -> None:
-    outcomes.drop_incoming(core, BACKPRESSURE, p.topic if c.remote is None else b"", p.qos > 0)
+    drops.drop_incoming(core, BACKPRESSURE, b"" if c.policy.maps_topics else p.topic, p.qos > 0)
     name = c.connect.client_id if c.connect is not None else c.peer
     core.alarm_once(BACKPRESSURE, f"unacknowledged messages of {name} were discarded under backpressure")
 

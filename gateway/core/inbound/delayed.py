@@ -11,7 +11,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
 from gateway.core.base.identity import Identity, quoted
-from gateway.core.log import outcomes
+from gateway.core.log import drops
 from gateway.core.log.arrival import adopt_time
 from gateway.core.log.quota_shares import admits_delayed
 from gateway.core.log.write_stall import RETRY_MS, disk_behind
@@ -56,10 +56,10 @@ def schedule(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None
     deadline: i64 = now + p.expiry * 1000 if p.expiry >= 0 else 0
     m = Message(route.onward.encode(), p.payload, p.qos, p.retain, p.props, deadline)
     core.arrivals.date(m, now)
-    if s.client is not None and s.client.trusts_time:
+    if s.client is not None and s.client.times.trusted:
         adopt_time(m)
     at: i64 = now + route.delay_s * 1000
-    packed = pack_delayed(at, s.client_id, m, Identity(s.user, s.proof, s.realm), core.arrivals.stored)
+    packed = pack_delayed(at, s.client_id, m, Identity(s.user, s.proof, s.realm), core.log.stores_times)
     d = core.delayed
     id = d.next_id
     d.next_id += 1
@@ -104,7 +104,7 @@ def run(core: Core, due: i64, now: i64) -> i64:
             core.log_lines.append(
                 f"delayed message of {quoted(client_id)} dropped: it may no longer publish on {topic}"
             )
-            outcomes.drop_delayed(core, ACL, m)
+            drops.drop_delayed(core, ACL, m)
     return min(due, d.order[0][0]) if d.order else due
 
 
@@ -127,13 +127,13 @@ def publish(core: Core, m: Message, s: Session | None, now: i64) -> None:
     state.
     """
     if m.deadline and m.deadline <= now:
-        outcomes.drop_delayed(core, EXPIRED, m)
+        drops.drop_delayed(core, EXPIRED, m)
         return
     if not m.deadline and core.limits.message_expiry_s:
         m.deadline = now + core.limits.message_expiry_s * 1000
     route = route_of(core, m.topic.decode())
     if route.closed:  # the settings have changed
-        outcomes.drop_delayed(core, ACL, m)
+        drops.drop_delayed(core, ACL, m)
         return
     m.deadline = command_deadline(core, route, m.deadline, now)
     if m.retain:
@@ -151,7 +151,7 @@ def abandon(core: Core, commit: Commit) -> None:
             d.since.pop(id, 0)
             d.bytes -= len(packed)
             commit.put_delayed(id, None)  # a failed sync may still have written it
-            outcomes.drop_incoming(core, DISK, unpack_delayed(packed)[2].topic, True)
+            drops.drop_incoming(core, DISK, unpack_delayed(packed)[2].topic, True)
     d.order = [entry for entry in d.order if entry[1] in d.rows]
     heapify(d.order)
 

@@ -5,7 +5,7 @@ from typing import Final
 from gateway.core.log.deferred_write import commit_all, is_uncommitted
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import Waiter
-from gateway.core.model.message import PendingAck
+from gateway.core.model.connection import PendingAck
 from gateway.core.model.session import Channel, Session
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBACK, PUBREC, Publish
@@ -87,7 +87,7 @@ def acknowledge(core: Core, c: Channel, s: Session, p: Publish, disk: bool, reas
             if s.durable:
                 core.dirty_session(s)
                 disk = True
-            s.awaiting[p.packet_id] = core.commit.number if disk else 0
+            s.awaiting.add(p.packet_id, core.commit.number if disk else 0)
     if not disk and not queue:
         if type == PUBACK:
             core.ledger.puback_sent += 1
@@ -113,7 +113,7 @@ def acknowledge(core: Core, c: Channel, s: Session, p: Publish, disk: bool, reas
 
 def repeat_pubrec(core: Core, c: Channel, s: Session, packet_id: int) -> None:
     """Repeat the PUBREC for a duplicate QoS 2 PUBLISH."""
-    number = s.awaiting[packet_id]
+    number = s.awaiting.commits[packet_id]
     a = PendingAck(c, PUBREC, packet_id)
     c.recs.append(a)
     committing = core.committing
@@ -125,3 +125,17 @@ def repeat_pubrec(core: Core, c: Channel, s: Session, packet_id: int) -> None:
     else:
         a.done = True
         release_acks(core, c)
+
+
+def count_received(core: Core, p: Publish) -> None:
+    ledger = core.ledger
+    size = len(p.frame) - p.body
+    if p.qos == 0:
+        ledger.received_qos0 += 1
+        ledger.received_bytes_qos0 += size
+    elif p.qos == 1:
+        ledger.received_qos1 += 1
+        ledger.received_bytes_qos1 += size
+    else:
+        ledger.received_qos2 += 1
+        ledger.received_bytes_qos2 += size

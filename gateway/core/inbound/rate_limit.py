@@ -4,7 +4,8 @@ from mypy_extensions import i64
 
 from gateway.core.base.token_bucket import Meter
 from gateway.core.model.broker_state import PACED, Core
-from gateway.core.model.session import RATE, Channel, Session
+from gateway.core.model.connection import RATE
+from gateway.core.model.session import Channel, Session
 
 
 def shared_meter(core: Core, now: int) -> Meter | None:
@@ -24,7 +25,7 @@ def reload(core: Core, now: int) -> None:
     """Apply new limits; clients that are already paused resume at their old deadline."""
     core.admission.meter = shared_meter(core, now)
     for c in core.clients:
-        if c.session is not None and c.remote is None:
+        if c.session is not None and not c.policy.internal:
             c.meter = meter(core, now)
 
 

@@ -11,9 +11,9 @@ from gateway.core.base.stamp import CLOCK_KEY, RECEIVED_KEY
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.log.durable_queue import all_backlogs, by_sid, online
 from gateway.core.model.arrival_clock import CLOCK_NAMES, CLOCK_STATES, ENTRIES_MAX, META_KEY, STEP_MS, Correction
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import PROVISIONAL, SYNCHRONISED, UNDATED, UNSYNCHRONISED, Message
-from gateway.core.model.session import Backlog
 from gateway.mqtt.user_properties import find_value
 
 SENT_COUNTER: Final = "arrival.sent"  # a queue's counter row: the last offset that it has sent with a provisional time
@@ -29,7 +29,7 @@ class ArrivalPort:
 
     def set_stored(self, stored: bool) -> None:
         """Set whether the store's format has room for arrival times."""
-        self._core.arrivals.stored = stored
+        self._core.log.store_times(stored)
 
     def time_of(self, m: Message) -> tuple[int, str]:
         """Return the UTC time and the clock's name for a message that a service has read, or (0, "")."""

@@ -16,11 +16,9 @@ NAMES: Final = [f"{PREFIX}{at:02}" for at in range(20)]  # for the oldest ids of
 
 
 def save(open: Commit, s: Session) -> None:
-    crcs = s.awaiting_crcs
-    if crcs is None:
-        return
+    crcs = s.awaiting.crcs
     at = 0
-    for packet_id in s.awaiting:
+    for packet_id in s.awaiting.commits:
         if packet_id in crcs:
             open.counters.append((s.sid, NAMES[at], packet_id << 32 | crcs[packet_id]))
             at += 1
@@ -31,7 +29,5 @@ def save(open: Commit, s: Session) -> None:
 def restore(core: Core, snapshot: Snapshot) -> None:
     for sid, _, value in sorted([row for row in snapshot.counters if row[1].startswith(PREFIX)]):
         s = core.by_sid.get(sid)
-        if s is not None:
-            if s.awaiting_crcs is None:
-                s.awaiting_crcs = {}
-            s.awaiting_crcs.setdefault(value >> 32, value & 0xFFFF_FFFF)
+        if s is not None and value >> 32 not in s.awaiting.crcs:
+            s.awaiting.note_content(value >> 32, value & 0xFFFF_FFFF)

@@ -4,8 +4,6 @@ The publisher is acknowledged after the last subscriber or after the commit. Thi
 messages, which the publisher retransmits until then, and to Sparkplug messages of QoS 0, which a crash may lose.
 """
 
-from typing import Final
-
 from mypy_extensions import i64
 
 from gateway.core.log.arrival import inherit
@@ -14,10 +12,7 @@ from gateway.core.log.group_commit import assign_offset, commit, pack_targets, p
 from gateway.core.log.priority_queues import idle
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Delivery, Session, Target
-
-PROMPT: Final = 20  # acknowledgements within the window that clear the slow flag
-RATE_MS: Final = 100
+from gateway.core.model.session import Target
 
 
 def may_defer(core: Core, targets: list[Target]) -> bool:
@@ -30,7 +25,7 @@ def may_defer(core: Core, targets: list[Target]) -> bool:
         return False
     for t in targets:
         s = t.owner
-        if s is None or s.slow or t.qos == 0 or (t.qos == 2 and limits.upgrade_qos):
+        if s is None or s.pace.slow or t.qos == 0 or (t.qos == 2 and limits.upgrade_qos):
             return False  # a QoS 2 delivery needs its own commit
         c = s.client
         b = t.backlog
@@ -49,7 +44,7 @@ def may_defer(core: Core, targets: list[Target]) -> bool:
         ahead: i64 = len(b.ram)
         if ahead and b.ram.head().message.waits:
             return False
-        if s.inflight.used >= c.window and (ahead + 1) * 2000 > s.rate * window_ms:
+        if s.inflight.used >= c.window and (ahead + 1) * 2000 > s.pace.rate * window_ms:
             return False
     return True
 
@@ -81,16 +76,15 @@ def expire(core: Core, now: i64) -> None:
     longer: list[Message] = []
     while deferred and (deferred.head().missing == 0 or deferred.head().until <= now):
         m = core.log.pop_deferred()
-        if m.missing and not m.due and only_engine(core, m):
+        if m.missing and not m.due and stays_deferred(m):
             longer.append(m)
             continue
         if m.missing == 0:
             continue
         for t in pending_targets(m):
             s = t.owner
-            if s is not None and s is not core.engine.writer:
-                s.slow = True
-                s.prompt = 0
+            if s is not None and not s.policy.in_process:
+                s.pace.set_slow(True)
         commit(core, m)
         late = True
     if late:
@@ -100,11 +94,9 @@ def expire(core: Core, now: i64) -> None:
         core.log.defer(m)
 
 
-def only_engine(core: Core, m: Message) -> bool:
-    """Tell whether the external log engine is the only target yet to acknowledge. While the engine is up, the write
-    stays deferred.
-    """
-    return core.engine.client is not None and all(t.owner is core.engine.writer for t in pending_targets(m))
+def stays_deferred(m: Message) -> bool:
+    """Tell whether only connected in-process receivers, such as an external log engine, have yet to acknowledge."""
+    return all((s := t.owner) is not None and s.policy.in_process and s.client is not None for t in pending_targets(m))
 
 
 def commit_all(core: Core) -> None:
@@ -140,23 +132,6 @@ def commit_for_session(core: Core, sid: int) -> None:
             kept.append(m)
     core.log.set_deferred(kept)
     sort_by_offset(core)
-
-
-def record_ack(core: Core, s: Session, d: Delivery, now: i64) -> None:
-    """Update the session's acknowledgement rate and slow flag."""
-    if s.slow:
-        if now - d.sent_at <= core.limits.commit_window_ms:
-            s.prompt += 1
-            if s.prompt >= PROMPT:
-                s.slow = False
-        else:
-            s.prompt = 0
-    s.rate_n += 1
-    passed: i64 = now - s.rate_at
-    if passed >= RATE_MS:
-        s.rate = s.rate_n * 1000 // passed
-        s.rate_n = 0
-        s.rate_at = now
 
 
 def append_copy(core: Core, t: Target, m: Message, defer_from: i64 = 0, due: i64 = 0) -> Message:

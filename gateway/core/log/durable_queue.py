@@ -2,32 +2,23 @@
 
 from mypy_extensions import i64
 
-from gateway.core.log import gaps, outcomes
+from gateway.core.log import drops, gaps
 from gateway.core.log.group_commit import prune_ahead, skip_write
 from gateway.core.log.segments import retire as settle_segment
 from gateway.core.log.segments import unpin
+from gateway.core.model.backlog import AHEAD_MAX, LANE, RELEASED, SENT, WAITING, Backlog, Delivery
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import RELEASED, SENT, WAITING
 from gateway.core.model.message import Message, Segment
-from gateway.core.model.session import AHEAD_MAX, LANE, Backlog, Delivery, Session, Target
+from gateway.core.model.session import Session, Target, group_of, session_of, targets_of
 from gateway.status.drop_reasons import DAMAGED, DISK, QUEUE_FULL
 
 
-def placeholder(engine_reader: Session | None) -> Backlog:
-    """Make a queue outside the log, for deliveries from an external log engine or, with None, for
-    evicted deliveries.
-    """
-    b = Backlog(0 if engine_reader is None else engine_reader.sid, 0, engine_reader)
-    b.ended = True
-    b.external = engine_reader is not None
-    return b
-
-
 def online(b: Backlog) -> bool:
-    s = b.session
+    s = session_of(b)
     if s is not None:
         return s.client is not None
-    return b.group is not None and any(member.client is not None for member in b.group.members)
+    g = group_of(b)
+    return g is not None and any(member.client is not None for member in g.members)
 
 
 def delivery(core: Core, m: Message, qos: i64, rap: bool, ids: list[int] | None, b: Backlog | None) -> Delivery:
@@ -68,7 +59,7 @@ def add_direct(b: Backlog, m: Message) -> None:
 def drop_newest(core: Core, b: Backlog, m: Message, now: i64) -> None:
     """Drop a new message for a full queue; it stays in the log for other queues."""
     add_direct(b, m)
-    outcomes.drop_message(core, b.sid, QUEUE_FULL, m)
+    drops.drop_message(core, b.sid, QUEUE_FULL, m)
     m.dropped = True
     settle_offset(core, b, m, False, now)
 
@@ -89,7 +80,7 @@ def open_restored(b: Backlog) -> None:
     b.owed = dict(sorted(b.owed.items()))  # those counted last may be the oldest
     b.loaded = b.cursor
     b.read_to = 0  # a will may have moved it
-    b.live = b.count == (len(b.held) if b.session is None else 0)  # an uplink may requeue what it holds
+    b.live = b.count == (len(b.held) if b.group is not None else 0)  # an uplink may requeue what it holds
     b.ordered = b.group is None and not b.held  # an uplink's released messages may follow restored ones
 
 
@@ -149,8 +140,9 @@ def put_back(b: Backlog, d: Delivery) -> None:
 def settle(core: Core, b: Backlog, d: Delivery, now: i64) -> None:
     """Remove an acknowledged or dropped delivery from the queue permanently."""
     if b.ended:
-        if b.external:
-            settle_in_engine(core, b, d)
+        s = session_of(b)
+        if s is not None:
+            s.policy.on_settled_elsewhere(d)
         return
     m = d.message
     in_order = False
@@ -162,17 +154,6 @@ def settle(core: Core, b: Backlog, d: Delivery, now: i64) -> None:
         d.state = RELEASED
         b.restored.pop(m.seq, None)
     settle_offset(core, b, m, in_order and not (b.ram and b.ram.head().message.seq < m.seq), now)
-
-
-def settle_in_engine(core: Core, b: Backlog, d: Delivery) -> None:
-    """Report an acknowledged or dropped delivery to the external log engine that it came from."""
-    if d.held:
-        b.held.settle(d)
-    s = b.session
-    if s is not None and s.external is not None and s.external.backlog is b:
-        s.external.waiting -= 1
-        position: int = d.message.seq
-        core.engine.settled.append((s.client_id, position))
 
 
 def settle_offset(core: Core, b: Backlog, m: Message, in_order: bool, now: i64) -> None:
@@ -223,7 +204,7 @@ def requeue(core: Core, b: Backlog, d: Delivery) -> None:
     """Return an inflight delivery to its original position in the queue."""
     recall(b, d)
     if d.message.abandoned:  # the window may hold only messages that can be read again
-        outcomes.drop_message(core, b.sid, DISK, d.message)
+        drops.drop_message(core, b.sid, DISK, d.message)
         settle_offset(core, b, d.message, False, 0)
         return
     if d.message.seq > b.loaded:
@@ -280,7 +261,7 @@ def forget_inflight(core: Core, s: Session, d: Delivery) -> None:
 
 def unreachable(core: Core, b: Backlog, segment: Segment, readable: set[int]) -> int:
     """Count the queue's pending messages in the segment that are neither in RAM nor at the ``readable`` offsets."""
-    s = b.session
+    s = session_of(b)
     for seq, d in list(b.restored.items()):
         if s is not None and d.message.segment is segment and seq not in readable:
             del b.restored[seq]
@@ -307,16 +288,16 @@ def lost(core: Core, b: Backlog, segment: Segment, readable: set[int], now: i64)
     segment.damaged = True
     n = unreachable(core, b, segment, readable)
     if n > 0:
-        outcomes.drop_unread(core, b, DAMAGED, [segment], n)
+        drops.drop_unread(core, b, DAMAGED, [segment], n)
         core.alarms.append(f"{n} messages of {owner_name(b)} are lost: segment {segment.id} of the log is damaged")
         write_off(core, b, segment, n, now)
 
 
 def owner_name(b: Backlog) -> str:
-    s = b.session
+    s = session_of(b)
     if s is not None:
         return s.client_id
-    g = b.group
+    g = group_of(b)
     return g.share if g is not None else "?"
 
 
@@ -379,7 +360,7 @@ def drop_entry(core: Core, b: Backlog, m: Message, reason: str, now: i64) -> Non
     if reason == "expired" and (m.deadline == 0 or m.deadline > now):
         return
     if take_entry(core, b, m, now):
-        outcomes.drop_message(core, b.sid, reason, m)
+        drops.drop_message(core, b.sid, reason, m)
 
 
 def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
@@ -388,7 +369,7 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     left = n
     for id, owed in b.owed.items():
         segment = core.log.segments.get(id)
-        outcomes.drop_unread(core, b, reason, [] if segment is None else [segment], owed)
+        drops.drop_unread(core, b, reason, [] if segment is None else [segment], owed)
         left -= owed
     n += gaps.drop_all(core, b, reason, now)
     core.read_errors.retries.pop(b, None)
@@ -408,14 +389,14 @@ def end(core: Core, b: Backlog, reason: str, now: i64) -> int:
     b.ended = True
     for messages in (list(core.log.deferred), core.commit.messages):
         for m in messages:
-            if m.missing and b.sid not in (m.gone or ()) and any(t.backlog is b for t in m.targets):
+            if m.missing and b.sid not in (m.gone or ()) and any(t.backlog is b for t in targets_of(m)):
                 m.dropped = True
                 skip_write(core, m, b.sid)
                 if left > 0:
                     left -= 1
-                    outcomes.drop_message(core, b.sid, reason, m)
+                    drops.drop_message(core, b.sid, reason, m)
     if left > 0:
-        outcomes.drop_unread(core, b, reason, [], left)
+        drops.drop_unread(core, b, reason, [], left)
     b.owed = {}
     b.held.clear()
     b.restored = {}

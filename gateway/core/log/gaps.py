@@ -8,11 +8,11 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.log import outcomes
+from gateway.core.log import drops
 from gateway.core.log.segments import unpin
+from gateway.core.model.backlog import Backlog, Gap
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Segment
-from gateway.core.model.session import Backlog, Gap
 
 META_KEY: Final = "log.gaps"
 
@@ -55,7 +55,7 @@ def drop_all(core: Core, b: Backlog, reason: str, now: i64) -> int:
     n = b.unreadable()
     for gap in of(b):
         if gap.count:
-            outcomes.drop_unread(core, b, reason, list(gap.rows.values()), gap.count)
+            drops.drop_unread(core, b, reason, list(gap.rows.values()), gap.count)
     for id in list(b.gaps):
         remove_row(core, b, id, now)
     save(core, now)

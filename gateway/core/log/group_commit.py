@@ -7,9 +7,9 @@ from mypy_extensions import i64
 from gateway.core.base.store_batch import Batch
 from gateway.core.log import awaiting_content, outcomes
 from gateway.core.log.outage import in_outage
+from gateway.core.model.backlog import LANE, RELEASING, SENT, Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import Commit
-from gateway.core.model.inflight import RELEASING, SENT
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.outcomes import LATE_MS
 from gateway.core.model.record_format import (
@@ -23,7 +23,7 @@ from gateway.core.model.record_format import (
     pack_target,
 )
 from gateway.core.model.replay_filter import History
-from gateway.core.model.session import LANE, Backlog, Session, Target
+from gateway.core.model.session import Session, Target, channel, targets_in, targets_of
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 
 BATCH_BYTES: Final = 262_144  # of QoS 0 messages; waiting for more would save no writes
@@ -117,7 +117,7 @@ def schedule_puback(core: Core, m: Message) -> None:
             core.commit.counts_drops = True
             return
         m.done = True
-        c = m.client
+        c = channel(m.client)
         if not c.answering:
             c.answering = True
             core.answering.append(c)
@@ -142,8 +142,8 @@ def pending_targets(m: Message) -> list[Target]:
     if m.missing == 0:
         return []
     if gone is None:
-        return m.targets
-    return [t for t in m.targets if sid_of(t) not in gone]
+        return targets_of(m)
+    return [t for t in targets_of(m) if sid_of(t) not in gone]
 
 
 def state_of(core: Core, s: Session) -> bytes:
@@ -165,7 +165,7 @@ def state_of(core: Core, s: Session) -> bytes:
             if d.backlog is not None and d.message.segment is not None:
                 row.sent.append((d.packet_id, d.backlog.sid, d.message.seq))
     # not what is held back with its message, see write_stall.py
-    row.awaiting = [packet_id for packet_id, held in s.awaiting.items() if held != core.commit.number]
+    row.awaiting = [packet_id for packet_id, held in s.awaiting.commits.items() if held != core.commit.number]
     return pack_state(row)
 
 
@@ -227,15 +227,15 @@ def narrow(m: Message, narrowed: dict[tuple[bytes, tuple[int, ...]], Message]) -
     a commit.
     """
     alike = m if m.missing == 0 else narrowed.setdefault((m.key, tuple(m.gone or [])), m)
-    m.targets = pending_targets(m) if alike is m else alike.targets
-    m.key = pack_targets(m.targets) if alike is m else alike.key
+    m.targets = pending_targets(m) if alike is m else targets_of(alike)
+    m.key = pack_targets(targets_of(m)) if alike is m else alike.key
 
 
 def add_record(sets: dict[bytes, TargetSet], records: list[bytes], m: Message, last: i64, data: bytes) -> None:
     """Add a packed message to a row whose latest offset is ``last``."""
     packed = sets.get(m.key)
     if packed is None:
-        packed = TargetSet(len(sets), m.key, m.targets)
+        packed = TargetSet(len(sets), m.key, targets_of(m))
         sets[m.key] = packed
     packed.messages += 1
     packed.bytes += m.size
@@ -269,7 +269,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
     open.segment = segment
     last: i64 = segment.first
     expires: i64 = 0
-    timed = core.arrivals.stored
+    timed = core.log.stores_times
     utc_ms: i64 = now + core.arrivals.offset_ms
     narrowed: dict[tuple[bytes, tuple[int, ...]], Message] = {}
     for m in messages:
@@ -292,7 +292,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
     if expires > 0:
         segment.expires = expires
     for packed in open.sets.values():
-        for t in packed.targets:
+        for t in targets_in(packed):
             b = t.backlog
             if b is not None and not b.ended:
                 b.owed[segment.id] = b.owed.get(segment.id, 0) + packed.messages
@@ -383,8 +383,8 @@ def snapshot_state(core: Core, open: Commit, now: i64) -> None:
         if s.durable and s.sid in core.by_sid:
             open.cursors[s.sid] = state_of(core, s)
             awaiting_content.save(open, s)
-            if s is core.engine.writer:
-                open.drained = core.engine.drained
+            if s.policy.checkpoint_acks:
+                open.checkpoints.append((s, int(s.checkpoint.advanced)))
     for b in open.dirty_backlogs:
         b.dirty = False
         if not b.ended:
@@ -437,7 +437,7 @@ def pack(core: Core, open: Commit, now: i64) -> Batch:
             batch.targets = pack_segment_targets(sets, segment.first, segment.time, segment.expires)
             batch.records = pack_segment_records(sets, segment.first, open.records)
             segment.bytes = len(batch.records) + len(batch.targets)
-        batch.outage = any(in_outage(core, t, now) for one in sets for t in one.targets)
+        batch.outage = any(in_outage(core, t, now) for one in sets for t in targets_in(one))
     batch.awaited = len(open.acks) > 0
     batch.dead_segments = open.dead
     if open.compacted:

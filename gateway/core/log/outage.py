@@ -1,14 +1,9 @@
 """Decide which queues are allowed to use the flash write allowance that is reserved for outages."""
 
-from typing import Final
-
 from mypy_extensions import i64
 
-from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session, Target
-
-OUTAGE_MS: Final = 259_200_000  # a long weekend; a client that is away for longer may have been forgotten
 
 
 def in_outage(core: Core, t: Target, now: i64) -> bool:
@@ -22,13 +17,11 @@ def in_outage(core: Core, t: Target, now: i64) -> bool:
 
 
 def is_expected(core: Core, s: Session, now: i64) -> bool:
-    """Tell whether an offline subscriber is expected to reconnect. The gateway's own stream readers never connect."""
-    if s.uplink is not None or s is core.engine.writer:
-        return True
+    """Tell whether an offline subscriber is expected to reconnect."""
     if s.left_at == 0:  # before the start: its oldest message tells when
         s.left_at = now
         for b in s.backlogs():
             segment = core.log.segments.get(next(iter(b.owed), 0))
             if segment is not None:
                 s.left_at = min(s.left_at, segment.since)
-    return now - s.left_at < OUTAGE_MS and not s.client_id.startswith(STREAM_PREFIX)
+    return now - s.left_at < s.policy.outage_ms

@@ -1,15 +1,12 @@
-"""Count a drop, and note for the completeness report which messages were delivered and which were lost.
-
-Sparkplug commands are not data, so their drops are no gaps.
-"""
+"""Note for the completeness report which messages were delivered and which were lost."""
 
 from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
+from gateway.core.model.backlog import LANE, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message, Segment
 from gateway.core.model.outcomes import (
-    ACKNOWLEDGED,
     CONFIRMED,
     CUT_OFF_MAX,
     DEAD,
@@ -28,7 +25,7 @@ from gateway.core.model.outcomes import (
     Backdated,
     Ended,
 )
-from gateway.core.model.session import LANE, Backlog, Channel, Delivery, Session, Target
+from gateway.core.model.session import Channel, Session, Target, targets_of
 from gateway.status.drop_reasons import EVICTED, SESSION_END
 
 
@@ -71,9 +68,15 @@ def acknowledged(core: Core, s: Session, d: Delivery) -> None:
 
 def sent(core: Core, s: Session, d: Delivery) -> None:
     """Note a delivery at QoS 0."""
-    owner = s.backlog if d.group is None else d.group.backlog
-    if core.outcomes.on and owner is not None and not is_command(d.message.topic):
+    owner = d.group or s
+    if core.outcomes.on and owner.backlog is not None and not is_command(d.message.topic):
         sent_at(core, owner.sid, arrival_of(core, d.message, 0))
+
+
+def forwarded(core: Core, s: Session, now: i64) -> None:
+    """Note that a QoS 0 frame was passed on as it arrived."""
+    if core.outcomes.on:
+        sent_at(core, s.sid, now + core.arrivals.offset_ms)
 
 
 def sent_at(core: Core, sid: int, utc_ms: i64) -> None:
@@ -91,11 +94,6 @@ def expose(core: Core, sid: int) -> None:
         core.commit.schedule(core.started)  # at once
 
 
-def is_unrecorded(core: Core) -> bool:
-    """Tell whether a crash now could hide a drop, so that an acknowledgement for it must wait for the commit."""
-    return core.log.durable_commit < core.outcomes.exposed_commit and not core.health.error_since
-
-
 def expose_targets(core: Core, targets: list[Target]) -> None:
     """Note that a QoS 0 message, which no publisher repeats, waits for its commit."""
     if core.outcomes.on and targets is not core.outcomes.exposed_targets:
@@ -105,14 +103,9 @@ def expose_targets(core: Core, targets: list[Target]) -> None:
                 expose(core, t.backlog.sid % LANE)
 
 
-def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST, queued: bool = True) -> None:
-    """Count and note the drop of one message by the queue, session or group ``sid``. ``queued``: it was in a
-    durable queue.
-    """
-    core.ledger.drop(sid, reason, 1)
+def dropped(core: Core, owner: int, reason: str, m: Message, kind: int, queued: bool) -> None:
     outcomes = core.outcomes
-    owner = sid % LANE
-    if not outcomes.on or not (reason == SESSION_END or is_destination(core, owner)) or is_command(m.topic):
+    if reason != SESSION_END and not is_destination(core, owner):
         return
     utc_ms = arrival_of(core, m, 0)
     judge = outcomes.judge
@@ -135,38 +128,17 @@ def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST
         outcomes.add_loss(owner, reason, kind, m.topic, utc_ms, utc_ms, 1)
 
 
-def drop_unread(core: Core, b: Backlog, reason: str, segments: list[Segment], n: int) -> None:
-    """Count and note the drop of messages of which only the segments are known, or not even those."""
-    core.ledger.drop(b.sid, reason, n)
+def dropped_unread(core: Core, sid: int, reason: str, segments: list[Segment], n: int) -> None:
     outcomes = core.outcomes
-    if not outcomes.on or n == 0:
-        return
     ranges = [core.arrivals.range_of(segment) for segment in segments if segment.time]
     first: i64 = 0
     last: i64 = NOW
     if ranges and len(ranges) == len(segments):
         first = min([one[0] for one in ranges]) - LATE_MS
         last = max([one[1] for one in ranges])
-    outcomes.tally(b.sid % LANE).add(core.checked_at + core.arrivals.offset_ms if last == NOW else last, DROPPED, n)
-    outcomes.add_loss(b.sid % LANE, reason, LOST, b"", first, last, n)
+    outcomes.tally(sid).add(core.checked_at + core.arrivals.offset_ms if last == NOW else last, DROPPED, n)
+    outcomes.add_loss(sid, reason, LOST, b"", first, last, n)
     outcomes.urgent = True
-
-
-def drop_incoming(core: Core, reason: str, topic: bytes, repeatable: bool = False, n: int = 1) -> None:
-    """Count and note the drop of a message before any queue. ``repeatable``: its publisher may send it again."""
-    core.ledger.drop(0, reason, n)
-    if core.outcomes.on and not is_command(topic):
-        core.outcomes.add_loss(0, reason, UNCERTAIN if repeatable else LOST, topic, NOW, NOW, n)
-        expose(core, 0)
-
-
-def drop_delayed(core: Core, reason: str, m: Message) -> None:
-    """Count and note the drop of a stored message that was not yet published."""
-    core.ledger.drop(0, reason, 1)
-    if core.outcomes.on and not is_command(m.topic):
-        utc_ms = arrival_of(core, m, 0)
-        core.outcomes.add_loss(0, reason, LOST, m.topic, utc_ms, utc_ms, 1)
-        core.outcomes.urgent = True
 
 
 def drop_taken(core: Core, s: Session, reason: str, topic: bytes, utc_ms: int, kept: bool, total: int) -> None:
@@ -181,11 +153,11 @@ def drop_taken(core: Core, s: Session, reason: str, topic: bytes, utc_ms: int, k
         outcomes.urgent = True
 
 
-def released(core: Core, s: Session, segment: Segment, n: int, confirmed: bool) -> None:
+def released(core: Core, s: Session, segment: Segment, n: int, total: int) -> None:
     """Note that a service is done with its messages in a segment."""
     if core.outcomes.on:
         for _, last, count in by_arrival(core, s.sid, segment, n):
-            core.outcomes.tally(s.sid).add(last, ACKNOWLEDGED if confirmed else SENT, count)
+            core.outcomes.tally(s.sid).add(last, total, count)
 
 
 def by_arrival(core: Core, sid: int, segment: Segment, n: int) -> list[tuple[int, int, int]]:
@@ -257,7 +229,7 @@ def note_backdated(core: Core, m: Message) -> None:
     """Note that the time of its segment does not tell when a queued message has arrived."""
     outcomes = core.outcomes
     start: int = m.arrived - m.arrived % HOUR_MS
-    for t in m.targets:
+    for t in targets_of(m):
         if t.backlog is not None:
             sid = t.backlog.sid % LANE
             known = outcomes.backdated.get(sid, (start + HOUR_MS, start))

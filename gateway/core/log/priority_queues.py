@@ -10,12 +10,12 @@ from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.base.topic_priority import Priorities
-from gateway.core.base.uplink_config import STREAM_PREFIX, rule_for
 from gateway.core.log.readahead import refill
+from gateway.core.model.backlog import LANE, ZERO, Backlog, Delivery, PriorityQueue
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, PriorityQueue, Session
+from gateway.core.model.policy import BY_TOPIC
+from gateway.core.model.session import Session
 
-LIVE: Final = 255  # the priority of an uplink's live_first messages
 META_TABLE: Final = "priorities"
 META_CHANGES: Final = "priority_changes"
 
@@ -51,24 +51,8 @@ def order(r: PriorityQueue) -> int:
 
 
 def queue_for(core: Core, s: Session, topic: bytes) -> PriorityQueue:
-    uplink = s.uplink
-    if uplink is not None and s.live_first and not topic.startswith(b"spBv1.0/"):  # overtaking would break seq
-        rule = rule_for(uplink.rules, topic.decode(), True)
-        if rule is not None and rule.live_first:
-            return find(core, s, LIVE)
-    if s.client_id.startswith(STREAM_PREFIX):  # it is read in the order of the log
-        return find(core, s, 0)
-    return find(core, s, core.priorities.of(topic))
-
-
-def set_live_first(core: Core, s: Session, on: bool) -> None:
-    """Switch an uplink's live_first topics to their own queue on connect, and back on disconnect."""
-    uplink = s.uplink
-    if on and (uplink is None or s.owed() == 0 or not [rule for rule in uplink.rules if rule.live_first]):
-        return
-    if s.live_first != on:
-        s.live_first = on
-        core.trie.generation += 1  # cached routes refer to the queue
+    priority = s.policy.priority(topic)
+    return find(core, s, core.priorities.of(topic) if priority == BY_TOPIC else priority)
 
 
 def backlog_for(core: Core, s: Session, topic: bytes, zero: bool) -> Backlog:
@@ -258,7 +242,7 @@ def reload(core: Core, now: i64) -> None:
 
 def resort(core: Core, s: Session) -> None:
     waiting = in_memory(s)
-    s.queue.clear(core, s.ranks)
+    s.queue.clear(core.memory, s.ranks)
     enable(core, s)
     ranks = s.ranks
     if ranks is not None:
@@ -269,14 +253,13 @@ def resort(core: Core, s: Session) -> None:
         put(core, s, d)
     c = s.client
     if c is not None and ranks is not None:
-        c.qos0_queued = has_queued_qos0(s)
-        c.set_quick()
+        c.set_qos0_queued(has_queued_qos0(s))
 
 
 def put(core: Core, s: Session, d: Delivery) -> None:
     """Append a delivery to the in-memory queue of its priority."""
     if s.ranks is None:
-        s.queue.push(core, s.queue.qos0 if d.qos == 0 else s.queue.qos12, d)
+        s.queue.push(core.memory, s.queue.qos0 if d.qos == 0 else s.queue.qos12, d)
         return
     r = queue_for(core, s, d.message.topic)
-    s.queue.push(core, r.qos0 if d.qos == 0 else r.qos12, d)
+    s.queue.push(core.memory, r.qos0 if d.qos == 0 else r.qos12, d)

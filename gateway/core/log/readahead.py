@@ -3,12 +3,11 @@
 Rows are decoded a slice at a time, as the window needs them, to keep event-loop iterations short.
 """
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.store_batch import ReadRow
 from gateway.core.log import gaps
 from gateway.core.log.durable_queue import (
     all_backlogs,
@@ -22,14 +21,16 @@ from gateway.core.log.durable_queue import (
     write_off,
 )
 from gateway.core.log.group_commit import offset_of, pending_targets
-from gateway.core.log.segments import part_of, unread
+from gateway.core.log.scan import READ_BYTES, has_unreadable, rows_by_segment, schedule_read
+from gateway.core.log.segments import unread
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, Core, Reading, ReadRetry
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import Entry, StoredTarget
-from gateway.core.model.session import Backlog
+from gateway.core.model.session import session_of
+from gateway.status.drop_reasons import EXPIRED
 
-READ_BYTES: Final = 262_144  # of segments read at once
 SLICE: Final = 200  # messages that one call takes into the window at most
 RETRY_MS_MIN: Final = 50
 RETRY_MS_MAX: Final = 1000
@@ -44,7 +45,7 @@ def refill(core: Core, b: Backlog, always: bool = False) -> bool:
         return False
     if b.live or not (has_room(core, b) if always else slice_fits(core, b)):
         return False
-    if (core.memory.tight or core.quota.evicting) and not b.ram and b.session is not None and b.session.lags():
+    if (core.memory.tight or core.quota.evicting) and not b.ram and (s := session_of(b)) is not None and s.lags():
         return False
     while current(core, b) is not None:
         first = b.read_to + 1
@@ -84,10 +85,10 @@ def fetch(core: Core, b: Backlog, after: int) -> None:
         other.others.append(b)
         b.reading = other.token
     else:
-        reading = Reading(b, ahead, first, "")
+        reading = Reading(b, ahead, loaded, first)
         shorten(reading, ahead[-1], first)
         core.pending_reads[first] = reading
-        b.reading = request(core, reading)
+        b.reading = schedule_read(core, reading)
 
 
 def shorten(reading: Reading, last: Segment, first: int) -> None:
@@ -157,15 +158,6 @@ def from_ram(core: Core, b: Backlog, messages: list[Message]) -> None:
                 break
 
 
-def request(core: Core, reading: Reading) -> int:
-    token = core.next_token
-    core.next_token += 1
-    core.readings[token] = reading
-    reading.token = token
-    core.reads.append((token, reading.ids))
-    return token
-
-
 def target_of(targets: list[StoredTarget], sid: int) -> StoredTarget | None:
     for t in targets:
         if t.sid == sid:
@@ -180,13 +172,13 @@ def owed_target(b: Backlog, e: Entry) -> StoredTarget | None:
     return t if t is not None or h is None else h.target(e.message, b.sid)
 
 
-def loaded(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> list[Backlog]:
+def loaded(core: Core, reading: Reading, now: int) -> list[Backlog]:
     """Handle a completed read-ahead; return the queues that waited for the read."""
     core.pending_reads.pop(reading.ids[0], None)
     first = reading.backlog
     assert first is not None
     ready = [b for b in dict.fromkeys([first, *reading.others]) if b.reading == reading.token]
-    found = rows_by_segment(core, reading, rows, first)
+    found = rows_by_segment(core, reading, first)
     for b in ready:
         b.reading = 0
         accept(core, b, found, now)
@@ -269,10 +261,6 @@ def entries_for(b: Backlog, id: int, part: Part) -> list[Entry]:
     return found
 
 
-def has_unreadable(parts: dict[int, Part]) -> bool:
-    return any(part.unreadable for part in parts.values())
-
-
 def count_damage(core: Core, b: Backlog, segment: Segment, parts: dict[int, Part], now: i64) -> None:
     """After all rows of a segment were read, count the messages that the queue has lost in the corrupt rows."""
     if segment.upto in parts and any(part.damaged for part in parts.values()):
@@ -285,19 +273,6 @@ def retry_later(core: Core, b: Backlog, now: i64) -> ReadRetry:
     retry.due = now + min(max(now - retry.since, RETRY_MS_MIN), RETRY_MS_MAX)
     core.wake(retry.due)
     return retry
-
-
-def rows_by_segment(
-    core: Core, reading: Reading, rows: list[ReadRow], b: Backlog | None
-) -> list[tuple[Segment, dict[int, Part]]]:
-    """Group the rows that the queue ``b`` has read by segment, leaving out segments that were settled meanwhile."""
-    data = dict(rows)
-    out: list[tuple[Segment, dict[int, Part]]] = []
-    for segment in reading.segments:
-        if core.log.segments.get(segment.id) is segment:
-            ids = reading.ids[bisect_left(reading.ids, segment.id) : bisect_right(reading.ids, segment.upto)]
-            out.append((segment, {id: part_of(core, segment, id, data.get(id, b""), b) for id in ids}))
-    return out
 
 
 def fill_window(core: Core, b: Backlog, now: i64) -> bool:
@@ -346,9 +321,9 @@ def take_one(core: Core, b: Backlog, e: Entry, inflight: set[int]) -> None:
         push(b, delivery(core, m, t.qos, t.retain_as_published, t.identifiers, b))
 
 
-def expire(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None:
+def expire(core: Core, reading: Reading, now: int) -> list[Backlog]:
     """Drop the expired messages in these segments, except inflight ones."""
-    for segment, parts in rows_by_segment(core, reading, rows, None):
+    for segment, parts in rows_by_segment(core, reading, None):
         if has_unreadable(parts):
             segment.expires = now + 10 * RETRY_MS_MAX
             core.timer(segment.expires, SEGMENT_EXPIRED, segment.id)
@@ -357,5 +332,6 @@ def expire(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None:
             if segment.id in b.owed and (b.history is None or not b.history.counting):
                 for id, part in parts.items():
                     for e in entries_for(b, id, part):
-                        drop_entry(core, b, e.message, reading.reason, now)
+                        drop_entry(core, b, e.message, EXPIRED, now)
                 count_damage(core, b, segment, parts, now)
+    return []

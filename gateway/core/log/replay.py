@@ -4,25 +4,21 @@ After its first SUBSCRIBE is committed, the log is scanned once to count its mes
 session. After a crash, counting restarts at its cursor.
 """
 
-from typing import Final
-
 from mypy_extensions import i64
 
 from gateway.core.base.acl import Rights
-from gateway.core.base.store_batch import ReadRow
 from gateway.core.base.topics import Subscription
 from gateway.core.log.deferred_write import commit_all
 from gateway.core.log.durable_queue import add_pending
-from gateway.core.log.readahead import READ_BYTES, has_unreadable, request, retry_later, rows_by_segment, target_of
+from gateway.core.log.readahead import retry_later, target_of
+from gateway.core.log.scan import has_unreadable, next_batch, pin, rows_by_segment, schedule_read
 from gateway.core.log.segments import unpin
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.commit import HISTORY
 from gateway.core.model.log_row import Part
-from gateway.core.model.message import Segment
 from gateway.core.model.replay_filter import History
-from gateway.core.model.session import Backlog, Session
-
-COUNT: Final = "count"  # the reason of such a read
+from gateway.core.model.session import Session, session_of
 
 
 def prepare(core: Core, b: Backlog, end: int, filters: list[Subscription], rights: Rights | None) -> None:
@@ -74,47 +70,33 @@ def count(core: Core, b: Backlog, now: i64) -> None:
     h = b.history
     if h is None or b.ended:
         return
-    found = [one for one in [*core.log.segments.values(), *core.log.replayable.values()] if one.committed]
-    h.left = sorted([one for one in found if one.first < h.end and one.last > b.cursor], key=segment_id)
-    for segment in h.left:
-        segment.pending += 1  # pinned until it is counted
-        core.log.reactivate(segment)
-    core.log.sort()
+    h.left = pin(core, b.cursor, h.end)
     read_next_segments(core, b)
-
-
-def segment_id(segment: Segment) -> int:
-    return segment.id
 
 
 def read_next_segments(core: Core, b: Backlog) -> None:
     h = b.history
     assert h is not None
-    size: i64 = 0
-    chunk: list[Segment] = []
-    for segment in h.left:
-        chunk.append(segment)
-        size += segment.bytes
-        if size >= READ_BYTES:
-            break
-    if chunk:
-        request(core, Reading(b, chunk, 0, COUNT))
+    if h.left:
+        schedule_read(core, Reading(b, next_batch(h.left), counted))
     else:
         h.counting = False
         b.owed = dict(sorted(b.owed.items()))
 
 
-def counted(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> bool:
-    """Handle a completed read; return True when counting is finished."""
+def counted(core: Core, reading: Reading, now: int) -> list[Backlog]:
+    """Count the messages of a completed read. The queue can send once all are counted."""
+    b = reading.backlog
+    assert b is not None
     h = b.history
     if b.ended or h is None:
-        return False
-    for segment, parts in rows_by_segment(core, reading, rows, None):
+        return []
+    for segment, parts in rows_by_segment(core, reading, None):
         if has_unreadable(parts):
             retry = core.read_errors.retries.get(b)
             if retry is None or not retry.local or segment.id in b.owed:
                 retry_later(core, b, now)
-                return False
+                return []
             core.alarms.append(f"segment {segment.id} of the log cannot be read: it is left out of a replay")
         else:
             for id, part in parts.items():
@@ -122,7 +104,7 @@ def counted(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
         h.left.remove(segment)
         unpin(core, segment, now)
     read_next_segments(core, b)
-    return not h.counting
+    return [] if h.counting else [b]
 
 
 def count_part(core: Core, b: Backlog, h: History, id: int, part: Part) -> None:
@@ -132,8 +114,8 @@ def count_part(core: Core, b: Backlog, h: History, id: int, part: Part) -> None:
             continue
         if id not in b.gaps and h.target(m, b.sid) is not None:
             add_pending(b, part.segment, 1, m.size)
-            if b.session is not None:
-                b.session.matched += 1
+            if (s := session_of(b)) is not None:
+                s.matched += 1
     if part.damaged:
         part.segment.damaged = True
         core.alarms.append(f"segment {id} of the log is damaged: it cannot be replayed in full")

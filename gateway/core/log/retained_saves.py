@@ -39,7 +39,7 @@ def save_due(core: Core, now: i64) -> None:
         topic = retained.saving.pop()
         m = retained.get(topic)
         if m is not None:
-            commit.retained[topic] = pack_message(m, core.arrivals.stored)
+            commit.retained[topic] = pack_message(m, core.log.stores_times)
             size += m.size
     commit.bytes += size
     commit.lazy_at = now

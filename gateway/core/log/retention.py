@@ -7,17 +7,27 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.store_batch import ReadRow
 from gateway.core.log.durable_queue import drop_entry
-from gateway.core.log.readahead import READ_BYTES, count_damage, entries_for, has_unreadable, request, rows_by_segment
+from gateway.core.log.readahead import count_damage, entries_for
+from gateway.core.log.scan import READ_BYTES, has_unreadable, rows_by_segment, schedule_read
 from gateway.core.log.segments import unread
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
-from gateway.core.model.session import Backlog, Session
+from gateway.core.model.session import Session, session_of
 from gateway.status.drop_reasons import RETENTION
 
 EVERYTHING: Final = 1 << 60  # bytes
+
+
+def set_limits(core: Core, s: Session, max_bytes: int, max_age_s: int, drop_newest: bool = False) -> None:
+    """Limit the size and age of a session's queue; 0 = no limit."""
+    s.limits.set_size(max_bytes, max_age_s, drop_newest)
+    if s.limits.max_bytes or s.limits.max_age_ms:
+        core.apps.bounded[s] = True
+    else:
+        core.apps.bounded.pop(s, False)
 
 
 def trim(core: Core, now: i64) -> None:
@@ -34,21 +44,21 @@ def begin(core: Core, s: Session, now: i64) -> None:
     """Start reading the segments that exceed the session's size or age limit, from its queue with the
     oldest message.
     """
-    over: i64 = backlog_bytes(s) - s.max_bytes if s.max_bytes else 0
-    if over <= 0 and not s.max_age_ms:
+    over: i64 = backlog_bytes(s) - s.limits.max_bytes if s.limits.max_bytes else 0
+    if over <= 0 and not s.limits.max_age_ms:
         return
     chosen: list[Segment] = []
     of: Backlog | None = None
     for b in s.backlogs():
         h = b.history
         if b.count and (h is None or not h.counting):
-            oldest = oldest_segments(core, b, over, now - s.max_age_ms if s.max_age_ms else 0, READ_BYTES)
+            oldest = oldest_segments(core, b, over, now - s.limits.max_age_ms if s.limits.max_age_ms else 0, READ_BYTES)
             if oldest and (not chosen or oldest[0].id < chosen[0].id):
                 chosen = oldest
                 of = b
     if of is not None:
         s.trimming = True
-        request(core, Reading(of, chosen, 0, RETENTION))
+        schedule_read(core, Reading(of, chosen, trimmed))
 
 
 def oldest_segments(core: Core, b: Backlog, over: i64, before: i64, most: i64) -> list[Segment]:
@@ -80,19 +90,21 @@ def oldest_segments(core: Core, b: Backlog, over: i64, before: i64, most: i64) -
 
 
 def too_old(s: Session, segment: Segment, now: i64) -> bool:
-    return s.max_age_ms != 0 and now - segment.time > s.max_age_ms
+    return s.limits.max_age_ms != 0 and now - segment.time > s.limits.max_age_ms
 
 
-def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> None:
+def trimmed(core: Core, reading: Reading, now: int) -> list[Backlog]:
     """Handle a completed read: drop the messages beyond the limits, then check the limits again."""
-    s = b.session
+    b = reading.backlog
+    assert b is not None
+    s = session_of(b)
     assert s is not None
     s.trimming = False
     if b.ended:
-        return
+        return [b]
     before: i64 = b.count
-    for segment, parts in rows_by_segment(core, reading, rows, b):
-        over: i64 = backlog_bytes(s) - s.max_bytes if s.max_bytes else 0
+    for segment, parts in rows_by_segment(core, reading, b):
+        over: i64 = backlog_bytes(s) - s.limits.max_bytes if s.limits.max_bytes else 0
         if too_old(s, segment, now):
             over = EVERYTHING
         if over <= 0 or has_unreadable(parts):
@@ -102,6 +114,7 @@ def trimmed(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
     if n:
         core.log_lines.append(f"unread messages of {s.client_id} dropped by retention: {n}")
         begin(core, s, now)
+    return [b]
 
 
 def drop_oldest(

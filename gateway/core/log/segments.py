@@ -8,12 +8,13 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import SEGMENT_EXPIRED, Core
 from gateway.core.model.commit import Commit
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.record_format import pack_segment_records
-from gateway.core.model.session import Backlog
+from gateway.core.model.session import targets_in
 
 NO_RECORDS: Final = pack_segment_records([], 0, [])
 RECORD_BYTES: Final = 6  # that a record adds to its message, at least
@@ -77,7 +78,7 @@ def merge(core: Core, open: Commit, segment: Segment) -> Segment:
     for m in open.messages:
         m.segment = before
     for packed in open.sets.values():
-        for t in packed.targets:
+        for t in targets_in(packed):
             b = t.backlog
             if b is not None:
                 owed = b.owed.pop(segment.id, 0)
@@ -132,8 +133,7 @@ def delete(core: Core, segment: Segment, now: i64) -> None:
 
 def written(core: Core, open: Commit, stored: int, now: i64) -> None:
     """Update the log after a successful commit."""
-    core.log.committed(open.number)
-    core.nodes.ids_end = max(core.nodes.ids_end, open.ids_end)
+    core.log.committed(open.number, open.ids_end)
     segment = open.segment
     if segment is None:
         return

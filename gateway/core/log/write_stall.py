@@ -10,12 +10,12 @@ from mypy_extensions import i64
 from gateway.core.base.store_batch import Batch
 from gateway.core.log.group_commit import close, offset_of, pack, prune, schedule_puback, sid_of, snapshot_state
 from gateway.core.log.retained_saves import save_due
+from gateway.core.model.backlog import LANE, STAGED
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import HISTORY, REPLAYED, STAGED_SEND, Commit, Waiter
-from gateway.core.model.inflight import STAGED
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_state, unpack_state
-from gateway.core.model.session import LANE, Session
+from gateway.core.model.session import Session, targets_in, targets_of
 
 RETRY_MS: Final = 500
 
@@ -115,7 +115,7 @@ def without_messages(core: Core, s: Session | None, row: bytes, unwritten: set[i
     """
     state = unpack_state(row)
     state.sent = [sent for sent in state.sent if sent[2] not in unwritten]
-    state.awaiting = [id for id in state.awaiting if s is not None and s.awaiting.get(id) != core.commit.number]
+    state.awaiting = [id for id in state.awaiting if s is not None and s.awaiting.commits.get(id) != core.commit.number]
     return pack_state(state)
 
 
@@ -133,7 +133,7 @@ def undo_segment(core: Core, open: Commit) -> None:
     if segment is None:
         return
     for packed in open.sets.values():
-        for t in packed.targets:
+        for t in targets_in(packed):
             b = t.backlog
             if b is not None and not b.ended:
                 b.owed.pop(segment.id, 0)
@@ -153,12 +153,12 @@ def recount_targets(core: Core, m: Message) -> None:
     """Recount the targets that have not settled the message."""
     seq: int = m.seq
     gone: list[int] = []
-    for t in m.targets:
+    for t in targets_of(m):
         b = t.backlog
         if b is None or b.ended or seq in b.ahead or seq <= b.cursor:
             gone.append(sid_of(t))
     m.gone = gone
-    m.missing = len(m.targets) - len(gone)
+    m.missing = len(targets_of(m)) - len(gone)
     m.dropped = m.dropped or (len(gone) > 0 and core.ledger.has_drops())  # perhaps with its whole queue
     if m.missing == 0:
         schedule_puback(core, m)
@@ -194,9 +194,8 @@ def move_messages(core: Core, open: Commit, fresh: Commit) -> None:
         open.waiters = [w for w in open.waiters if not needs_message(w)]
         fresh.waiters = [*staged, *fresh.waiters]
     for s in core.by_sid.values():
-        for packet_id, held in list(s.awaiting.items()):
-            if held == open.number:
-                s.awaiting[packet_id] = fresh.number
+        for packet_id in s.awaiting.in_commit(open.number):
+            s.awaiting.add(packet_id, fresh.number)
     open.whole = False
     open.messages = []
     open.acks = []
@@ -237,7 +236,7 @@ def mark_incomplete_rows(core: Core) -> None:
 
 
 def waits_for_messages(core: Core, s: Session) -> bool:
-    if core.commit.number in s.awaiting.values():
+    if core.commit.number in s.awaiting.commits.values():
         return True
     return s.inflight.staged > 0 and bool(
         [d for d in s.inflight.by_id.values() if d.state == STAGED and d.message.segment is None]

@@ -60,7 +60,6 @@ class ArrivalClock:
         self.first: int = 0  # the log offset from which the unsynchronised clock has dated messages
         self.corrections: list[Correction] = []
         self.boots: list[tuple[int, int]] = []  # (end offset, ``offset_ms``) of earlier boots, for rows without times
-        self.stored: bool = False  # the store's format has room for arrival times
         self.sending: dict[int, bool] = {}  # sids of the queues that are sending provisional times
 
     def date(self, m: Message, now: i64) -> None:

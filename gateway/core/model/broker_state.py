@@ -1,41 +1,46 @@
 """The root of the broker's state (``Core``)."""
 
+from collections.abc import Callable
 from heapq import heappush
 from typing import Final, final
 
 from mypy_extensions import i64
 
+from gateway.core.base.acl import Rights
 from gateway.core.base.counters import Ledger
 from gateway.core.base.limits import Limits
-from gateway.core.base.store_batch import ReadRow
+from gateway.core.base.loop_prevention import Origin
+from gateway.core.base.store_batch import ReadRow, Snapshot
 from gateway.core.base.token_bucket import Meter
 from gateway.core.base.topic_priority import Priorities
 from gateway.core.base.topics import Trie
 from gateway.core.model.arrival_clock import ArrivalClock
+from gateway.core.model.backlog import Backlog, Delivery
 from gateway.core.model.client_history import ClientHistory
 from gateway.core.model.commit import (
     SEND,
     Commit,
     Waiter,
 )
+from gateway.core.model.connection import Paused
 from gateway.core.model.engine_state import EngineState
 from gateway.core.model.log_row import Part
-from gateway.core.model.message import Segment
+from gateway.core.model.message import Message, Segment
 from gateway.core.model.message_log import MessageLog
 from gateway.core.model.outcomes import Outcomes
+from gateway.core.model.policy import Policy
 from gateway.core.model.probe_capture import Watch
 from gateway.core.model.quota import Quota, row_cost
 from gateway.core.model.retained import Retained
-from gateway.core.model.session import Backlog, Channel, Group, Paused, Route, Session
+from gateway.core.model.session import Channel, Group, Route, Session, session_of
+from gateway.core.model.session_queue import Memory
 from gateway.core.model.sparkplug_nodes import Nodes
 from gateway.core.model.store_health import StoreHealth
 from gateway.core.model.uplink.state import Uplinks
 from gateway.core.model.write_coalescer import FlushCache
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
 
-STREAM_READ: Final = "stream"  # the reason of a read that consumes nothing
-
-# A crash makes an uplink resend from its checkpoint, which is written after this many messages or one second.
+# After a crash, an uplink or engine gets the messages since its last checkpoint again, so it has frequent ones.
 CHECKPOINT_ACKS: Final = 16
 CHECKPOINT_MS: Final = 5  # minimum interval between checkpoints
 
@@ -48,18 +53,25 @@ PACED: Final = 3  # a rate-limited client may publish again
 
 @final
 class Reading:
-    """A pending read of segments, to refill a queue or to drop messages."""
+    """A pending read of segments. When its ``rows`` have arrived, ``done`` is called; it returns the queues that may
+    now have something to send. A read without ``done`` is polled by a service.
+    """
 
-    def __init__(self, backlog: Backlog | None, segments: list[Segment], first: int, reason: str) -> None:
+    def __init__(
+        self, backlog: Backlog | None, segments: list[Segment], done: "ReadHandler | None", first: int = 0
+    ) -> None:
         """Plan a read of these segments, skipping the row ids below ``first``."""
         self.backlog = backlog
         self.others: list[Backlog] = []  # queues that share this read
         self.segments = segments
         self.ids: list[int] = [id for s in segments for id in range(max(s.id, first), s.upto + 1)]
-        self.reason = reason  # the purpose or drop reason; "" = read-ahead
+        self.done = done
         self.token: int = 0
-        self.rows: list[ReadRow] | None = None  # the result of a STREAM_READ
+        self.rows: list[ReadRow] | None = None
         self.size: i64 = 0  # bytes to evict from each queue in ``others``
+
+
+ReadHandler = Callable[["Core", Reading, int], list[Backlog]]
 
 
 @final
@@ -122,21 +134,10 @@ class Applications:
         self.bounded: dict[Session, bool] = {}  # with a retention limit
         self.paced: dict[Session, int] = {}  # throttled by their drain rate until this time
         self.drains: dict[Session, Drain] = {}  # connected, with messages waiting
+        self.lagging: dict[
+            Session, int
+        ] = {}  # acknowledgement counts of the sessions that lagged at the last memory audit
         self.histories: dict[Backlog, bool] = {}  # with an unfinished replay
-
-
-@final
-class Memory:
-    """The bytes of RAM that clients use in addition to ``Core.waiting``."""
-
-    def __init__(self) -> None:
-        self.held: i64 = 0  # inflight messages and queue windows, at the last audit (memory_limit.py)
-        self.tight: bool = False  # more than half of the limit was in use lately
-        self.tight_at: i64 = 0  # monotonic ms
-        self.traffic: i64 = 0  # received and read since that audit
-        self.progress: dict[Session, int] = {}  # acknowledgements so far of the sessions that lagged then
-        self.unflushed: i64 = 0  # put into output buffers since the driver last wrote them
-        self.paused: i64 = 0  # PUBLISHes under backpressure
 
 
 @final
@@ -173,9 +174,57 @@ class Admission:
 
 
 @final
+class DeadLetter:
+    """A refused message; it stays queued until its dead-letter copy is durable."""
+
+    def __init__(self, session: Session, delivery: Delivery, reason: str, why: str) -> None:
+        self.session = session
+        self.delivery = delivery
+        self.reason = reason  # of the drop
+        self.why = why  # stored with the copy, such as "0x87" or "closed"
+        self.copy: Message | None = None
+
+
+@final
+class DeadLetters:
+    def __init__(self) -> None:
+        self.new: list[DeadLetter] = []  # no copy yet
+        self.copying: list[DeadLetter] = []  # the copy awaits its commit
+
+
+class Kind:
+    """A kind of session. It owns one client id, or all with its prefix if ``name`` ends with a slash or is empty.
+
+    The store records no kind, so the client id decides, once, when a session is created or restored.
+    """
+
+    def __init__(self, name: str, reserved: bool = True) -> None:
+        self.name = name
+        self.reserved = reserved  # clients cannot connect with these ids
+
+    def owns(self, client_id: str) -> bool:
+        return client_id.startswith(self.name) if self.name[-1:] in ("", "/") else client_id == self.name
+
+    def policy(self, core: "Core", s: Session) -> Policy:
+        """Make the policy of a new or restored session."""
+        return Policy()
+
+    def refusal(self, core: "Core", client_id: str, rights: Rights | None) -> str:
+        """Return why a client with these permissions may not connect with this id, "" if it may."""
+        return ""
+
+    def restore(self, core: "Core", snapshot: Snapshot) -> None:
+        """Load the state that the sessions of this kind share, at start-up."""
+
+    def check(self, core: "Core", now: i64) -> None:
+        """Do the periodic work, once a second."""
+
+
+@final
 class Core:
-    def __init__(self, limits: Limits, now: int, seed: int) -> None:
+    def __init__(self, limits: Limits, now: int, seed: int, kinds: list[Kind]) -> None:
         self.limits = limits
+        self.kinds = kinds  # the last one owns all remaining client ids
         self.trie = Trie()
         self.priorities = Priorities(limits.mqueue_priorities, limits.mqueue_default_priority == "highest")
         self.tables: list[int] = []  # log offsets at which the priorities changed
@@ -195,7 +244,6 @@ class Core:
         self.admission = Admission()
         self.resumed: list[Channel] = []
         self.paused_clients: dict[Channel, bool] = {}  # whose PUBLISHes are paused
-        self.waiting: i64 = 0  # bytes in RAM for slow clients: in-memory queues and unsent output
         self.reads: list[tuple[int, list[int]]] = []
         self.log_lines: list[str] = []
         self.alarms: list[str] = []
@@ -214,7 +262,9 @@ class Core:
         self.needed: dict[int, Segment] = {}  # stored ids to be read at the start
         self.apps = Applications()
         self.nodes = Nodes()
+        self.origin = Origin()
         self.uplinks = Uplinks()
+        self.dead_letters = DeadLetters()
         self.delayed = Delayed()
         self.engine = EngineState()
         self.feeding: dict[Session, bool] = {}  # that have retained messages to come
@@ -234,10 +284,25 @@ class Core:
         self.sys_at: i64 = now
         self.counters_at: i64 = now
         self.seed = seed
+        self.has_streams: bool = False  # a service reads the log, and must hear of each commit
+        self.news: bool = False  # the services must be woken
         self.stopping: bool = False
         self.retry: bool = False  # paused publishers may be able to continue
         self.watches: list[Watch] = []  # active device probes
         self.answering: list[Channel] = []  # have acknowledgements to send in this loop iteration
+
+    def kind_of(self, client_id: str) -> Kind:
+        for kind in self.kinds:
+            if kind.owns(client_id):
+                return kind
+        raise KeyError(client_id)
+
+    def add_session(self, sid: int, client_id: str) -> Session:
+        s = Session(sid, client_id)
+        s.policy = self.kind_of(client_id).policy(self, s)
+        self.sessions[client_id] = s
+        self.by_sid[sid] = s
+        return s
 
     def touch(self, c: Channel) -> None:
         """Schedule the connection for writing or closing."""
@@ -286,7 +351,7 @@ class Core:
         """Return the high watermark for unsent bytes, which is lower under memory pressure."""
         most: i64 = self.limits.waiting_bytes_max
         high: i64 = self.limits.out_high_bytes
-        return high // 16 if most and (self.waiting + self.memory.held) * 2 > most else high
+        return high // 16 if most and (self.memory.waiting + self.memory.held) * 2 > most else high
 
     def timer(self, at: i64, kind: int, id: int) -> None:
         when: int = at
@@ -347,7 +412,7 @@ class Core:
 
     def dirty_backlog(self, b: Backlog) -> None:
         """Mark the row that holds this queue's cursor to be written in the next commit."""
-        s = b.session
+        s = session_of(b)
         if s is not None and s.backlog is b:
             self.dirty_session(s)
         elif not b.dirty:
@@ -359,27 +424,22 @@ class Core:
 
         A queue with its own row is marked at once, to be written together with its session's QoS 2 state.
         """
-        s = b.session
+        s = session_of(b)
         if s is None or s.backlog is not b:
             self.dirty_backlog(b)
             return
-        if s.uplink is not None or s is self.engine.writer:
-            if s.uplink is None:
-                self.engine.drained += 1
-            s.acks_since_checkpoint += 1
-            if s.acks_since_checkpoint >= CHECKPOINT_ACKS:
-                self.schedule_checkpoint(s, now)
+        if s.policy.checkpoint_acks:
+            point = s.checkpoint
+            point.advanced += 1
+            if point.advanced - point.scheduled >= s.policy.checkpoint_acks:
+                point.scheduled = point.advanced
+                point.due = max(now, point.due + CHECKPOINT_MS)
+                self.dirty_session(s)
+                self.commit_by(point.due)
                 return
         if not self.moved:
             self.moved_at = now
         self.moved[s] = True
-
-    def schedule_checkpoint(self, s: Session, now: i64) -> None:
-        due = max(now, s.checkpoint_at + CHECKPOINT_MS)
-        s.acks_since_checkpoint = 0
-        s.checkpoint_at = due
-        self.dirty_session(s)
-        self.commit_by(due)
 
     def alarm_once(self, subject: str, line: str) -> None:
         """Raise an alarm, at most once a minute for each subject."""

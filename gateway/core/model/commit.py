@@ -4,9 +4,11 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core.model.message import Message, PendingAck, Segment
+from gateway.core.model.backlog import Backlog
+from gateway.core.model.connection import PendingAck
+from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import TargetSet
-from gateway.core.model.session import Backlog, Channel, Session
+from gateway.core.model.session import Channel, Session
 
 # actions that wait for a commit
 SEND: Final = 0  # bytes to a client
@@ -71,7 +73,7 @@ class Commit:
         self.hangs: bool = False  # submitted long ago, without a result
         self.whole: bool = True  # False if its messages were postponed
         self.urgent: bool = False
-        self.drained: i64 = 0  # the ``EngineState.drained`` that it checkpoints, 0 = none
+        self.checkpoints: list[tuple[Session, int]] = []  # with the ``Checkpoint.advanced`` that this commit stores
         self.due_at: i64 = 0  # when its QoS 0 messages make it urgent, 0 = it has none
         self.lazy_at: i64 = 0  # its deadline when it is not urgent, 0 = none
 

@@ -2,14 +2,10 @@
 APPLICATION-type clients.
 """
 
-from typing import TYPE_CHECKING, Final, NamedTuple, final
-
-from mypy_extensions import i64
+from typing import Final, NamedTuple, final
 
 from gateway.core.base.topics import matches
-
-if TYPE_CHECKING:
-    from gateway.core.model.session import Channel, Session
+from gateway.core.model.session import Channel, Session
 
 ENGINE_ID: Final = "$engine"  # client id of the session that writes to the engine; refused for clients
 
@@ -53,9 +49,7 @@ class EngineState:
         self.capture: list[str] = []
         self.writer: Session | None = None
         self.client: Channel | None = None  # of the writer, while the engine takes messages
-        self.drained: i64 = 0  # locally stored messages that the engine has acknowledged
-        self.recorded: i64 = 0  # the checkpointed part of ``drained``
-        self.news: bool = False  # ``recorded`` has changed
+        self.news: bool = False  # the writer's cursor was stored
         self.events: list[EngineEvent] = []
         self.settled: list[tuple[str, int]] = []  # client id, position
 

@@ -1,23 +1,11 @@
-"""Inflight deliveries, tracked per session (``Inflight``) and per durable queue (``QueueInflight``)."""
+"""A session's unfinished QoS 1 and 2 handshakes, in both directions."""
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, final
+from typing import final
 
 from mypy_extensions import i64
 
 from gateway.core.base.fifo import Fifo
-
-if TYPE_CHECKING:
-    from gateway.core.model.session import Delivery
-
-# states of an outgoing QoS 1/2 delivery
-WAITING: Final = 0
-STAGED: Final = 1  # QoS 2: the packet id awaits its commit
-SENT: Final = 2
-RELEASING: Final = 3  # QoS 2: the received PUBREC awaits its commit
-RELEASED: Final = 4  # QoS 2: PUBREL sent
-
-SPARE: Final = 64  # entries settled out of order before the list is compacted
+from gateway.core.model.backlog import SENT, STAGED, Delivery
 
 
 @final
@@ -36,16 +24,16 @@ class Inflight:
     def __bool__(self) -> bool:
         return len(self.by_id) > 0
 
-    def add(self, d: "Delivery") -> None:
+    def add(self, d: Delivery) -> None:
         """Track a delivery under its packet id, without a window slot."""
         packet_id: int = d.packet_id
         self.by_id[packet_id] = d
 
-    def occupy(self, d: "Delivery") -> None:
+    def occupy(self, d: Delivery) -> None:
         d.counted = True
         self.used += 1
 
-    def remove(self, d: "Delivery") -> None:
+    def remove(self, d: Delivery) -> None:
         """Free the packet id and the slot. The caller acknowledges, drops or requeues the delivery."""
         packet_id: int = d.packet_id
         del self.by_id[packet_id]
@@ -55,17 +43,17 @@ class Inflight:
         if d.state == STAGED:
             self.staged -= 1
 
-    def oldest_sent(self) -> "Delivery | None":
+    def oldest_sent(self) -> Delivery | None:
         for d in self.by_id.values():
             if d.state == SENT:
                 return d
         return None
 
-    def stage(self, d: "Delivery") -> None:
+    def stage(self, d: Delivery) -> None:
         d.state = STAGED
         self.staged += 1
 
-    def unstage(self, d: "Delivery") -> None:
+    def unstage(self, d: Delivery) -> None:
         d.state = SENT
         self.staged -= 1
 
@@ -92,75 +80,42 @@ class Inflight:
 
 
 @final
-class QueueInflight:
-    """A durable queue's inflight deliveries in send order. Removal is lazy, as most are settled in order."""
+class Awaiting:
+    """The incoming QoS 2 packet ids that await their PUBREL."""
 
     def __init__(self) -> None:
-        self._items: Fifo[Delivery] = Fifo()
-        self._live: i64 = 0
-        self.highest: i64 = 0  # upper bound of the inflight offsets
+        self.commits: dict[int, int] = {}  # number of the commit that stores each id, 0 = none is needed
+        self.since: dict[int, int] = {}  # arrival times, if the PUBREL timeout is on
+        self.crcs: dict[int, int] = {}  # checksums of the messages, where they are known
 
     def __len__(self) -> int:
-        return self._live
+        return len(self.commits)
 
     def __bool__(self) -> bool:
-        return self._live > 0
+        return len(self.commits) > 0
 
-    def __iter__(self) -> "Iterator[Delivery]":
-        return iter([d for d in self._items if d.held])
+    def __contains__(self, packet_id: int) -> bool:
+        return packet_id in self.commits
 
-    def add(self, d: "Delivery") -> None:
-        d.held = True
-        self._live += 1
-        self.highest = max(self.highest, d.message.seq)
-        self._items.append(d)
+    def add(self, packet_id: int, commit: int) -> None:
+        self.commits[packet_id] = commit
 
-    def settle(self, d: "Delivery") -> bool:
-        """Remove a delivery; return True if it was the first."""
-        items = self._items
-        first = items.head() is d
-        d.held = False
-        self._live -= 1
-        if first:
-            items.popleft()
-            while items and not items.head().held:
-                items.popleft()
-        elif len(items) > 2 * self._live + SPARE:
-            self._items = Fifo([one for one in items if one.held])
-        return first
+    def note_content(self, packet_id: int, crc: int) -> None:
+        self.crcs[packet_id] = crc
 
-    def give_back(self, d: "Delivery") -> None:
-        """Remove a delivery at once, so that it can be added again."""
-        if d.held:
-            d.held = False
-            self._live -= 1
-            items = self._items
-            items.remove(d)
-            while items and not items.head().held:
-                items.popleft()
+    def age(self, packet_id: int, now: int) -> int:
+        """Return the milliseconds since the first call for this id."""
+        return now - self.since.setdefault(packet_id, now)
 
-    def has(self, seq: i64) -> bool:
-        if seq > self.highest:
-            return False
-        return any(d.held and d.message.seq == seq for d in self._items)
+    def in_commit(self, number: int) -> list[int]:
+        return [packet_id for packet_id, commit in self.commits.items() if commit == number]
 
-    def seqs(self) -> set[int]:
-        found: set[int] = set()
-        for d in self._items:
-            if d.held:
-                found.add(d.message.seq)
-        return found
+    def release(self, packet_id: int) -> None:
+        del self.commits[packet_id]
+        self.since.pop(packet_id, 0)
+        self.crcs.pop(packet_id, 0)
 
-    def lowest(self, end: i64) -> i64:
-        """Return the lowest inflight offset, at most ``end``."""
-        low = end
-        for d in self._items:
-            if d.held:
-                low = min(low, d.message.seq)
-        return low
-
-    def clear(self) -> None:
-        for d in self._items:
-            d.held = False
-        self._items.clear()
-        self._live = 0
+    def release_all(self) -> None:
+        self.commits = {}
+        self.since = {}
+        self.crcs = {}

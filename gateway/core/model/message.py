@@ -1,16 +1,14 @@
 """Application messages, their log segments and pending acknowledgements."""
 
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.core.base.ingest_properties import envelope, with_clock
+from gateway.core.model.connection import PendingAck
 from gateway.core.model.outcomes import Backdated
 from gateway.mqtt.encode import publish_properties
 from gateway.mqtt.packets import PUBACK
-
-if TYPE_CHECKING:
-    from gateway.core.model.session import Channel, Target
 
 # What ``Message.arrived`` holds. These numbers are stored.
 NO_TIME: Final = 0  # nothing yet
@@ -49,19 +47,7 @@ class Segment:
         self.backdated: dict[int, Backdated] | None = None  # by the sid of a stream that has read it
 
 
-NOBODY: Final[list["Target"]] = []  # shared empty list; never mutated
-
-
-@mypyc_attr(acyclic=True)
-class PendingAck:
-    """An acknowledgement to a publisher that waits for a commit or for earlier acknowledgements."""
-
-    def __init__(self, client: "Channel", type: int, packet_id: int) -> None:
-        self.client = client
-        self.type = type
-        self.packet_id = packet_id
-        self.done: bool = False
-        self.reason: int = 0
+NOBODY: Final[list[object]] = []  # shared empty list; never mutated
 
 
 @mypyc_attr(acyclic=True, free_list_len=1)
@@ -99,7 +85,7 @@ class Message(PendingAck):
         self.clock: i64 = NO_TIME
         self.since: i64 = 0  # the same in monotonic ms; 0 if it was read from disk
         # state until it is written
-        self.targets = NOBODY  # the durable ones
+        self.targets: object = NOBODY  # the durable targets; read them with targets_of()
         self.key: bytes = b""  # ``targets``, serialized
         self.missing: i64 = 0  # targets that have neither acknowledged nor ended
         self.gone: list[int] | None = None  # sids of the others
@@ -122,6 +108,10 @@ class Message(PendingAck):
         if not self._middle:
             self._middle = publish_properties(self.forwarded(), -1, 0, None)
         return self._middle
+
+    def is_durable(self) -> bool:
+        """Tell whether a message in the log is committed, or no queue needs it any more."""
+        return self.missing == 0 or (self.segment is not None and self.segment.committed)
 
     def expiry_s(self, now: i64) -> int:
         """Return the Message Expiry Interval less the time waited [MQTT-3.3.2-6], or -1."""

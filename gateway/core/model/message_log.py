@@ -13,6 +13,9 @@ class MessageLog:
     def __init__(self) -> None:
         self.next_seq: i64 = 1  # log offset of the next message
         self.next_segment: int = 1
+        self.reserved_to: i64 = 0  # offsets below this are never used again, even after a crash
+        self.era_start: i64 = 0  # messages below this offset are from another boot or database, and of unknown age
+        self.stores_times: bool = False  # the store's format has room for arrival times
         self.durable_commit: int = 0  # number of the last commit on disk
         self.segments: dict[int, Segment] = {}  # that a queue still needs
         self.newest: Segment | None = None  # the next commit may be merged into it
@@ -44,8 +47,16 @@ class MessageLog:
     def skip_segment(self, id: int) -> None:
         self.next_segment = max(self.next_segment, id + 1)
 
-    def committed(self, number: int) -> None:
+    def committed(self, number: int, reserved_to: i64) -> None:
         self.durable_commit = number
+        self.reserved_to = max(self.reserved_to, reserved_to)
+
+    def begin_era(self, offset: i64) -> None:
+        self.skip_to(offset)
+        self.era_start = offset
+
+    def store_times(self, on: bool) -> None:
+        self.stores_times = on
 
     def new_segment(self) -> Segment:
         segment = Segment(self.next_segment)

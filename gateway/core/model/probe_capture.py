@@ -62,7 +62,7 @@ class Watch:
             self.missed += 1
             return
         self.bytes += len(p.frame)
-        topic = p.topic or c.aliases_in.get(p.alias, b"")
+        topic = p.topic or c.aliases.incoming.get(p.alias, b"")
         self.seen.append(Seen(PUBLISHED, now, self.connection, None, topic, p))
 
     def closed(self, c: Channel, now: int) -> None:

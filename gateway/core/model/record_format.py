@@ -4,18 +4,15 @@ A segment's ``targets`` hold the message counts per queue and are read at every 
 sets again, and the messages. Integers are MQTT variable byte integers, or fixed-width big endian.
 """
 
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.core.base.identity import CERTIFICATE, UNRECORDED, Identity
 from gateway.core.base.ingest_properties import TAILS
 from gateway.core.model.message import NO_TIME, PROVISIONAL, SYNCHRONISED, UNDATED, Message
-from gateway.mqtt.encode import varint
+from gateway.mqtt.fields import varint
 from gateway.mqtt.packets import Will
-
-if TYPE_CHECKING:
-    from gateway.core.model.session import Target
 
 RETAIN: Final = 4
 DEADLINE: Final = 8
@@ -308,10 +305,10 @@ def unpack_delayed(data: bytes) -> tuple[int, str, Message]:
 class TargetSet:
     """The targets shared by messages of one commit, stored once."""
 
-    def __init__(self, index: int, key: bytes, targets: "list[Target]") -> None:
+    def __init__(self, index: int, key: bytes, targets: object) -> None:
         self.index = varint(index)
         self.key = key
-        self.targets = targets
+        self.targets = targets  # read them with targets_in()
         self.messages: int = 0
         self.bytes: int = 0
 

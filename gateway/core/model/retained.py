@@ -6,7 +6,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from gateway.core.base.topics import matches
+from gateway.core.base.topics import Subscription, matches
 from gateway.core.model.message import Message
 from gateway.core.model.quota import Usage, row_cost
 
@@ -251,3 +251,14 @@ class Retained:
                 self.remove(topic)
                 gone.append(topic)
         return gone
+
+
+@final
+class RetainedCursor:
+    """A cursor over the retained messages that a new subscription has yet to receive."""
+
+    def __init__(self, subscription: Subscription, scan: Scan, resend: bool = False) -> None:
+        self.subscription = subscription
+        self.resend = resend  # the receiver may have had them before
+        self.scan = scan
+        self.stored: bool = False  # the subscription's row says that retained messages are to come

@@ -1,17 +1,15 @@
 """The state of Sparkplug edge nodes, derived from their messages: topics, births and sequence numbers."""
 
 from bisect import bisect_right
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import UNKNOWN, UNSURE
+from gateway.core.model.connection import Connection
 from sparkplug.scan import Scan
 from sparkplug.topic import Topic, TopicError
 from sparkplug.topic import parse as parse_topic
-
-if TYPE_CHECKING:
-    from gateway.core.model.session import Channel
 
 NAMESPACE: Final = "spBv1.0/"
 
@@ -123,8 +121,8 @@ class Node:
         self.group = group
         self.edge = edge
         self.key = group + "/" + edge
-        self.client: Channel | None = None  # the open connection that sent the birth
-        self.speaker: Channel | None = None  # the connection that sent data without a birth
+        self.client: Connection | None = None  # the open connection that sent the birth
+        self.speaker: Connection | None = None  # the connection that sent data without a birth
         self.born: bool = False
         self.epoch: i64 = 0  # number of accepted births
         self.expected: i64 = -1  # the next sequence number, -1 = any
@@ -260,7 +258,7 @@ class Event:
         self.at = at
         self.a = a
         self.b = b
-        self.client: Channel | None = node.client
+        self.client: Connection | None = node.client
         self.heard: int = node.heard  # before this event
 
 
@@ -299,25 +297,19 @@ class Nodes:
         self._refused: int = PATIENCE
         self.superseded: list[Source] = []  # birth topics that still have earlier births
         self.superseded_bytes: int = 0  # of their payloads in RAM; an upper bound
-        self.commands_from: i64 = 0  # the commands below this log offset are of unknown age
         self.events: list[Event] = []
         self.scan = Scan()
         self.will_scan = Scan()
         self.origin: i64 = UNKNOWN  # of the message that was just classified, and the offset that it refers to
         self.since: i64 = 0
-        # services that read the stored messages
-        self.streams: bool = False
-        self.stream_limits: dict[str, tuple[int, int]] = {}  # bytes and seconds, by client id
-        self.news: bool = False  # for them
         # the primary host that is connected to this gateway
-        self.host: Channel | None = None
+        self.host: Connection | None = None
         self.host_bypass: bool = False  # it gets the nodes' messages as they are published
         self.host_commands_dropped: int = 0
         self.host_states: dict[str, bytes] = {}
         self.stray_state: bytes = b""  # the last STATE, if no host was connected then
         self.host_requests: list[tuple[str, bytes]] = []
         # ingest ids, which are log offsets
-        self.ids_end: i64 = 0  # ids below it are never reused
         self.ids_wanted: i64 = 0
         self.ingested: bool = False  # since ALIVE_KEY was last set
         self.utc_exact: bool = False  # the wall clock is synchronised

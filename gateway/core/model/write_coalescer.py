@@ -1,6 +1,6 @@
 """Track the connections with unflushed PUBLISHes, to coalesce writes on the direct and device delivery paths.
 
-``Channel.waiting`` counts a connection's unflushed PUBLISHes. It is reset when the buffered bytes are taken, so count
+``Flush.waiting`` counts a connection's unflushed PUBLISHes. It is reset when the buffered bytes are taken, so count
 and buffer always agree.
 """
 
@@ -43,7 +43,7 @@ class FlushCache:
 
     def wrote(self, c: Channel, now: i64) -> bool:
         """Record a buffered PUBLISH; return True if the connection must be flushed now."""
-        c.waiting += 1
+        c.flush.waiting += 1
         e = self._entries.get(c)
         if e is None:
             e = Entry(now)
@@ -54,7 +54,7 @@ class FlushCache:
                 del self._entries[c]
                 self._entries[c] = e
         self._last = c
-        if c.waiting >= c.buffer:
+        if c.flush.waiting >= c.flush.buffer:
             return True
         self._waiting[c] = True
         if not self.run_at:
@@ -88,7 +88,7 @@ class FlushCache:
         due: list[Channel] = []
         if self.run_at and now >= self.run_at:
             for c in list(self._waiting):
-                if c.waiting == 0:
+                if c.flush.waiting == 0:
                     del self._waiting[c]
                 elif now - self._entries[c].flushed > self.idle_ms:
                     del self._waiting[c]
@@ -101,7 +101,7 @@ class FlushCache:
             expired.append(c)
         for c in expired:
             self.forget(c)
-            if c.waiting:
+            if c.flush.waiting:
                 due.append(c)
         return due
 
@@ -116,4 +116,4 @@ class FlushCache:
 
     def everything(self) -> list[Channel]:
         """Return all connections with pending output."""
-        return [c for c in self._waiting if c.waiting]
+        return [c for c in self._waiting if c.flush.waiting]

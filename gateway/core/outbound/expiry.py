@@ -3,8 +3,8 @@
 from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
+from gateway.core.model.backlog import Delivery
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Delivery
 
 
 def has_expired(core: Core, d: Delivery, now: i64) -> bool:
@@ -15,10 +15,10 @@ def has_expired(core: Core, d: Delivery, now: i64) -> bool:
     if m.deadline < now:
         return True
     b = d.backlog
-    if b is None or b.external:
+    if b is None or m.segment is None:  # it was not read from the log
         return False
     history = b.history
-    return (m.seq < core.nodes.commands_from or (history is not None and m.seq < history.end)) and is_command(m.topic)
+    return (m.seq < core.log.era_start or (history is not None and m.seq < history.end)) and is_command(m.topic)
 
 
 def is_late_command(core: Core, d: Delivery, now: i64) -> bool:

@@ -9,11 +9,13 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.limits import Limits
+from gateway.core.model.backlog import Backlog, Delivery
 from gateway.core.model.broker_state import Core
+from gateway.core.model.connection import APPLICATION, DEVICE, DIRECT
 from gateway.core.model.message import Message
-from gateway.core.model.session import APPLICATION, DEVICE, DIRECT, Backlog, Channel, Delivery, Session
+from gateway.core.model.session import Channel, Session, session_of
 from gateway.core.model.write_coalescer import EVICTED, FlushCache
-from gateway.core.outbound.client_policy import apply_login, of_session
+from gateway.core.outbound.permissions import apply_login, of_session
 from gateway.status.drop_reasons import EXPIRED, QUEUE_FULL
 
 NAMES: Final = ["direct", "device", "application"]  # by path
@@ -31,26 +33,21 @@ def flush_cache(limits: Limits) -> FlushCache | None:
 def choose(core: Core, c: Channel, s: Session, username: str | None) -> None:
     """Choose the connection's outbound path (direct, DEVICE or APPLICATION), which affects delivery but not storage."""
     apply_login(core, s, username)
-    if s.backlog is None:
-        c.path = DIRECT
-    elif of_session(core, s) is not None:
-        c.path = APPLICATION
-    else:
-        c.path = DEVICE
-    configure(core, c)
+    set_path(core, c, DIRECT if s.backlog is None else DEVICE if of_session(core, s) is None else APPLICATION)
 
 
-def configure(core: Core, c: Channel) -> None:
+def set_path(core: Core, c: Channel, path: i64) -> None:
     """Apply the path's settings; a count of 0 or 1 disables coalescing."""
     limits = core.limits
-    c.buffer = 0
-    if c.path != APPLICATION:
-        direct = c.path == DIRECT
+    c.flush.path = path
+    c.flush.buffer = 0
+    if c.flush.path != APPLICATION:
+        direct = c.flush.path == DIRECT
         count: i64 = limits.buffered_msg_count if direct else limits.device_buffered_msg_count
         at_once = limits.write_and_flush if direct else limits.device_write_and_flush
         if not at_once and count > 1:
-            c.buffer = count
-    c.coalesces = c.buffer != 0 or c.path == APPLICATION
+            c.flush.buffer = count
+    c.flush.coalesces = c.flush.buffer != 0 or c.flush.path == APPLICATION
 
 
 def reload(core: Core) -> None:
@@ -62,12 +59,12 @@ def reload(core: Core) -> None:
     core.flush = flush_cache(core.limits)
     for c in core.clients:
         if c.session is not None:
-            configure(core, c)
+            set_path(core, c, c.flush.path)
 
 
 def coalesce(core: Core, c: Channel, d: Delivery, now: i64) -> None:
     """Flush or coalesce a PUBLISH that was just buffered."""
-    if c.path == APPLICATION:
+    if c.flush.path == APPLICATION:
         add_to_batch(core, c)
     elif c.in_sends:
         pass  # already scheduled for this loop iteration
@@ -86,8 +83,8 @@ def fills_window(c: Channel, d: Delivery) -> bool:
 
 
 def add_to_batch(core: Core, c: Channel) -> None:
-    if c.in_batch:
-        c.batch += 1
+    if c.flush.in_batch:
+        c.flush.batch += 1
     core.touch(c)
 
 
@@ -101,7 +98,7 @@ def delay_flush(core: Core, c: Channel, now: i64) -> None:
     evicted = flush.overflow()
     if evicted is not None:
         core.log_lines.append(f"{EVICTED}: {core.limits.flush_cache_max}")
-        if evicted.waiting:
+        if evicted.flush.waiting:
             core.touch(evicted)
     if flush.run_at != armed and flush.run_at:
         core.wake(flush.run_at)
@@ -124,7 +121,7 @@ def queued(b: Backlog) -> i64:
     first.
     """
     n = b.count - len(b.held)
-    s = b.session
+    s = session_of(b)
     if s is not None and s.ranks is not None:
         for r in s.ranks:
             other = r.backlog

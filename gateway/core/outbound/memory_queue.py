@@ -7,8 +7,9 @@ from mypy_extensions import i64
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.limits import DROP_NEWEST, PUSH_BACK
 from gateway.core.log.priority_queues import queue_for
+from gateway.core.model.backlog import Delivery
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Delivery, Session
+from gateway.core.model.session import Session
 from gateway.core.outbound.send import drop, send_qos0, start
 from gateway.status.drop_reasons import CONGESTED, QOS0_OFFLINE, QUEUE_FULL
 
@@ -64,14 +65,13 @@ def enqueue(core: Core, s: Session, d: Delivery, now: i64) -> None:
             if limits.mqueue_policy == DROP_NEWEST or victims is None:
                 drop(core, s, d, QUEUE_FULL, now)
                 return
-            old = s.queue.pop(core, victims)
+            old = s.queue.pop(core.memory, victims)
             drop(core, s, old, QUEUE_FULL, now)
-    s.queue.push(core, queue0 if d.qos == 0 else queue, d)
+    s.queue.push(core.memory, queue0 if d.qos == 0 else queue, d)
     if s.ranks is not None:
         c = s.client
         if d.qos == 0 and c is not None:
-            c.qos0_queued = True
-            c.set_quick()
+            c.set_qos0_queued(True)
 
 
 def oldest(s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery]) -> Fifo[Delivery] | None:
@@ -107,7 +107,7 @@ def full(core: Core, s: Session, queue: Fifo[Delivery], queue0: Fifo[Delivery], 
     if most and s.queue.bytes + size > most:
         return True
     of_all = limits.waiting_bytes_max
-    return of_all != 0 and core.waiting + core.memory.held + size > of_all and s.queue.bytes + size > SHARE_BYTES
+    return of_all != 0 and core.memory.waiting + core.memory.held + size > of_all and s.queue.bytes + size > SHARE_BYTES
 
 
 def waiting(core: Core, s: Session, topic: bytes) -> int:

@@ -11,7 +11,6 @@ from mypy_extensions import i64
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.store_batch import SubscriptionRow
 from gateway.core.base.topics import Subscription
-from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.core.log.arrival import inherit
 from gateway.core.log.deferred_write import append_copy, may_defer
 from gateway.core.log.durable_queue import delivery
@@ -20,11 +19,11 @@ from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import REPLAYED
 from gateway.core.model.message import Message
-from gateway.core.model.session import RetainedCursor, Session, Target
-from gateway.core.outbound.client_policy import withholds
+from gateway.core.model.retained import RetainedCursor
+from gateway.core.model.session import Session, Target
 from gateway.core.outbound.memory_queue import deliver0, offer, queue_full, waiting
+from gateway.core.outbound.permissions import withholds
 from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.uplink_send import may_resend
 
 PENDING: Final = 0x40  # that flag, in a reserved bit of the options
 BATCH_MESSAGES: Final = 256
@@ -35,12 +34,16 @@ QUEUE_MESSAGES: Final = 500  # limit for an in-memory queue of unlimited length
 def add(core: Core, s: Session, subs: list[Subscription], now: i64, resend: bool = False) -> None:
     """Start retained-message delivery for new subscriptions; each replaces the pending delivery for the same filter."""
     filters = {sub.filter for sub in subs}
-    old = [f for f in s.feeds if f.subscription.filter in s.subscriptions and f.subscription.filter not in filters]
-    s.feeds = Fifo(old + [RetainedCursor(sub, core.retained.scan(sub.filter), resend) for sub in subs])
+    old = [
+        f
+        for f in s.retained.cursors
+        if f.subscription.filter in s.subscriptions and f.subscription.filter not in filters
+    ]
+    s.retained.cursors = Fifo(old + [RetainedCursor(sub, core.retained.scan(sub.filter), resend) for sub in subs])
     pump_retained(core, s, now)
-    if s.feeds and s.durable:
+    if s.retained.cursors and s.durable:
         core.feeding[s] = True
-        for f in s.feeds:
+        for f in s.retained.cursors:
             if not f.stored:
                 f.stored = True
                 store_row(core, s, f.subscription.filter, PENDING)
@@ -52,11 +55,9 @@ def resume(core: Core, rows: list[SubscriptionRow]) -> None:
     for sid, filter, options, _ in rows:
         s = core.by_sid.get(sid)
         if options & PENDING and s is not None and filter in s.subscriptions:
-            f = RetainedCursor(
-                s.subscriptions[filter], core.retained.scan(filter), s.client_id.startswith(SESSION_PREFIX)
-            )
+            f = RetainedCursor(s.subscriptions[filter], core.retained.scan(filter), True)
             f.stored = True
-            s.feeds.append(f)
+            s.retained.cursors.append(f)
             core.feeding[s] = True
 
 
@@ -67,7 +68,7 @@ def store_row(core: Core, s: Session, filter: str, flag: int) -> None:
 
 
 def pending_flag(s: Session, filter: str) -> int:
-    return PENDING if any(f.stored and f.subscription.filter == filter for f in s.feeds) else 0
+    return PENDING if any(f.stored and f.subscription.filter == filter for f in s.retained.cursors) else 0
 
 
 def check(core: Core, now: i64) -> None:
@@ -76,16 +77,16 @@ def check(core: Core, now: i64) -> None:
     """
     for s in list(core.feeding):
         pump_retained(core, s, now)
-        if not s.feeds:
+        if not s.retained.cursors:
             del core.feeding[s]
 
 
 def pump_retained(core: Core, s: Session, now: i64) -> None:
     """Send retained messages while the session has room; call again when it may have more room."""
-    budget = batch_bytes(core, s) if s.feeds and s.durable else 0
-    fed_to = s.fed_to
-    while s.feeds:
-        f = s.feeds.head()
+    budget = batch_bytes(core, s) if s.retained.cursors and s.durable else 0
+    fed_to = s.retained.queued_to
+    while s.retained.cursors:
+        f = s.retained.cursors.head()
         sub = f.subscription
         entry = core.retained.peek(f.scan) if sub.filter in s.subscriptions else None
         if entry is None:
@@ -96,9 +97,9 @@ def pump_retained(core: Core, s: Session, now: i64) -> None:
         logged = s.durable and granted(core, m, sub) > 0
         # A replacement has gone out live, unless it was QoS 0 and the session was offline.
         replaced = entry.version > f.scan.version and (logged or not s.durable)
-        if replaced or (m.deadline and m.deadline <= now) or withholds(core, s, entry.topic):
+        if replaced or (m.deadline and m.deadline <= now) or withholds(s, entry.topic):
             pass
-        elif f.resend and not may_resend(core, s, entry.topic, m):
+        elif f.resend and not s.policy.may_resend(entry.topic, m):
             pass
         elif logged and budget > 0:
             budget -= max(m.size, BATCH_BYTES // BATCH_MESSAGES)
@@ -108,13 +109,17 @@ def pump_retained(core: Core, s: Session, now: i64) -> None:
         else:
             break
         f.scan.after = entry.order
-    if s.fed_to != fed_to:
+    if s.retained.queued_to != fed_to:
         pump(core, s, now)
 
 
 def batch_bytes(core: Core, s: Session) -> i64:
     """Return the bytes that a persistent session may queue now: 0 until the previous batch was sent."""
-    if no_room(core) or any(b.count > 0 and b.unsent(core.log.next_seq) <= s.fed_to for b in s.backlogs() if s.fed_to):
+    if no_room(core) or any(
+        b.count > 0 and b.unsent(core.log.next_seq) <= s.retained.queued_to
+        for b in s.backlogs()
+        if s.retained.queued_to
+    ):
         return 0
     quota: i64 = core.limits.store_bytes_max
     if 0 < quota < 16 * BATCH_BYTES:
@@ -124,19 +129,21 @@ def batch_bytes(core: Core, s: Session) -> i64:
 
 def finish(core: Core, s: Session, f: RetainedCursor, now: i64) -> bool:
     if f.stored:
-        if s.fed_to and any(b.count > 0 and b.lowest(core.log.next_seq) <= s.fed_to for b in s.backlogs()):
+        if s.retained.queued_to and any(
+            b.count > 0 and b.lowest(core.log.next_seq) <= s.retained.queued_to for b in s.backlogs()
+        ):
             return False
         store_row(core, s, f.subscription.filter, 0)
         core.commit_lazily(now)
     elif f.subscription.flagged:
         core.wait(REPLAYED, None, s, 0, f.subscription.filter.encode())
-    s.feeds.popleft()
+    s.retained.cursors.popleft()
     return True
 
 
 def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
     """Clear a subscription's pending flag once its retained messages, which fit into one batch, are on disk."""
-    if s.sid in core.by_sid and not any(sub.filter == filter and sub.flagged for sub in s.fresh):
+    if s.sid in core.by_sid and not any(sub.filter == filter and sub.flagged for sub in s.retained.fresh):
         store_row(core, s, filter, pending_flag(s, filter))
         core.commit.schedule(now)
 
@@ -151,7 +158,7 @@ def into_queue(core: Core, s: Session, f: RetainedCursor, kept: Message, now: i6
     defer = f.stored and granted(core, m, sub) == 1 and may_defer(core, [t])
     copy = append_copy(core, t, m, now if defer else 0)
     copy.promised = True
-    s.fed_to = copy.seq
+    s.retained.queued_to = copy.seq
 
 
 def granted(core: Core, m: Message, sub: Subscription) -> int:

@@ -6,8 +6,8 @@ a message that is retransmitted after it counts as new.
 
 from mypy_extensions import i64
 
+from gateway.core.model.backlog import RELEASED, SENT
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import RELEASED, SENT
 from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.expiry import is_late_command
 from gateway.core.outbound.send import write
@@ -23,7 +23,7 @@ def check(core: Core, now: i64) -> None:
             # skip clients that have not read the first copy
             if (
                 s is not None
-                and c.remote is None
+                and not s.policy.connects_out
                 and c.version != V5
                 and c.connected
                 and not c.closing
@@ -60,16 +60,11 @@ def expire_awaiting(core: Core, s: Session, now: i64) -> None:
     check.
     """
     limit: i64 = core.limits.await_rel_ms
-    for packet_id, number in list(s.awaiting.items()):
+    for packet_id, number in list(s.awaiting.commits.items()):
         if number > core.log.durable_commit:
             continue  # PUBREC not sent yet
-        since = s.awaiting_since.get(packet_id, 0)
-        if since == 0:
-            at: int = now
-            s.awaiting_since[packet_id] = at
-        elif now - since >= limit:
-            del s.awaiting[packet_id]
-            del s.awaiting_since[packet_id]
+        if s.awaiting.age(packet_id, now) >= limit:
+            s.awaiting.release(packet_id)
             if s.durable:
                 core.dirty_session(s)
                 core.commit_lazily(now)

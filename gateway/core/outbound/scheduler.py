@@ -6,18 +6,10 @@ from gateway.core.base.fifo import Fifo
 from gateway.core.log.durable_queue import pop, put_back
 from gateway.core.log.priority_queues import barrier, has_queued_qos0, next_in_round
 from gateway.core.log.readahead import refill
+from gateway.core.model.backlog import RELEASED, SENT, STAGED, Backlog, Delivery, PriorityQueue
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import RELEASED, SENT, STAGED
-from gateway.core.model.session import (
-    APPLICATION,
-    BATCH_MAX,
-    DEVICE,
-    Backlog,
-    Channel,
-    Delivery,
-    PriorityQueue,
-    Session,
-)
+from gateway.core.model.connection import APPLICATION, DEVICE
+from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
 from gateway.core.outbound.send import drop, expire_inflight, retransmit_restored, send_qos0, start, write
@@ -57,7 +49,7 @@ def pump(core: Core, s: Session, now: i64) -> None:
     if c.jammed():
         if c.congested and not c.closing:
             trickle(core, s, c, now)
-    elif c.path == APPLICATION and not c.in_batch:
+    elif c.flush.path == APPLICATION and not c.flush.in_batch:
         pump_batch(core, s, c, now)
     else:
         pump_all(core, s, c, now)
@@ -92,10 +84,9 @@ def send_next(core: Core, s: Session, c: Channel, now: i64) -> bool:
 
 def pump_batch(core: Core, s: Session, c: Channel, now: i64) -> None:
     """Send and flush at most BATCH_MAX packets per loop iteration, for fairness; on_writable() continues."""
-    c.in_batch = True
+    c.flush.in_batch = True
     pump_all(core, s, c, now)
-    c.in_batch = False
-    c.more = c.more or c.batch >= BATCH_MAX
+    c.flush.end_batch()
     if c.out.size:
         core.touch(c)
 
@@ -121,7 +112,7 @@ def pump_all(core: Core, s: Session, c: Channel, now: i64) -> None:
 
 
 def send0(core: Core, s: Session, c: Channel, queue0: Fifo[Delivery], now: i64) -> None:
-    d = s.queue.pop(core, queue0)
+    d = s.queue.pop(core.memory, queue0)
     if d.message.deadline and d.message.deadline < now:
         drop(core, s, d, EXPIRED, now)
     else:
@@ -130,11 +121,11 @@ def send0(core: Core, s: Session, c: Channel, queue0: Fifo[Delivery], now: i64) 
 
 def start_head(core: Core, s: Session, c: Channel, queue: Fifo[Delivery], now: i64) -> bool:
     """Send the head of an in-memory queue into a free slot; return False if no packet id is available."""
-    d = s.queue.pop(core, queue)
+    d = s.queue.pop(core.memory, queue)
     if d.message.deadline and d.message.deadline < now:
         drop(core, s, d, EXPIRED, now)
     elif not start(core, s, c, d, now):
-        s.queue.put_back(core, queue, d)
+        s.queue.put_back(core.memory, queue, d)
         return False
     return True
 
@@ -181,8 +172,7 @@ def ready(b: Backlog, before: i64) -> bool:
 def resume_qos0(c: Channel, s: Session) -> None:
     """Re-enable the QoS 0 fast path once no QoS 0 is queued."""
     if c.qos0_queued and not has_queued_qos0(s):
-        c.qos0_queued = False
-        c.set_quick()
+        c.set_qos0_queued(False)
 
 
 def pump_backlog(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> None:
@@ -211,7 +201,7 @@ def send_head(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> bool:
                 return retransmit_inflight(core, s, c, now)
     elif d.message.deadline and has_expired(core, d, now):
         drop(core, s, pop(b), EXPIRED, now)
-    elif c.path == DEVICE and (limited := beyond_limits(core, b, d.message, now)):
+    elif c.flush.path == DEVICE and (limited := beyond_limits(core, b, d.message, now)):
         drop(core, s, pop(b), limited, now)
     elif d.qos and (s.inflight.used >= c.window or (d.qos == 1 and (s.inflight.staged or d.message.waits))):
         return False
@@ -219,24 +209,24 @@ def send_head(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> bool:
         return False
     elif d.qos == 0:
         pop(b)
-        if s.drain_limit is not None:
-            s.drain_limit.spend(d.message.size)
+        if s.limits.drain is not None:
+            s.limits.drain.spend(d.message.size)
         send_qos0(core, s, c, d, now)
     else:
         pop(b)
         if not start(core, s, c, d, now):
             put_back(b, d)
             return False
-        if s.drain_limit is not None:
-            s.drain_limit.spend(d.message.size)
+        if s.limits.drain is not None:
+            s.limits.drain.spend(d.message.size)
     return True
 
 
 def throttled(core: Core, s: Session, now: i64) -> bool:
     """Check the drain rate limit; a session that has to wait is resumed by a later tick."""
-    if s.drain_limit is None:
+    if s.limits.drain is None:
         return False
-    wait = s.drain_limit.wait(now)
+    wait = s.limits.drain.wait(now)
     if wait:
         core.apps.paced[s] = now + wait
         core.wake(now + wait)
@@ -278,7 +268,7 @@ def retransmit_inflight(core: Core, s: Session, c: Channel, now: i64) -> bool:
 def retransmit_pubrel(core: Core, c: Channel, packet_id: int) -> None:
     data = encode_ack(PUBREL, packet_id, 0, c.version)
     core.ledger.pubrel_sent += 1
-    if c.in_batch:
+    if c.flush.in_batch:
         c.out.write(data)
         add_to_batch(core, c)
     else:

@@ -5,17 +5,16 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.loop_prevention import add_hop
-from gateway.core.log import outcomes
+from gateway.core.log import drops, outcomes
 from gateway.core.log.arrival import reveal
 from gateway.core.log.durable_queue import add_direct, forget_inflight, push, settle
 from gateway.core.log.priority_queues import drop_sid, idle
+from gateway.core.model.backlog import SENT, Backlog, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import IDS, STAGED_SEND
-from gateway.core.model.inflight import SENT
 from gateway.core.model.message import PROVISIONAL, Message
-from gateway.core.model.session import Backlog, Channel, Delivery, Session, Target
-from gateway.core.outbound import stamping, uplink_send
-from gateway.core.outbound.birth_repeats import missing_births
+from gateway.core.model.session import Channel, Session, Target
+from gateway.core.outbound import stamping
 from gateway.core.outbound.expiry import is_late_command
 from gateway.core.outbound.flush_policy import coalesce
 from gateway.mqtt.encode import encode_publish
@@ -35,7 +34,7 @@ def write(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
     out = c.out
     if m.received and core.limits.repeat_births:
         repeat_births(core, c, d, now)
-    if c.stamped or (m.received and m.clock == PROVISIONAL and c.version == V5 and is_corrected(core, d)):
+    if c.times.on or (m.received and m.clock == PROVISIONAL and c.version == V5 and is_corrected(core, d)):
         if not write_with_time(core, c, d, dup, now):
             return False
     elif d.qos == 1 and not dup and not d.retain and m.deadline == 0 and d.identifiers is None and c.simple:
@@ -45,7 +44,7 @@ def write(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
     core.memory.unflushed += m.size
     if out.size > core.limits.out_high_bytes:
         congest(c)
-    if c.coalesces:
+    if c.flush.coalesces:
         coalesce(core, c, d, now)
     else:
         core.touch(c)
@@ -54,8 +53,8 @@ def write(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
 
 
 def write_checked(c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
-    if c.remote is not None:
-        return uplink_send.write(c, c.remote, d, dup, now)
+    if c.policy.maps_topics:
+        return c.policy.write(d, dup, now)
     payload = d.message.payload
     rest: int = len(payload) if len(payload) >= SHARED_MIN else 0
     frame = encoded(c, d, dup, now, True, rest)
@@ -98,7 +97,7 @@ def write_with_time(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) ->
 
 def repeat_births(core: Core, c: Channel, d: Delivery, now: i64) -> None:
     s = c.session
-    for birth in missing_births(core, c, d):
+    for birth in c.policy.prerequisites(d):
         if write(core, c, birth, False, now) and s is not None:
             s.matched += 1
             s.settled += 1
@@ -153,12 +152,12 @@ def encoded(c: Channel, d: Delivery, dup: bool, now: i64, sending: bool, rest: i
     topic = m.topic
     alias = 0
     fresh = False
-    if c.alias_out_max:
-        alias = c.aliases_out.get(topic, 0)
+    if c.aliases.outgoing_max:
+        alias = c.aliases.outgoing.get(topic, 0)
         if alias:
             topic = b""
-        elif len(c.aliases_out) < min(c.alias_out_max, ALIASES_MAX) and len(topic) <= ALIAS_BYTES_MAX:
-            alias = len(c.aliases_out) + 1
+        elif len(c.aliases.outgoing) < min(c.aliases.outgoing_max, ALIASES_MAX) and len(topic) <= ALIAS_BYTES_MAX:
+            alias = len(c.aliases.outgoing) + 1
             fresh = True
     props = add_hop(m.forwarded(), c.mark) if c.mark else m.forwarded()
     frame = encode_publish(version, topic, payload, qos, d.retain, dup, packet_id, props, expiry, alias, ids, rest)
@@ -166,14 +165,13 @@ def encoded(c: Channel, d: Delivery, dup: bool, now: i64, sending: bool, rest: i
         if c.max_packet and len(frame) + rest > c.max_packet:
             return encode_publish(version, topic, payload, qos, d.retain, dup, packet_id, props, expiry, 0, ids, rest)
         if sending:
-            c.aliases_out[m.topic] = alias
+            c.aliases.outgoing[m.topic] = alias
     return frame
 
 
 def congest(c: Channel) -> None:
     if not c.congested and not c.closing:
-        c.congested = True
-        c.set_quick()
+        c.set_congested(True)
 
 
 def update_congestion(core: Core, c: Channel, unsent: i64, buffered: i64) -> bool:
@@ -181,13 +179,12 @@ def update_congestion(core: Core, c: Channel, unsent: i64, buffered: i64) -> boo
 
     ``buffered`` bytes are still in the core and count only against the low watermark.
     """
-    core.waiting += unsent - c.unsent
+    core.memory.waiting += unsent - c.unsent
     c.unsent = unsent
     high = core.high()
     relieved = c.congested and unsent + buffered <= high // 2
     if relieved or unsent > high:
-        c.congested = not relieved
-        c.set_quick()
+        c.set_congested(not relieved)
     return relieved
 
 
@@ -201,15 +198,15 @@ def drop(core: Core, s: Session, d: Delivery, reason: str, now: i64) -> None:
         if b.sid == 0:
             s.matched -= 1  # evicted while inflight, and its acknowledgement will not come
         return  # counted when its queue ended
-    if s.uplink is not None and reason == TOO_LARGE:
-        reason = uplink_send.reject(core, s, d, now)
+    if reason == TOO_LARGE:
+        reason = s.policy.on_unsendable(d, now)
         if not reason:
             return
     if g is not None:
-        outcomes.drop_message(core, g.sid, reason, d.message, queued=b is not None)
+        drops.drop_message(core, g.sid, reason, d.message, queued=b is not None)
     else:
         sid = s.sid if s.ranks is None else drop_sid(core, s, d)
-        outcomes.drop_message(core, sid, reason, d.message, queued=b is not None)
+        drops.drop_message(core, sid, reason, d.message, queued=b is not None)
     if b is not None:
         d.message.dropped = True
         settle(core, b, d, now)
@@ -254,7 +251,7 @@ def start(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> bool:
         limit_inflight(core, s, c, d.message.size)
     if d.backlog is not None:
         d.backlog.held.add(d)
-        if d.qos == 2 and uplink_send.stays_qos2(c.remote, d):
+        if d.qos == 2 and s.policy.stays_qos2(d):
             s.inflight.stage(d)
             core.dirty_session(s)
             core.wait(STAGED_SEND, None, s, packet_id, b"")
@@ -267,18 +264,17 @@ def start(core: Core, s: Session, c: Channel, d: Delivery, now: i64) -> bool:
 def limit_inflight(core: Core, s: Session, c: Channel, size: i64) -> None:
     """Shrink the inflight window to what the client's share of the memory limit allows for messages of this size."""
     most: i64 = core.limits.waiting_bytes_max
-    if most == 0 or c.remote is not None:  # an uplink's window is the owner's setting
+    if most == 0 or s.policy.connects_out:  # the operator has set that window
         return
     most = max(most // (256 if core.memory.tight else 4), INFLIGHT_BYTES_MIN)
     if size * s.inflight.used > most:
-        c.full_window = max(c.full_window, c.window)
-        c.window = min(c.window, most // size + 1)
+        c.narrow_window(most // size + 1)
 
 
 def fits(c: Channel, d: Delivery, now: i64) -> bool:
-    """Check the Maximum Packet Size and, for an uplink, its forwarding rules."""
-    if c.remote is not None:
-        return uplink_send.accepts(c, c.remote, d, now)
+    """Tell whether the peer can take the message."""
+    if c.policy.maps_topics:
+        return c.policy.accepts(d, now)
     if c.max_packet == 0 or (d.identifiers is None and d.message.size + ROOM <= c.max_packet):
         return True
     return len(encoded(c, d, False, now, False)) <= c.max_packet
@@ -295,7 +291,7 @@ def send_directly(core: Core, s: Session, b: Backlog, m: Message, t: Target, now
         return False
     if s.ranks is not None and not idle(s):
         return False
-    if s.drain_limit is not None and c.remote is not None and c.remote.paced:
+    if s.limits.drain is not None and s.limits.paces_live:
         return False
     add_direct(b, m)
     d = Delivery(m, 1, m.retain and t.retain_as_published, t.identifiers, b)

@@ -5,9 +5,10 @@ from zlib import crc32
 from mypy_extensions import i64
 
 from gateway.core.base.limits import HASH_TOPIC, LEAST_INFLIGHT, STICKY
+from gateway.core.model.backlog import Backlog, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Delivery, Group, Session
+from gateway.core.model.session import Group, Session
 
 
 def eligible(g: Group, s: Session) -> bool:

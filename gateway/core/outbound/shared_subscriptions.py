@@ -7,14 +7,14 @@ remains available to the others.
 from mypy_extensions import i64
 
 from gateway.core.base.limits import HASH_TOPIC
-from gateway.core.log import outcomes
+from gateway.core.log import drops
 from gateway.core.log.durable_queue import add, delivery, online, pop, put_back, requeue, settle, take, unload
 from gateway.core.log.priority_queues import in_memory
 from gateway.core.log.readahead import refill
+from gateway.core.model.backlog import SENT, Backlog, Delivery
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Channel, Delivery, Group, Session, Target
+from gateway.core.model.session import Channel, Group, Session, Target
 from gateway.core.outbound.expiry import has_expired
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
@@ -45,7 +45,7 @@ def dispatch(core: Core, g: Group, m: Message, t: Target, now: i64) -> None:
     if s is None:
         s = pick(core, g, m, False)
     if s is None:
-        outcomes.drop_message(core, g.sid, QOS0_OFFLINE if m.qos == 0 else QUEUE_FULL, m, queued=False)
+        drops.drop_message(core, g.sid, QOS0_OFFLINE if m.qos == 0 else QUEUE_FULL, m, queued=False)
         return
     d = delivery(core, m, 2, False, None, None)
     d.group = g
@@ -65,7 +65,7 @@ def pump_group(core: Core, g: Group, now: i64) -> None:
             d = b.ram.head()
             if d.message.deadline and has_expired(core, d, now):
                 pop(b)
-                outcomes.drop_message(core, g.sid, EXPIRED, d.message)
+                drops.drop_message(core, g.sid, EXPIRED, d.message)
                 d.message.dropped = True
                 settle(core, b, d, now)
                 continue
@@ -122,30 +122,31 @@ def hand_over(core: Core, s: Session, now: i64) -> None:
         elif d.state <= SENT:
             back.append(d)
     shared = [d for d in in_memory(s) if d.qos and d.group is not None]
-    s.queue.remove(core, s.ranks, shared)
+    s.queue.remove(core.memory, s.ranks, shared)
     back.extend(shared)
     for d in back:
         g = d.group
-        assert g is not None
+        assert isinstance(g, Group)
         if d.backlog is not None:
             requeue(core, d.backlog, d)
         else:
             d.state = 0
             other = pick(core, g, d.message, False) if g.members else None
             if other is None:
-                outcomes.drop_message(core, g.sid, QUEUE_FULL, d.message, queued=False)
+                drops.drop_message(core, g.sid, QUEUE_FULL, d.message, queued=False)
             else:
                 adapt(core, g, other, d)
                 offer(core, other, d, now)
     for d in back:
         g = d.group
-        if g is not None and g.members:
+        if isinstance(g, Group) and g.members:
             pump_group(core, g, now)
 
 
 def pump_owner(core: Core, b: Backlog, now: i64) -> None:
     """Send this queue's pending messages to the session or shared group that owns the queue."""
-    if b.session is not None:
-        pump(core, b.session, now)
-    elif b.group is not None:
-        pump_group(core, b.group, now)
+    owner = b.owner
+    if isinstance(owner, Session):
+        pump(core, owner, now)
+    elif isinstance(owner, Group):
+        pump_group(core, owner, now)

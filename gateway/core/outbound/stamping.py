@@ -7,9 +7,10 @@ from gateway.core.base.ingest_properties import envelope, with_clock
 from gateway.core.base.stamp import CLOCK_KEY, PAYLOAD, PROPERTY, RECEIVED_KEY, is_sparkplug, time_properties, with_time
 from gateway.core.log.arrival import reveal
 from gateway.core.model.arrival_clock import CLOCK_NAMES
+from gateway.core.model.backlog import Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message
-from gateway.core.model.session import Channel, Delivery
+from gateway.core.model.session import Channel
 from gateway.mqtt.packets import V5
 
 
@@ -25,9 +26,9 @@ def versions(core: Core, c: Channel, d: Delivery, now: i64) -> list[Delivery | N
     if m.received:
         props = m.props + envelope(m.seq, utc_ms, with_clock(m.tail, clock == SYNCHRONISED))
         return [_changed(d, m.payload, props)]
-    stamp = c.stamp
+    stamp = c.times.stamp
     in_payload = stamp.place == PAYLOAD and clock != UNDATED and not is_sparkplug(m.topic)
-    in_properties = c.asks_time or stamp.place == PROPERTY
+    in_properties = c.times.requested or stamp.place == PROPERTY
     timed = time_properties(m.props, utc_ms, CLOCK_NAMES.get(clock, "")) if c.version == V5 else b""
     props = timed if in_properties else m.props
     if in_payload:

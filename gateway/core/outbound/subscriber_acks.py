@@ -4,18 +4,15 @@ from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
 from gateway.core.log import outcomes
-from gateway.core.log.deferred_write import record_ack
 from gateway.core.log.durable_queue import settle
+from gateway.core.model.backlog import RELEASED, RELEASING, SENT, STAGED, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import RELEASE
-from gateway.core.model.inflight import RELEASED, RELEASING, SENT, STAGED
-from gateway.core.model.session import Channel, Delivery, Session
-from gateway.core.outbound import uplink_isolation
+from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import has_queued, pump
 from gateway.core.outbound.send import drop
 from gateway.core.outbound.shared_subscriptions import pump_groups
-from gateway.core.outbound.uplink_nack import refused
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.errors import ProtocolError
 from gateway.mqtt.packets import PUBREL, V5, Ack
@@ -26,14 +23,14 @@ from gateway.status.drop_reasons import REFUSED
 def complete(core: Core, s: Session, d: Delivery, now: i64) -> None:
     s.settled += 1
     free_slot(core, s, d, now)
+    s.policy.on_completed(now)
 
 
 def free_slot(core: Core, s: Session, d: Delivery, now: i64) -> None:
     s.inflight.remove(d)
     c = s.client
     if c is not None and c.full_window and s.inflight.used < c.window:
-        c.window = c.full_window  # the next large message narrows it again
-        c.full_window = 0
+        c.restore_window()  # the next large message narrows it again
     if d.qos == 2 and s.backlog is not None:
         core.dirty_session(s)
         core.commit_lazily(now)
@@ -43,7 +40,7 @@ def free_slot(core: Core, s: Session, d: Delivery, now: i64) -> None:
         core.retry = True
     if s.groups:
         pump_groups(core, s, now)
-    if s.feeds:
+    if s.retained.cursors:
         pump_retained(core, s, now)
 
 
@@ -56,9 +53,7 @@ def settled(core: Core, s: Session, d: Delivery, now: i64) -> None:
 
 def on_refusal(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
     """Handle a failing PUBACK or PUBREC. A subscriber does not get the message again [MQTT-4.4.0-2]."""
-    c = s.client
-    if c is not None and c.remote is not None:
-        refused(core, s, c, c.remote, d, reason, now)
+    if s.policy.on_refused(d, reason, now):
         return
     topic = quoted(d.message.topic.decode())
     core.log_lines.append(
@@ -84,27 +79,10 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
         on_refusal(core, s, d, p.reason, now)
         return
     if d.backlog is not None:
-        record_ack(core, s, d, now)
+        s.pace.record(now - d.sent_at <= core.limits.commit_window_ms, now)
     settled(core, s, d, now)
-    if s.uplink is None:
-        complete(core, s, d, now)
-    else:
-        note_accepted(core, s, d)
-        complete_on_uplink(core, s, d, now)
-
-
-def note_accepted(core: Core, s: Session, d: Delivery) -> None:
-    c = s.client
-    if c is not None and c.remote is not None:
-        uplink_isolation.accepted(core, s, c, c.remote, d)
-
-
-def complete_on_uplink(core: Core, s: Session, d: Delivery, now: i64) -> None:
+    s.policy.on_accepted(d)
     complete(core, s, d, now)
-    c = s.client
-    if c is not None and c.remote is not None:
-        c.remote.progress.delivered += 1
-        uplink_isolation.advance(core, s, c, c.remote, now)
 
 
 def on_pubrec(core: Core, c: Channel, s: Session, p: Ack, now: i64) -> None:
@@ -123,11 +101,11 @@ def on_pubrec(core: Core, c: Channel, s: Session, p: Ack, now: i64) -> None:
         if p.reason >= 0x80:
             on_refusal(core, s, d, p.reason, now)
             return
-        if s.uplink is None:
+        if not s.policy.keeps_until_pubcomp:
             settled(core, s, d, now)
         elif not d.held and d.backlog is not None and not d.backlog.ended:
             return  # restored, and about to be retransmitted
-        note_accepted(core, s, d)
+        s.policy.on_accepted(d)
         if s.backlog is not None or d.backlog is not None:
             d.state = RELEASING
             core.dirty_session(s)
@@ -160,25 +138,15 @@ def on_pubcomp(core: Core, s: Session, p: Ack, now: i64) -> None:
         return
     if d.qos != 2:
         raise ProtocolError("PUBCOMP for a QoS 1 message")
-    if d.state == RELEASED and s.uplink is None:
+    if d.state != RELEASED:
+        return
+    if not s.policy.keeps_until_pubcomp:
         complete(core, s, d, now)
-    elif d.state == RELEASED:
-        on_uplink_pubcomp(core, s, d, p.reason, now)
-
-
-def on_uplink_pubcomp(core: Core, s: Session, d: Delivery, reason: int, now: i64) -> None:
-    """Complete an uplink's QoS 2 delivery. The message is kept until PUBCOMP, since the remote broker might forward it
-    only at PUBREL.
-    """
-    b = d.backlog
-    if b is not None and d.held and not (reason >= 0x80 and d.counted):
+    elif not d.held:  # only the packet id was left
+        s.matched -= 1
+        free_slot(core, s, d, now)
+    elif p.reason >= 0x80 and d.counted:  # the peer has forgotten the message since its PUBREC
+        on_refusal(core, s, d, p.reason, now)
+    else:
         settled(core, s, d, now)
-        complete_on_uplink(core, s, d, now)
-        return
-    c = s.client
-    if b is not None and d.held and c is not None and c.remote is not None:  # forgotten since its PUBREC
-        core.uplinks.sessions[s.sid].duplicates += 1
-        refused(core, s, c, c.remote, d, reason, now)
-        return
-    s.matched -= 1  # only the packet id was left
-    free_slot(core, s, d, now)
+        complete(core, s, d, now)

@@ -10,6 +10,7 @@ from mypy_extensions import i64
 from gateway.core.log.durable_queue import all_backlogs
 from gateway.core.log.group_commit import prune
 from gateway.core.log.segments import RECORD_BYTES, ROW_BYTES
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import Commit
 from gateway.core.model.log_row import Part
@@ -23,7 +24,6 @@ from gateway.core.model.record_format import (
     pack_segment_targets,
     pack_target,
 )
-from gateway.core.model.session import Backlog
 
 WASTE: Final = 8  # a row is rewritten when one part in so many is settled
 LONGEST: Final = 4  # queues that are asked whether they need a whole segment
@@ -133,7 +133,7 @@ def _compact_row(core: Core, segment: Segment, id: int, entries: list[Entry], ne
     core.unpacked.forget(id)
     if needed:
         size: int = min(freed, segment.bytes)
-        row = _pack(segment, id, needed, time, core.arrivals.stored)
+        row = _pack(segment, id, needed, time, core.log.stores_times)
         core.commit.rewrite_row(row, (segment, len(entries) - len(needed), size, _on_disk(segment, size)))
     else:
         core.commit.delete_row(id)

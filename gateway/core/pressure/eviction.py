@@ -11,24 +11,14 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core.base.name_patterns import any_of, matches
-from gateway.core.base.uplink_config import DEAD_PREFIX
-from gateway.core.log import gaps, outcomes
-from gateway.core.log.durable_queue import (
-    forget_inflight,
-    in_ram,
-    placeholder,
-    settle,
-    take,
-    unload,
-    unreachable,
-    write_off,
-)
+from gateway.core.log import drops, gaps
+from gateway.core.log.durable_queue import forget_inflight, in_ram, settle, take, unload, unreachable, write_off
+from gateway.core.model.backlog import SENT, Backlog, Delivery, Gap, placeholder
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Segment
 from gateway.core.model.outcomes import UNCONFIRMED
-from gateway.core.model.session import Backlog, Delivery, Gap, Group, Session
-from gateway.core.outbound.client_policy import is_internal, of_session
+from gateway.core.model.session import Group, Session
+from gateway.core.outbound.permissions import of_session
 from gateway.status.drop_reasons import EVICTED
 
 MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
@@ -109,10 +99,9 @@ def _gap_bytes(gap: Gap) -> int:
 
 def is_declared(core: Core, s: Session) -> bool:
     """Tell whether the gateway's settings declare this session."""
-    name = s.client_id
-    if name.startswith(DEAD_PREFIX) or is_internal(name) or of_session(core, s) is not None:
+    if s.policy.declared or of_session(core, s) is not None:
         return True
-    return any(matches(name, pattern) for pattern in core.limits.collectors)
+    return any(matches(s.client_id, pattern) for pattern in core.limits.collectors)
 
 
 def victims(core: Core) -> list[Holder]:
@@ -130,11 +119,11 @@ def victims(core: Core) -> list[Holder]:
     above = [h for h in holders if h.bytes >= share]
     # Most sessions are ruled out at once, instead of by each pattern in turn.
     rules = core.limits.client_types
-    ids = any_of(["$*", *core.limits.collectors, *[rule.client_id for rule in rules if rule.client_id]])
+    ids = any_of([*core.limits.collectors, *[rule.client_id for rule in rules if rule.client_id]])
     users = any_of([rule.username or "*" for rule in rules if not rule.client_id])
     for h in above:
         for s in h.members:
-            if (ids.match(s.client_id) or users.match(s.user)) and is_declared(core, s):
+            if (s.policy.declared or ids.match(s.client_id) or users.match(s.user)) and is_declared(core, s):
                 h.declared = True
     above.sort(key=_size, reverse=True)
     return [h for h in above if not h.declared] + [h for h in above if h.declared]
@@ -179,7 +168,7 @@ def drop_head(core: Core, h: Holder, size: i64, now: i64) -> None:
 
 
 def _drop_inflight(core: Core, s: Session, b: Backlog, d: Delivery, now: i64) -> None:
-    outcomes.drop_message(core, b.sid, EVICTED, d.message, UNCONFIRMED)
+    drops.drop_message(core, b.sid, EVICTED, d.message, UNCONFIRMED)
     if d.group is not None:
         s.matched -= 1
     if not d.held and d.message.seq not in b.restored:
@@ -189,7 +178,7 @@ def _drop_inflight(core: Core, s: Session, b: Backlog, d: Delivery, now: i64) ->
     d.message.dropped = True
     settle(core, b, d, now)
     if d.counted:  # it keeps its slot of the window, and may yet be acknowledged
-        d.backlog = placeholder(None)
+        d.backlog = placeholder()
         d.group = None
         s.matched += 1
         core.dirty_session(s)
@@ -202,5 +191,5 @@ def drop_unread(core: Core, b: Backlog, segment: Segment, now: i64) -> None:
     if segment.id in b.owed and not in_ram(b, segment):
         core.log.seal(segment)
         n = unreachable(core, b, segment, set())
-        outcomes.drop_unread(core, b, EVICTED, [segment], n)
+        drops.drop_unread(core, b, EVICTED, [segment], n)
         write_off(core, b, segment, n, now)

@@ -10,10 +10,10 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core.log.durable_queue import await_reload, put_back, unload
+from gateway.core.model.backlog import SENT, Backlog
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Session
+from gateway.core.model.session import Session, session_of
 from gateway.core.session.lifecycle import disconnect
 from gateway.mqtt.outgoing import SHARED_MIN
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
@@ -66,21 +66,21 @@ def audit(core: Core, now: i64) -> None:
     most: i64 = core.limits.waiting_bytes_max
     memory.traffic = 0
     memory.held = _held(core) if most else 0
-    pressed = most != 0 and (core.waiting + memory.held) * 2 > most
+    pressed = most != 0 and (core.memory.waiting + memory.held) * 2 > most
     if pressed:
         memory.tight_at = now
     memory.tight = pressed or (memory.tight and now - memory.tight_at < TIGHT_MS)
-    before = memory.progress
-    memory.progress = {}
+    before = core.apps.lagging
+    core.apps.lagging = {}
     if not pressed:
         return
     stalled = [s for s, settled in before.items() if s.lags() and s.settled == settled]  # the longest first
-    memory.progress = {s: int(s.settled) for s in stalled}
+    core.apps.lagging = {s: int(s.settled) for s in stalled}
     for s in core.by_sid.values():
         if s.client is None:
             _release_inflight(core, s)
         elif s.lags():
-            memory.progress[s] = s.settled
+            core.apps.lagging[s] = s.settled
     for s in stalled:
         for b in s.backlogs():
             if b.ram or b.parts:
@@ -91,8 +91,13 @@ def audit(core: Core, now: i64) -> None:
 
 def after_read(core: Core, b: Backlog, now: i64) -> None:
     """Under memory pressure, release the unsent messages in RAM of a client that has not acknowledged recently."""
-    s = b.session
-    if s is not None and (core.memory.tight or core.quota.evicting) and s.lags() and now - s.rate_at > SILENT_MS:
+    s = session_of(b)
+    if (
+        s is not None
+        and (core.memory.tight or core.quota.evicting)
+        and s.lags()
+        and now - s.pace.measured_at > SILENT_MS
+    ):
         unload(core, b)
 
 
@@ -154,7 +159,7 @@ def _shed(core: Core, stalled: list[Session], most: i64, now: i64) -> None:
     total = sum([size for _, size in sizes])
     for s, size in [one for one in sizes if one[1] > SPARED_BYTES][:-1]:
         c = s.client
-        if total > most and c is not None and c is not core.engine.client:
+        if total > most and c is not None and not s.policy.in_process:
             total -= size
             line = f"{s.client_id} is not taking its messages, and mqtt.max_waiting_bytes is reached: disconnected"
             core.alarms.append(line)

@@ -9,23 +9,21 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.store_batch import ReadRow
-from gateway.core.log import gaps, outcomes, replay
+from gateway.core.log import drops, gaps, replay
 from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import online, owner_name, skip
-from gateway.core.log.readahead import RETRY_MS_MAX, owed_target, request, rows_by_segment
+from gateway.core.log.readahead import RETRY_MS_MAX, owed_target
+from gateway.core.log.scan import rows_by_segment, schedule_read
 from gateway.core.log.write_stall import disk_behind, must_wait
+from gateway.core.model.backlog import Backlog, Gap
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
-from gateway.core.model.session import Backlog, Gap, Target
+from gateway.core.model.session import Target, group_of, session_of
 from gateway.core.outbound.shared_subscriptions import pump_owner
 from gateway.status.drop_reasons import DAMAGED
 
 LASTING_MS: Final = 5000  # after which a queue may pass over what it cannot read
 QUIET_MS: Final = 3 * RETRY_MS_MAX  # without an error, after which a fault is over
-# the reasons of this module's reads
-PROBE: Final = "probe"
-RECOVER: Final = "recover"
 
 
 def failed(core: Core, id: int, now: i64) -> None:
@@ -54,14 +52,15 @@ def run(core: Core, due: i64, now: i64) -> i64:
 def _probe(core: Core, b: Backlog) -> None:
     for segment in reversed(list(core.log.segments.values())):
         if segment.committed:
-            request(core, Reading(b, [segment], segment.upto, PROBE))
+            schedule_read(core, Reading(b, [segment], probed, segment.upto))
             return
 
 
-def probed(core: Core, b: Backlog, rows: list[ReadRow]) -> None:
-    retry = core.read_errors.retries.get(b)
-    if retry is not None:
-        retry.local = all(data is not None for _, data in rows)
+def probed(core: Core, reading: Reading, now: int) -> list[Backlog]:
+    b = reading.backlog
+    if b is not None and b in core.read_errors.retries:
+        core.read_errors.retries[b].local = all(data is not None for _, data in reading.rows or [])
+    return []
 
 
 def close_recovered(core: Core, now: i64) -> None:
@@ -71,7 +70,7 @@ def close_recovered(core: Core, now: i64) -> None:
     core.read_errors.closing = False
     for b in list(core.read_errors.gapped):
         for gap in gaps.of(b):
-            if gap.recovered and _copies_stored(gap):
+            if gap.recovered and all(copy.is_durable() for copy in gap.copies):
                 _close(core, b, gap, now)
                 core.commit.schedule(now)
             elif gap.recovered:
@@ -98,18 +97,19 @@ def _retry_gap(core: Core) -> None:
     errors.gapped[b] = errors.gapped.pop(b)
     gap = gaps.rotate(b)
     errors.recovering = True
-    request(core, Reading(b, list(dict.fromkeys(gap.rows.values())), 0, RECOVER))
+    schedule_read(core, Reading(b, list(dict.fromkeys(gap.rows.values())), recover))
 
 
-def recover(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: i64) -> None:
+def recover(core: Core, reading: Reading, now: int) -> list[Backlog]:
     """Append the messages recovered from a gap to their queue."""
+    b = reading.backlog
     core.read_errors.recovering = False
-    if disk_behind(core) or core.stopping:
-        return
+    if b is None or disk_behind(core) or core.stopping:
+        return []
     if must_wait(core) and (b.count or not online(b)):
-        return  # a full store takes copies only when they are delivered next
+        return []  # a full store takes copies only when they are delivered next
     progress = False
-    for _, parts in rows_by_segment(core, reading, rows, None):
+    for _, parts in rows_by_segment(core, reading, None):
         for id, part in parts.items():
             gap = b.gaps.get(id)
             if gap is not None and not part.unreadable and id not in gap.recovered:
@@ -121,30 +121,28 @@ def recover(core: Core, b: Backlog, reading: Reading, rows: list[ReadRow], now: 
         pump_owner(core, b, now)
         if not must_wait(core):  # the originals are freed only in the next second
             _retry_gap(core)
+    return []
 
 
 def _requeue(core: Core, b: Backlog, gap: Gap, part: Part) -> None:
+    s = session_of(b)
     for e in part.intact():
         seq: int = e.message.seq
         stored = owed_target(b, e)
         if stored is None or seq <= gap.after or seq in gap.settled:
             continue
-        t = Target(b.session, b.group, stored.qos, False, stored.retain_as_published, stored.identifiers)
+        t = Target(s, group_of(b), stored.qos, False, stored.retain_as_published, stored.identifiers)
         t.backlog = b
         copy = append_copy(core, t, e.message)
         copy.promised = True
         gap.copies.append(copy)
         if gap.count:
             gap.count -= 1
-        elif b.session is not None:
-            b.session.matched += 1
+        elif s is not None:
+            s.matched += 1
         skip(b, seq)
     gap.corrupt = gap.corrupt or part.damaged
     core.dirty_backlog(b)
-
-
-def _copies_stored(gap: Gap) -> bool:
-    return all(m.missing == 0 or (m.segment is not None and m.segment.committed) for m in gap.copies)
 
 
 def _close(core: Core, b: Backlog, gap: Gap, now: i64) -> None:
@@ -156,8 +154,8 @@ def _close(core: Core, b: Backlog, gap: Gap, now: i64) -> None:
     gap.recovered = []
     gap.copies = []
     if not gap.rows and gap.count and gap.corrupt:
-        outcomes.drop_unread(core, b, DAMAGED, segments, gap.count)
+        drops.drop_unread(core, b, DAMAGED, segments, gap.count)
         core.alarms.append(f"{gap.count} messages of {owner_name(b)} are lost: an unreadable range was damaged")
-    elif not gap.rows and b.session is not None:
-        b.session.matched -= gap.count  # the count of a gap found at start-up is an estimate
+    elif not gap.rows and (s := session_of(b)) is not None:
+        s.matched -= gap.count  # the count of a gap found at start-up is an estimate
     gaps.save(core, now)

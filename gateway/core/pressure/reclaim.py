@@ -8,20 +8,18 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.store_batch import ReadRow
 from gateway.core.log import replay_retention
 from gateway.core.log.durable_queue import owner_name
-from gateway.core.log.readahead import has_unreadable, request, rows_by_segment
 from gateway.core.log.retention import drop_oldest, oldest_segments
+from gateway.core.log.scan import has_unreadable, rows_by_segment, schedule_read
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.message import Segment
-from gateway.core.model.session import Backlog
 from gateway.core.outbound.shared_subscriptions import pump_owner
 from gateway.core.pressure import compaction, eviction
 from gateway.core.pressure.eviction import Holder
 from gateway.status.drop_reasons import EVICTED
 
-RECLAIM: Final = "reclaim"  # the reason of this module's reads
 ROUND_BYTES: Final = 1_048_576  # read in one round
 ROUND_DROPS: Final = 20_000  # after so many, a round takes no further segment
 COMPACT_PERCENT: Final = 50  # of the quota; below it rewriting is not worth the flash wear
@@ -50,7 +48,7 @@ def run(core: Core, now: i64) -> None:
         if segments:
             q.compacted = sum([segment.bytes for segment in segments]) < ROUND_BYTES and full
             q.reading = True
-            request(core, Reading(None, segments, 0, RECLAIM))
+            schedule_read(core, Reading(None, segments, arrived))
             return
     q.compacted = False
     if evict:
@@ -84,7 +82,7 @@ def _evict(core: Core, stored: i64, now: i64) -> None:
         b, segments = _oldest(core, first, size)
         if b is None:
             continue
-        reading = Reading(None, segments, 0, RECLAIM)
+        reading = Reading(None, segments, arrived)
         reading.size = size
         reading.others = [b]
         for h in alike:
@@ -93,7 +91,7 @@ def _evict(core: Core, stored: i64, now: i64) -> None:
                 eviction.drop_head(core, h, size, now)
                 reading.others.append(other)
         core.quota.reading = True
-        request(core, reading)
+        schedule_read(core, reading)
         return
     core.quota.retry_at = now + RETRY_MS
 
@@ -111,13 +109,13 @@ def _oldest(core: Core, h: Holder, size: i64) -> tuple[Backlog | None, list[Segm
     return queue, chosen
 
 
-def arrived(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None:
+def arrived(core: Core, reading: Reading, now: int) -> list[Backlog]:
     """Finish a round with the segments that it has read."""
     q = core.quota
     q.reading = False
     freed = core.commit.freed
     before = core.ledger.dropped(0)
-    found = rows_by_segment(core, reading, rows, None)
+    found = rows_by_segment(core, reading, None)
     goals = {b: b.bytes - reading.size for b in reading.others if q.evicting}
     failed = False
     for segment, parts in found:
@@ -147,6 +145,7 @@ def arrived(core: Core, reading: Reading, rows: list[ReadRow], now: i64) -> None
         q.retry_at = now + RETRY_MS
     else:
         run(core, now)
+    return []
 
 
 def _await_commit(core: Core, now: i64) -> None:

@@ -9,11 +9,11 @@ from gateway.core.inbound.publisher_acks import release_acks, release_pongs
 from gateway.core.log.durable_queue import drop_entry
 from gateway.core.log.group_commit import pending_targets
 from gateway.core.log.write_stall import RETRY_MS, can_postpone, clear_error, postpone_messages
+from gateway.core.model.backlog import STAGED
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import CONNACKED, Commit
-from gateway.core.model.inflight import STAGED
-from gateway.core.model.message import PendingAck
-from gateway.core.model.session import Session
+from gateway.core.model.connection import PendingAck
+from gateway.core.model.session import Session, channel
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop
 from gateway.core.outbound.shared_subscriptions import pump_groups
@@ -127,9 +127,9 @@ def abandon(core: Core, commit: Commit, now: i64) -> None:
 
 def forget_incoming(core: Core, s: Session, number: int) -> None:
     """Release the inbound QoS 2 ids of an abandoned commit, also for offline sessions."""
-    ids = [packet_id for packet_id, held in s.awaiting.items() if held == number]
+    ids = s.awaiting.in_commit(number)
     for packet_id in ids:
-        del s.awaiting[packet_id]
+        s.awaiting.release(packet_id)
     if ids:
         core.dirty_session(s)
 
@@ -144,7 +144,7 @@ def unstage(core: Core, s: Session, refused: set[int], now: i64) -> bool:
 
 
 def refuse(core: Core, a: PendingAck, now: i64) -> None:
-    c = a.client
+    c = channel(a.client)
     if c.version == V5:
         a.reason = QUOTA_EXCEEDED
         a.done = True

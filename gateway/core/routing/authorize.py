@@ -4,10 +4,9 @@ from gateway.core.base.acl import Rights, overlaps_denial, reads_at_least
 from gateway.core.base.identity import CERTIFICATE, UNRECORDED, UNVERIFIED, Identity, quoted
 from gateway.core.base.limits import GATEWAY_ID, users_of
 from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
-from gateway.core.base.uplink_config import DEAD_PREFIX, source_of
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
-from gateway.core.outbound.client_policy import is_internal, rights_for
+from gateway.core.outbound.permissions import rights_for
 from gateway.mqtt.packets import Connect
 
 
@@ -22,10 +21,8 @@ def connect_refusal(core: Core, p: Connect, proof: int, realm: int = DEFAULT_REA
     if rights is not None and w is not None and not rights.may_write(w.topic.decode()):
         if not is_bridge_state(core, p.client_id, w.topic, w.payload, w.props):
             return f"its will may not be published on {quoted(w.topic.decode())}"
-    if p.client_id.startswith(DEAD_PREFIX) and is_private(core, p.client_id):
-        return "this dead-letter queue is private (see forebay queue peek)"
-    if p.client_id.startswith(DEAD_PREFIX) and not may_read_dead_letters(core, p.client_id, rights):
-        return "it may not read all topics of this dead-letter queue"
+    if why := core.kind_of(p.client_id).refusal(core, p.client_id, rights):
+        return why
     s = core.sessions.get(p.client_id)
     if s is None:
         if proof != UNVERIFIED and users.reserved.get(p.client_id, user) != user:
@@ -97,29 +94,6 @@ def may_read_queue(core: Core, s: Session, rights: Rights) -> bool:
     return all(rights.may_subscribe(filter, False) and not overlaps_denial(denials, filter) for filter in filters)
 
 
-def is_private(core: Core, client_id: str) -> bool:
-    """Tell whether this dead-letter queue is closed to all clients because no topic was configured for it."""
-    s = core.sessions.get(client_id)
-    source = core.sessions.get(source_of(client_id))
-    if source is not None and source.uplink is not None and source.uplink.dead_topic:
-        return False
-    return s is not None and not s.subscriptions and s.owed() > 0
-
-
-def may_read_dead_letters(core: Core, client_id: str, rights: Rights | None) -> bool:
-    """Tell whether a client has permission to read all of a dead-letter queue, which is filled
-    regardless of the ACL.
-    """
-    if rights is None:
-        return True
-    s = core.sessions.get(client_id)
-    filters: list[str] = [] if s is None else plain_filters(core, s)
-    source = core.sessions.get(source_of(client_id))
-    if source is not None and source.uplink is not None and source.uplink.dead_topic:
-        filters.append(source.uplink.dead_topic + "/#")
-    return all(rights.may_read_all(filter) for filter in filters or ["#"])
-
-
 def plain_filters(core: Core, s: Session) -> list[str]:
     return [core.groups[filter].filter if filter in core.groups else filter for filter in s.subscriptions]
 
@@ -128,7 +102,7 @@ def is_uplink_status(core: Core, topic: str) -> bool:
     """Tell whether one of this gateway's uplinks reports its state on this topic."""
     if not topic.startswith("$SYS/"):
         return False
-    return any(topic == own.replace(GATEWAY_ID, core.uplinks.origin) for own in core.limits.uplink_status_topics)
+    return any(topic == own.replace(GATEWAY_ID, core.origin.id) for own in core.limits.uplink_status_topics)
 
 
 def is_bridge_state(core: Core, client_id: str, topic: bytes, payload: bytes, props: bytes) -> bool:
@@ -142,7 +116,7 @@ def may_publish_now(core: Core, client_id: str, publisher: Identity | None, topi
     """Check a will or delayed message against the current ACL. ``publisher`` is None if none was stored with it."""
     if is_uplink_status(core, topic):
         return False
-    if is_internal(client_id):
+    if core.kind_of(client_id).reserved:
         return True
     if publisher is None:
         s = core.sessions.get(client_id)

@@ -2,8 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.uplink_config import MAPPING_ID
-from gateway.core.log import outcomes
+from gateway.core.log import drops, outcomes
 from gateway.core.log.deferred_write import append_copy, defer_write
 from gateway.core.log.durable_queue import add, delivery, drop_newest
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets, sid_of
@@ -11,10 +10,11 @@ from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.retained_saves import retain_unsaved
 from gateway.core.log.write_stall import must_wait, no_room, overdrawn
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.record_format import pack_message
-from gateway.core.model.session import Backlog, Route, Session, Target
+from gateway.core.model.session import Route, Session, Target, targets_of
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, send_directly
@@ -62,7 +62,7 @@ def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: boo
     if m.qos == 0 and not m.promised:
         m.due = core.qos0_due(now)
         outcomes.expose_targets(core, route.durable)
-    if defer and (not m.waits or m.seq < core.nodes.ids_end):
+    if defer and (not m.waits or m.seq < core.log.reserved_to):
         m.waits = False
         defer_write(core, m, now)
     else:
@@ -73,7 +73,7 @@ def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: boo
 
 def enqueue_durable(core: Core, o: Session, b: Backlog, m: Message, t: Target, now: i64) -> None:
     o.matched += 1
-    if o.full_bytes and is_full(o, m):
+    if o.limits.full_bytes and is_full(o, m):
         drop_newest(core, b, m, now)
     elif not send_directly(core, o, b, m, t, now):
         add(core, b, m, t)
@@ -84,14 +84,14 @@ def enqueue_durable(core: Core, o: Session, b: Backlog, m: Message, t: Target, n
 
 
 def is_full(o: Session, m: Message) -> bool:
-    return sum([b.bytes for b in o.backlogs()]) + m.size > o.full_bytes
+    return sum([b.bytes for b in o.backlogs()]) + m.size > o.limits.full_bytes
 
 
 def deliver_durable(core: Core, route: Route, m: Message, s: Session | None, defer: bool, now: i64) -> None:
     """Deliver only to durable targets."""
     into_log(core, route, m, s, defer, now)
     if m.seq:
-        for t in m.targets:
+        for t in targets_of(m):
             o = t.owner
             g = t.group
             if o is not None:
@@ -123,7 +123,7 @@ def lose(core: Core, route: Route, m: Message, s: Session | None) -> None:
             if t.no_local and o is s:
                 continue
             o.matched += 1
-        outcomes.drop_message(core, sid_of(t), DISK, m, queued=False)
+        drops.drop_message(core, sid_of(t), DISK, m, queued=False)
 
 
 def deliver_own(core: Core, route: Route, m: Message, s: Session | None, now: i64) -> None:
@@ -151,7 +151,7 @@ def deliver_unlogged(core: Core, o: Session, t: Target, m: Message, now: i64) ->
     o.matched += 1
     d = delivery(core, m, t.qos, t.retain_as_published, t.identifiers, None)
     if d.qos == 0:
-        if t.kept and o.client is None and o.client_id == MAPPING_ID:  # in its one queue, in order with QoS 1
+        if t.kept and o.client is None and o.policy.queues_qos0:
             if no_room(core):
                 drop(core, o, d, DISK, now)
             else:
@@ -178,8 +178,7 @@ def keep_qos0_order(s: Session) -> None:
     """Keep new QoS 0 messages from overtaking those in the durable queue."""
     c = s.client
     if c is not None and not c.qos0_queued:
-        c.qos0_queued = True
-        c.set_quick()
+        c.set_qos0_queued(True)
 
 
 def qos0_blocked(s: Session) -> bool:
@@ -206,7 +205,7 @@ def note_state(core: Core, route: Route, m: Message) -> bool:
     host = core.nodes.host
     core.nodes.host_states[route.name] = m.payload
     core.nodes.stray_state = m.payload if host is None or host.closing else b""
-    core.nodes.news = True
+    core.news = True
     return True
 
 
@@ -215,7 +214,13 @@ def retain_at_interval(core: Core, route: Route, m: Message, now: i64) -> bool:
     ``retain`` instead.
     """
     limits = core.limits
-    if not limits.retained_interval_ms or not m.payload or route.source is not None or route.name in limits.host_topics:
+    if (
+        not limits.retained_interval_ms
+        or not m.payload
+        or route.upgrades
+        or route.is_command
+        or route.name in limits.host_topics
+    ):
         return False
     if not admits_retained(core, route.name, m.size):
         return False
@@ -237,7 +242,7 @@ def store_retained(core: Core, route: Route, m: Message) -> None:
 
 def keep_retained(core: Core, route: Route, m: Message) -> None:
     core.retained.set(route.name, m)
-    core.commit.put_retained(route.name, pack_message(m, core.arrivals.stored), m.size)
+    core.commit.put_retained(route.name, pack_message(m, core.log.stores_times), m.size)
 
 
 def forget_retained(core: Core, route: Route) -> None:

@@ -1,23 +1,22 @@
 """Resolve topics to routes, cached until a subscription changes.
 
-Optional features attach here, once per route: the Sparkplug source, an uplink's topic mapping and engine capture.
+The policies and the Sparkplug bridge are asked here, once per route, so that they cost nothing per message.
 """
 
 from typing import Final
 
-from gateway.core.base.identity import quoted
 from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription, check_name_levels
 from gateway.core.log.group_commit import pack_targets, sid_of
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.model.broker_state import Core
+from gateway.core.model.policy import Policy
 from gateway.core.model.session import Channel, Group, Route, Session, Target
 from gateway.core.model.sparkplug_nodes import FORGOTTEN, Event
-from gateway.core.model.uplink.peer import Remote
-from gateway.core.outbound.client_policy import withholds
+from gateway.core.outbound.permissions import withholds
 from gateway.core.routing.authorize import is_uplink_status
-from gateway.mqtt.decode import check_topic_name
 from gateway.mqtt.errors import PacketError
+from gateway.mqtt.fields import check_topic_name
 from gateway.mqtt.reasons import TOPIC_NAME_INVALID
 from sparkplug.aware import may_publish
 
@@ -32,8 +31,7 @@ CACHED_TOPIC_BYTES_MAX: Final = 256  # longer ones are looked up each time
 
 def resolve(core: Core, c: Channel, topic: bytes) -> Route:
     """Look up a topic that missed the connection's cache. Raises PacketError."""
-    remote = c.remote
-    route = local_route(core, topic) if remote is None else remote_route(core, remote, topic)
+    route = mapped_route(core, c.policy, topic) if c.policy.maps_topics else local_route(core, topic)
     s = c.session
     if s is not None and (
         (s.rights is not None and not s.rights.may_write(route.name)) or is_uplink_status(core, route.name)
@@ -73,18 +71,15 @@ def local_route(core: Core, topic: bytes) -> Route:
     return build(core, topic, name)
 
 
-def remote_route(core: Core, remote: Remote, topic: bytes) -> Route:
-    """Resolve a topic received from an uplink's remote broker; the route rejects messages if no rule covers the topic.
+def mapped_route(core: Core, policy: Policy, topic: bytes) -> Route:
+    """Resolve a topic of a peer that has its own topic names; the route rejects messages that have no local topic.
 
     A topic with too many levels is rejected the same way, since disconnecting would only cause a retransmission.
     """
     name = check_topic_name(topic)
-    local = remote.local(name)
+    local = policy.local_topic(name)
     deep = not check_name_levels(local, core.limits.max_topic_levels)
-    if deep:
-        uplink = remote.login.uplink
-        core.alarm_once(f"deep {uplink}", f"uplink {uplink}: {quoted(local)} exceeds mqtt.max_topic_levels: dropped")
-    if deep or not local or name == remote.login.beat_topic:
+    if deep or not local:
         route = Route(topic, name, core.trie.generation)
         route.closed = True
         route.too_deep = deep
@@ -96,7 +91,7 @@ def remote_route(core: Core, remote: Remote, topic: bytes) -> Route:
         return route
     made = Route(here, local, route.generation)
     made.share_targets(route)
-    made.source = route.source
+    made.set_source(route.source)
     made.closed = route.closed
     made.special = True
     made.renamed = True
@@ -160,7 +155,6 @@ def add_targets(core: Core, route: Route, host: bool, others: bool) -> None:
     topic = route.topic
     name = route.name
     merged: dict[int, list[Subscription]] = {}
-    captured = core.engine.on and core.engine.captures(name)
     for sub in core.trie.match(name):
         known = merged.get(sub.sid)
         if known is None:
@@ -170,15 +164,18 @@ def add_targets(core: Core, route: Route, host: bool, others: bool) -> None:
     for sid, subs in merged.items():
         session = core.by_sid.get(sid)
         if session is not None:
-            if withholds(core, session, name) or not (host if session.is_host else others):
+            policy = session.policy
+            if (
+                withholds(session, name)
+                or policy.reads_elsewhere(name)
+                or not (host if policy.primary_host else others)
+            ):
                 continue
-            if captured and session.external is not None:
-                continue  # it comes from the engine
             t = target(session, None, subs)
             route.targets.append(t)
             limits = core.limits
             t.kept = session.durable and (t.qos > 0 or limits.upgrade_qos or limits.mqueue_store_qos0_persistent)
-            if t.kept and (session.ranks is not None or session.live_first):
+            if t.kept and (session.ranks is not None or policy.prioritizes):
                 t.backlog = backlog_for(core, session, topic, t.qos == 0 and not limits.upgrade_qos)
             route.no_local = route.no_local or t.no_local
         else:
@@ -198,7 +195,7 @@ def find_targets(core: Core, route: Route) -> None:
     add_targets(core, route, True, not (core.limits.stands_in and name in core.limits.host_topics))
     route.closed = is_closed(core.limits, name)
     if core.limits.bridge:
-        route.source = core.nodes.source_of(name)
+        route.set_source(core.nodes.source_of(name))
         if core.nodes.take_full():
             core.alarms.append("too many Sparkplug nodes or topics: new ones are not tracked or upgraded to QoS 1")
     route.special = bool(route.groups) or core.limits.upgrade_qos or route.closed or route.source is not None

@@ -11,7 +11,7 @@ from gateway.core.base.name_patterns import any_of, matches
 from gateway.core.base.store_batch import DAMAGE_COUNTER
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
-from gateway.core.outbound.client_policy import is_internal, rights_for, set_user
+from gateway.core.outbound.permissions import rights_for, set_user
 from gateway.core.session.lifecycle import end_session, keep_offline, new_session
 from gateway.core.session.subscribe import subscribe
 from gateway.mqtt.packets import V5, Filter
@@ -26,7 +26,10 @@ def ensure(core: Core, now: i64) -> None:
     candidates = [s for s in core.sessions.values() if ids.match(s.client_id)]
     for collector in core.limits.declared:
         proof = core.limits.users.proof_for(collector.user)
-        if core.limits.users.reserved.get(collector.client_id) != collector.user or is_internal(collector.client_id):
+        if (
+            core.limits.users.reserved.get(collector.client_id) != collector.user
+            or core.kind_of(collector.client_id).reserved
+        ):
             continue  # without a user, anyone could take the queue
         filters = filters_of(core, collector, proof)
         known = core.sessions.get(collector.client_id)
@@ -39,7 +42,7 @@ def ensure(core: Core, now: i64) -> None:
 
 
 def serves(s: Session, collector: Collector) -> bool:
-    mine = s.user == collector.user or (s.durable and not s.user and not is_internal(s.client_id))  # or it can adopt it
+    mine = s.user == collector.user or (s.durable and not s.user and not s.policy.internal)  # or it can adopt it
     return mine and matches(s.client_id, collector.client_id)
 
 
@@ -51,8 +54,7 @@ def filters_of(core: Core, collector: Collector, proof: int) -> list[str]:
 
 
 def create(core: Core, collector: Collector, proof: int, filters: list[str], now: i64) -> None:
-    s = new_session(core, core.next_sid, collector.client_id, True)
-    core.next_sid += 1
+    s = new_session(core, collector.client_id, True)
     s.incomplete = True
     core.commit.put_counter(s.sid, DAMAGE_COUNTER, 1)
     s.expiry_s = NEVER

@@ -9,7 +9,6 @@ from gateway.core.base.limits import Collector
 from gateway.core.base.name_patterns import matches
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Channel
-from gateway.core.outbound.client_policy import is_internal
 from gateway.mqtt.packets import Connect
 
 
@@ -24,7 +23,7 @@ def redirect(core: Core, c: Channel, p: Connect) -> None:
         if collector.user != p.username or not uses_shared_session(core, collector, p.client_id):
             continue
         shared = session_id(core, collector)
-        if shared != p.client_id and not is_internal(shared):
+        if shared != p.client_id and not core.kind_of(shared).reserved:
             core.log_lines.append(f"{describe(c.peer, p.client_id, collector.user)} uses the session {shared}")
             p.client_id = shared
         return

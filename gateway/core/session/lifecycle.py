@@ -8,36 +8,34 @@ from gateway.core.base.loop_prevention import ORIGIN, first_mark
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.stamp import REQUEST
 from gateway.core.base.topics import check_name_levels
-from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.inbound import backpressure, rate_limit
 from gateway.core.inbound.delayed import OFFERS_DELAYED
-from gateway.core.log import outcomes, quota_shares
+from gateway.core.log import drops, outcomes, quota_shares
 from gateway.core.log.deferred_write import commit_for_session
 from gateway.core.log.durable_queue import end, unload
-from gateway.core.log.priority_queues import enable, has_queued_qos0, in_memory, set_live_first, sids
+from gateway.core.log.priority_queues import enable, has_queued_qos0, in_memory, sids
+from gateway.core.model.backlog import RELEASED, SENT, STAGED, Backlog
 from gateway.core.model.broker_state import SESSION_END as SESSION_TIMER
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import ClientHistory, remember
 from gateway.core.model.commit import CONNACKED
-from gateway.core.model.inflight import RELEASED, SENT, STAGED
 from gateway.core.model.read_gate import CONNECTING
-from gateway.core.model.session import Backlog, Channel, Session
-from gateway.core.outbound import uplink_nack
-from gateway.core.outbound.client_policy import identify_host, is_internal, prepare_replay, rights_for, rule_of
-from gateway.core.outbound.flush_policy import choose
+from gateway.core.model.session import Channel, Session
+from gateway.core.outbound import flush_policy
+from gateway.core.outbound.permissions import rights_for, rule_of
 from gateway.core.outbound.retained_delivery import pump_retained
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import reserve_ids
 from gateway.core.outbound.shared_subscriptions import hand_over, pump_groups, regroup
 from gateway.core.routing.authorize import connect_refusal, may_change_realm
 from gateway.core.routing.route_cache import is_closed
-from gateway.core.session import engine_reader, failover, probe, stored_state
+from gateway.core.session import failover, probe, stored_state
 from gateway.core.session.subscribe import hold_queue, leave, withdraw_from
 from gateway.core.session.wills import connection_ended, session_ended, store_will
 from gateway.core.sparkplug.ingest import connection_ended as nodes_left
-from gateway.mqtt.decode import check_topic_name
 from gateway.mqtt.encode import encode, fit
 from gateway.mqtt.errors import PacketError, ProtocolError
+from gateway.mqtt.fields import check_topic_name
 from gateway.mqtt.packets import V5, V31, Connack, Connect, Disconnect, Properties
 from gateway.mqtt.reasons import (
     BAD_AUTHENTICATION_METHOD,
@@ -84,7 +82,7 @@ def on_connect(core: Core, c: Channel, p: Connect) -> None:
             refuse(core, c, TOPIC_NAME_INVALID, "the will topic exceeds mqtt.max_topic_levels")
             return
     if core.watches and probe.refused(core, p, c.heard):
-        c.closing = True
+        c.close()
         core.touch(c)
         return
     c.gate.close(CONNECTING)
@@ -95,7 +93,7 @@ def on_connect(core: Core, c: Channel, p: Connect) -> None:
 
 def client_id_refusal(core: Core, p: Connect) -> str:
     """Return why the client id is not valid, "" if it is."""
-    if is_internal(p.client_id):
+    if core.kind_of(p.client_id).reserved:
         return "the client id is reserved for the gateway"
     if len(p.client_id) > core.limits.max_clientid_chars:
         return f"the client id is longer than {core.limits.max_clientid_chars} characters"
@@ -137,7 +135,7 @@ def refuse(core: Core, c: Channel, reason: int, why: str) -> None:
     data = fit(Connack(False, code), c.version, c.max_packet)
     if data:  # empty where 3.1.1 has no code for the reason
         core.send(c, data)
-    c.closing = True
+    c.close()
     core.touch(c)
 
 
@@ -219,14 +217,12 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
         s = None
     present = s is not None
     if s is None:
-        s = new_session(core, core.next_sid, client_id, expiry_s > 0)
-        core.next_sid += 1
-    s.client = c
+        s = new_session(core, client_id, expiry_s > 0)
+    s.attach(c)
     stored_state.connecting(core, s, p.version)
     s.expiry_s = expiry_s
     s.min_expiry_s = least
     s.deadline = 0
-    c.session = s
     c.meter = rate_limit.meter(core, now)
     core.session_row(s, 0)
     if s.durable:
@@ -234,12 +230,10 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
     note_connect(core, c, s, p, rival, now)
     apply_properties(core, c, p)
     other_user = s.user != (p.username or "") or s.proof != c.proof or s.realm != c.realm
-    choose_path(core, c, s, p)
+    flush_policy.choose(core, c, s, p.username)
     store_will(core, s, p.will)
-    identify_host(core, s)
-    if not present and s.external is None:
-        prepare_replay(core, s)
-    elif s.rights is not None and other_user:
+    s.policy.on_connected(p, present)
+    if present and s.rights is not None and other_user:
         withdraw_from(core, s, s.rights, now)
     if core.watches:
         probe.admitted(core, c, client_id, p, now)
@@ -299,13 +293,12 @@ def taken_over(core: Core, seen: ClientHistory, rival: str, peer: str, now: i64)
         )
 
 
-def new_session(core: Core, sid: int, client_id: str, durable: bool) -> Session:
-    s = Session(sid, client_id)
-    core.sessions[client_id] = s
-    core.by_sid[sid] = s
+def new_session(core: Core, client_id: str, durable: bool) -> Session:
+    s = core.add_session(core.next_sid, client_id)
+    core.next_sid += 1
     core.admission.sessions_max = max(core.admission.sessions_max, len(core.by_sid))
     if durable:
-        s.backlog = Backlog(sid, core.log.next_seq - 1, s)
+        s.backlog = Backlog(s.sid, core.log.next_seq - 1, s)
         s.packet_ids.start_at(0)
         core.dirty_session(s)
     enable(core, s)
@@ -320,20 +313,14 @@ def apply_properties(core: Core, c: Channel, p: Connect) -> None:
     rule = rule_of(limits, p.client_id, p.username)
     own = rule.max_inflight if rule is not None else UNSET
     c.window = min(receive_maximum, limits.max_inflight if own == UNSET else own)
-    c.alias_out_max = max(properties.topic_alias_maximum, 0)
-    if core.uplinks.mark and ORIGIN in dict(properties.user_properties):
-        c.mark = first_mark(core.uplinks.origin)
-    c.asks_time = REQUEST in properties.user_properties
+    c.aliases.outgoing_max = max(properties.topic_alias_maximum, 0)
+    if core.origin.mark and ORIGIN in dict(properties.user_properties):
+        c.mark = first_mark(core.origin.id)
+    c.times.requested = REQUEST in properties.user_properties
     c.monitor = c.peer == VOUCHED and p.client_id.startswith(MONITOR_PREFIX)
-    c.simple = c.max_packet == 0 and c.alias_out_max == 0 and not c.mark and not c.monitor
+    c.simple = c.max_packet == 0 and c.aliases.outgoing_max == 0 and not c.mark and not c.monitor
     keep_alive = server_keep_alive(core, p) or p.keep_alive
     c.keep_alive_ms = keep_alive * 10 * limits.keepalive_percent  # s * 1000 / 100
-
-
-def choose_path(core: Core, c: Channel, s: Session, p: Connect) -> None:
-    choose(core, c, s, p.username)
-    if core.engine.on:
-        engine_reader.connected(core, s, p)
 
 
 def connack(core: Core, c: Channel, p: Connect, present: bool, assigned: str, expiry_s: int) -> Connack:
@@ -352,7 +339,7 @@ def connack(core: Core, c: Channel, p: Connect, present: bool, assigned: str, ex
     keep_alive = server_keep_alive(core, p)
     if keep_alive:
         out.server_keep_alive = keep_alive
-    out.user_properties = [OFFERS_DELAYED, REQUEST] if c.trusts_time else [OFFERS_DELAYED]
+    out.user_properties = [OFFERS_DELAYED, REQUEST] if c.times.trusted else [OFFERS_DELAYED]
     return Connack(present, 0, out)
 
 
@@ -377,12 +364,11 @@ def resume_session(core: Core, c: Channel, s: Session, now: i64) -> None:
     """Retransmit the inflight messages on a new connection, then send the queued ones."""
     c.connected = True
     c.heard = now
-    c.qos0_queued = has_queued_qos0(s)
-    c.set_quick()
+    c.set_qos0_queued(has_queued_qos0(s))
     core.unblock(c, CONNECTING)
     for packet_id, d in s.inflight.by_id.items():
         b = d.backlog
-        waits = b is not None and b.session is s and not d.held  # retransmitted in queue order
+        waits = b is not None and b.owner is s and not d.held  # retransmitted in queue order
         if d.state in (STAGED, RELEASED) or (d.state == SENT and not waits):
             s.inflight.schedule_resend(packet_id)
     pump(core, s, now)
@@ -399,7 +385,7 @@ def on_disconnect(core: Core, c: Channel, s: Session, p: Disconnect, now: i64) -
         s.expiry_s = max(min(asked, core.limits.max_session_expiry_s), s.min_expiry_s)
         if s.min_expiry_s == 0 and asked == 0:
             s.expiry_s = 0
-    c.closing = True
+    c.close()
     core.touch(c)
     detach(core, c, s, p.reason == 0, now, "closed by the client")
 
@@ -409,10 +395,9 @@ def disconnect(core: Core, c: Channel, reason: int, now: i64, why: str = "") -> 
     if c.closing or c.closed:
         return
     if c.version == V5 and c.connected:
-        core.send(c, encode(Disconnect(reason if c.remote is None else to_server(reason)), V5))
-    c.closing = True
+        core.send(c, encode(Disconnect(to_server(reason) if c.policy.connects_out else reason), V5))
+    c.close()
     c.aborted = core.memory.tight and c.congested and c.unsent > 0  # flushing would copy the payloads that it shares
-    c.set_quick()
     core.touch(c)
     s = c.session
     if s is not None:
@@ -430,13 +415,8 @@ def detach(core: Core, c: Channel, s: Session, clean: bool, now: i64, why: str =
         return
     s.client = None
     s.left_at = now
-    core.memory.progress.pop(s, 0)
+    core.apps.lagging.pop(s, 0)
     log_disconnect(core, c, s, why)
-    if s.rights is not None and s.client_id.startswith(DEAD_PREFIX):
-        s.rights = None  # dead letters are collected whatever becomes of their last reader
-        core.trie.generation += 1
-    if s.live_first:
-        set_live_first(core, s, False)
     if c.seen is not None:
         c.seen.left(s.matched, now)
         oldest = s.inflight.oldest_sent()
@@ -445,11 +425,8 @@ def detach(core: Core, c: Channel, s: Session, clean: bool, now: i64, why: str =
     outcomes.disconnected(core, c, s, clean)
     if c.nodes:
         nodes_left(core, c, clean, now)
-    if c.remote is not None:
-        uplink_nack.connection_ended(core, s, c, c.remote, now)
+    s.policy.on_disconnected(c, now)
     s.inflight.disconnected()
-    if s.external is not None:
-        engine_reader.disconnected(core, s)
     if s.backlog is not None:
         if core.log.deferred:
             commit_for_session(core, s.sid)
@@ -473,16 +450,15 @@ def keep_offline(core: Core, s: Session, now: i64) -> None:
 
 
 def log_disconnect(core: Core, c: Channel, s: Session, why: str) -> None:
-    if core.limits.log_connections and c.connected and not is_internal(s.client_id):
+    if core.limits.log_connections and c.connected and not s.policy.internal:
         core.log_lines.append(f"disconnected {describe(c.peer, s.client_id, s.user)}: {why}")
 
 
 def end_session(core: Core, s: Session, now: i64) -> None:
     """Delete a session and its subscriptions; drop and count its messages."""
     session_ended(core, s, now)
-    if s.external is not None:
-        engine_reader.ended(core, s)
-    s.fresh = []
+    s.policy.on_ended()
+    s.retained.take_fresh()
     if core.paused_clients:
         core.retry = True  # its full queue may have paused publishers
     for filter in s.subscriptions:
@@ -513,16 +489,16 @@ def end_session(core: Core, s: Session, now: i64) -> None:
             if d.group is None or d.qos:
                 n += 1
             else:
-                outcomes.drop_message(core, d.group.sid, QOS0_OFFLINE, d.message, queued=False)
+                drops.drop_message(core, d.group.sid, QOS0_OFFLINE, d.message, queued=False)
         if n:
             core.ledger.drop(s.sid, SESSION_END, n)
     for sid in [s.sid, *sids(s)]:
         core.ledger.forget(sid)
     # Cached routes can keep the session alive for long; they must not keep its messages.
-    s.queue.clear(core, s.ranks)
+    s.queue.clear(core.memory, s.ranks)
     s.ranks = None
     s.inflight.clear()
-    s.feeds.clear()
+    s.retained.cancel()
 
 
 def session_due(core: Core, sid: int, now: i64) -> None:

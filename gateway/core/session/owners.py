@@ -5,10 +5,8 @@ from mypy_extensions import i64
 from gateway.core.base.identity import PASSWORD, UNVERIFIED, quoted
 from gateway.core.base.limits import users_of
 from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
-from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.model.broker_state import Core
-from gateway.core.outbound.client_policy import is_internal, set_realm, set_user
-from gateway.core.routing.authorize import may_read_dead_letters
+from gateway.core.outbound.permissions import set_realm, set_user
 from gateway.core.session.lifecycle import disconnect
 from gateway.core.session.subscribe import withdraw_from
 from gateway.core.session.wills import session_ended
@@ -25,8 +23,8 @@ def disconnect_unauthorized(core: Core, now: i64) -> None:
             continue
         if rights.revoked:
             disconnect(core, c, NOT_AUTHORIZED, now, "the user was removed")
-        elif s.client_id.startswith(DEAD_PREFIX) and not may_read_dead_letters(core, s.client_id, rights):
-            disconnect(core, c, NOT_AUTHORIZED, now, "it may no longer read this dead-letter queue")
+        elif why := s.policy.lost_access():
+            disconnect(core, c, NOT_AUTHORIZED, now, why)
 
 
 def reassign(core: Core, client_id: str, user: str, now: i64) -> str:
@@ -34,7 +32,7 @@ def reassign(core: Core, client_id: str, user: str, now: i64) -> str:
     s = core.sessions.get(client_id)
     if s is None:
         return f"no session of {client_id}"
-    if is_internal(client_id):
+    if s.policy.internal:
         return f"the session {client_id} belongs to the gateway itself"
     if s.expiry_s == 0:
         return f"the session of {client_id} ends with its connection: forebay sessions remove frees the client id"

@@ -5,7 +5,7 @@ This shows how a device behaves when its link fails. Other clients pay one check
 
 from gateway.core.inbound.publisher_acks import release_acks
 from gateway.core.model.broker_state import Core
-from gateway.core.model.message import PendingAck
+from gateway.core.model.connection import PendingAck
 from gateway.core.model.probe_capture import CONNECTED, REFUSED, Watch
 from gateway.core.model.session import Channel
 from gateway.mqtt.packets import PUBACK, PUBREC, Connect, Packet

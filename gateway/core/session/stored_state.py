@@ -13,8 +13,8 @@ from gateway.core.base.realm import REALM_COUNTER
 from gateway.core.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, Snapshot
 from gateway.core.log import awaiting_content
 from gateway.core.log.durable_queue import by_sid, end
+from gateway.core.model.backlog import SENT
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
 from gateway.core.model.session import Session
 from gateway.status.drop_reasons import DAMAGED
 
@@ -29,8 +29,7 @@ def connecting(core: Core, s: Session, version: int) -> None:
     s.version = version
     if s.incomplete:
         # After Session Present 0 the client reuses its packet ids: new messages must not be taken for duplicates.
-        s.awaiting.clear()
-        s.awaiting_since.clear()
+        s.awaiting.release_all()
         core.dirty_session(s)
 
 

@@ -10,14 +10,14 @@ from gateway.core.log import outcomes
 from gateway.core.log.durable_queue import end
 from gateway.core.log.quota_shares import admits_subscription
 from gateway.core.log.replay import begin
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each
 from gateway.core.model.commit import RETAINED
-from gateway.core.model.session import Backlog, Channel, Group, Session
+from gateway.core.model.session import Channel, Group, Session
 from gateway.core.outbound.retained_delivery import PENDING, add, pending_flag
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.shared_subscriptions import pump_group, pump_groups, regroup
-from gateway.core.session.engine_reader import filters_changed
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import V5, Filter, Suback, Subscribe, Unsuback, Unsubscribe
@@ -66,7 +66,7 @@ def on_subscribe(core: Core, c: Channel, s: Session, p: Subscribe, now: i64) -> 
         begin(core, s, b, [sub for filter, sub in s.subscriptions.items() if filter not in core.groups])
     if s.durable:
         core.send_after_commit(c, suback)
-        if s.fresh or c.subscribe_by:
+        if s.retained.fresh or c.subscribe_by:
             core.wait(RETAINED, None, s, 0, b"")
     else:
         core.send(c, suback)
@@ -91,10 +91,10 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
     if s.rights is not None and not s.rights.grants(plain, share != ""):
         core.log_lines.append(f"{s.client_id}: may not subscribe to {f.filter}")
         return NOT_AUTHORIZED if version == V5 else 0x80
-    by_client = s.client is not None and s.uplink is None  # the others come from the settings
+    by_client = s.client is not None and not s.policy.internal  # the others come from the settings
     if s.durable and by_client and f.filter not in s.subscriptions and not admits_subscription(core, f.filter):
         return QUOTA_EXCEEDED if version == V5 else 0x80
-    qos = f.qos if s.external is None else min(f.qos, 1)  # engines store no QoS 2 state
+    qos = min(f.qos, s.policy.max_qos)
     sub = Subscription(s.sid, f.filter, qos, f.no_local, f.retain_as_published, f.retain_handling, identifier)
     known = f.filter in s.subscriptions
     s.subscriptions[f.filter] = sub
@@ -103,9 +103,7 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
     else:
         core.trie.add(sub)
         if f.retain_handling == 0 or (f.retain_handling == 1 and not known):
-            if known:  # repeated before its SUBACK: send retained messages only once
-                s.fresh = [other for other in s.fresh if other.filter != f.filter]
-            s.fresh.append(sub)
+            s.retained.subscribed(sub, known)
             if s.durable and qos:
                 sub.flagged = core.retained.peek(core.retained.scan(f.filter)) is not None
     if s.durable:
@@ -117,8 +115,7 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
             identifier,
         )
         core.commit.hurry()
-    if s.external is not None:
-        filters_changed(core, s)
+    s.policy.on_subscriptions_changed()
     return qos
 
 
@@ -134,7 +131,7 @@ def join(core: Core, s: Session, share: str, plain: str, sub: Subscription) -> N
         s.groups.append(g)
     g.options[s.sid] = sub
     if s.durable and g.backlog is None:
-        g.backlog = Backlog(g.sid, core.log.next_seq - 1, group=g)
+        g.backlog = Backlog(g.sid, core.log.next_seq - 1, g, shared=True)
         core.commit.put_session((g.sid, share, 1, 0, 0))
         core.dirty_backlog(g.backlog)
         enter(core, g)  # invalidates the routes: the group is durable now
@@ -198,14 +195,13 @@ def unsubscribe(core: Core, s: Session, filter: str, now: i64) -> bool:
         leave(core, s, g, now)
     else:
         core.trie.remove(filter, s.sid)
-    if sub in s.fresh:
-        s.fresh.remove(sub)
+    if sub in s.retained.fresh:
+        s.retained.unsubscribed(filter)
     if s.durable:
         outcomes.subscribed(core, s.sid)
         core.commit.remove_subscription(s.sid, filter)
         core.commit.hurry()
-    if s.external is not None:
-        filters_changed(core, s)
+    s.policy.on_subscriptions_changed()
     return True
 
 
@@ -253,14 +249,12 @@ def hold_queue(c: Channel, now: i64) -> None:
     SUBACK.
     """
     c.subscribe_by = now + SUBSCRIBE_MS
-    c.full_window = c.window
-    c.window = 0
+    c.narrow_window(0)
 
 
 def release_queue(core: Core, c: Channel, s: Session, now: i64) -> None:
     c.subscribe_by = 0
-    c.window = c.full_window
-    c.full_window = 0
+    c.restore_window()
     pump(core, s, now)
     pump_groups(core, s, now)
 
@@ -269,6 +263,4 @@ def send_retained(core: Core, s: Session, now: i64) -> None:
     c = s.client
     if c is not None and c.subscribe_by:
         release_queue(core, c, s, now)
-    fresh = s.fresh
-    s.fresh = []
-    add(core, s, fresh, now)
+    add(core, s, s.retained.take_fresh(), now)

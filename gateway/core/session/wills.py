@@ -3,20 +3,18 @@
 from mypy_extensions import i64
 
 from gateway.core.base.identity import Identity
-from gateway.core.inbound.publish import ingest
-from gateway.core.log import outcomes
+from gateway.core.inbound.sparkplug_ingest import ingest_will
+from gateway.core.log import drops
 from gateway.core.model.broker_state import WILL, Core
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_will
 from gateway.core.model.session import Session
-from gateway.core.model.sparkplug_nodes import COMMAND, NDEATH
 from gateway.core.routing.authorize import is_bridge_state, may_publish_now
 from gateway.core.routing.fanout import deliver_own, retain
 from gateway.core.routing.route_cache import route_of
 from gateway.core.sparkplug.ingest import command_deadline
 from gateway.mqtt.packets import Will
 from gateway.status.drop_reasons import ACL
-from sparkplug.aware import stamp_death
 
 
 def store_will(core: Core, s: Session, w: Will | None) -> None:
@@ -68,7 +66,7 @@ def publish_will(
     exempt = is_bridge_state(core, client_id, w.topic, w.payload, w.props)
     if route.closed or not (exempt or may_publish_now(core, client_id, publisher, route.name)):
         core.log_lines.append(f"{client_id}: its will may no longer be published on {route.name}")
-        outcomes.drop_incoming(core, ACL, w.topic)
+        drops.drop_incoming(core, ACL, w.topic)
         core.will_row(client_id, None)
         return
     deadline: i64 = now + w.expiry * 1000 if w.expiry >= 0 else 0
@@ -79,12 +77,7 @@ def publish_will(
     core.arrivals.date(m, now)
     if w.retain:
         retain(core, route, m)
-    source = route.source
-    if source is not None and source.kind < COMMAND:
-        if core.limits.bridge_death_time and source.kind == NDEATH:
-            m.payload = stamp_death(source.topic, m.payload, now + core.arrivals.offset_ms)
-        ingest(core, None, s, route, source, None, m, now)
-    else:
+    if not ingest_will(core, s, route, m, now):
         deliver_own(core, route, m, s, now)
     core.will_row(client_id, None)
     core.commit.hurry()

@@ -122,6 +122,8 @@ def certify(core: Core, source: Source, payload: bytes) -> Message | None:
 
 def prune(core: Core, now: i64) -> None:
     """Delete the superseded births that no queued message refers to."""
+    if not core.nodes.superseded:
+        return
     low: i64 = core.log.next_seq
     for b in all_backlogs(core):
         low = min(low, b.lowest(core.log.next_seq))

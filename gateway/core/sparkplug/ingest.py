@@ -206,7 +206,7 @@ def admits_command(core: Core, source: Source, payload: bytes) -> bool:
     requests = core.nodes.host_requests
     if source.kind == NCMD and len(payload) <= REQUEST_BYTES_MAX and len(requests) < REQUESTS_MAX:
         requests.append((source.topic, payload))
-        core.nodes.news = True
+        core.news = True
     if source.kind < COMMAND or not (source.node.outdated or source.node.backlog.contested):
         return True
     core.nodes.host_commands_dropped += 1

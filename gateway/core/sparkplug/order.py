@@ -12,7 +12,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.ingest_properties import CURRENT, EARLIER, UNSEEN, UNSURE
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Channel
+from gateway.core.model.session import Channel, channel
 from gateway.core.model.sparkplug_nodes import (
     BORN,
     DBIRTH,
@@ -123,7 +123,7 @@ def on_birth(core: Core, c: Channel | None, source: Source, qos: i64, dup: bool,
     if node.backlog.origin == UNSEEN:
         node.backlog.origin = UNSURE
     if c is not None and not same:
-        old = node.client
+        old = None if node.client is None else channel(node.client)
         if old is not None and node in old.nodes:
             old.nodes.remove(node)
         c.nodes.append(node)

@@ -8,7 +8,6 @@ sends the origin to a client.
 from typing import Final
 
 from gateway.core.base.ingest_properties import UNKNOWN
-from gateway.core.base.uplink_config import STREAM_PREFIX
 from gateway.core.log.group_commit import pack_targets
 from gateway.core.model.broker_state import Core
 from gateway.core.model.record_format import StoredTarget
@@ -19,14 +18,14 @@ _IDENTIFIERS: Final = 268_435_456  # one holds 28 bits, so an offset needs two
 
 def with_origin(core: Core, route: Route) -> Route:
     """Return the route for the late message that was just classified."""
-    if not core.nodes.streams or core.nodes.origin == UNKNOWN:
+    if not core.has_streams or core.nodes.origin == UNKNOWN:
         return route
     origin: int = core.nodes.origin
     since: int = max(core.nodes.since, 0)
     identifiers = [origin, since // _IDENTIFIERS, since % _IDENTIFIERS]
     made = Route(route.topic, route.name, route.generation)
     made.share_targets(route)
-    made.source = route.source
+    made.set_source(route.source)
     made.renamed = route.renamed
     made.durable = [_marked(t, identifiers) for t in route.durable]
     made.key = pack_targets(made.durable)
@@ -34,7 +33,7 @@ def with_origin(core: Core, route: Route) -> Route:
 
 
 def _marked(t: Target, identifiers: list[int]) -> Target:
-    if t.owner is None or not t.owner.client_id.startswith(STREAM_PREFIX):
+    if t.owner is None or not t.owner.policy.reads_log:
         return t
     made = Target(t.owner, None, t.qos, t.no_local, t.retain_as_published, identifiers)
     made.kept = t.kept

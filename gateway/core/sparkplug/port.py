@@ -6,6 +6,7 @@ from typing import final
 from gateway.core.log import arrival
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
+from gateway.core.model.session import channel
 from gateway.core.model.sparkplug_nodes import Event, Node
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
@@ -55,9 +56,8 @@ class BridgePort:
     def listens(self, node: Node, topic: str) -> bool:
         """Tell whether the node's connection subscribes to this topic."""
         c = node.client if node.client is not None else node.speaker
-        if c is None or c.session is None:
-            return False
-        return any(t.owner is c.session for t in route_of(self._core, topic).targets)
+        s = None if c is None else channel(c).session
+        return s is not None and any(t.owner is s for t in route_of(self._core, topic).targets)
 
     def command(self, key: str, topic: str, payload: bytes, now: int) -> bool:
         """Publish a command if its node can receive it at once and the node's current births are known for certain;

@@ -24,11 +24,10 @@ def begin_era(core: Core, meta: Mapping[str, int | str], era: str, now: i64) -> 
     """
     first = meta.get(FROM_KEY)
     if era and meta.get(ERA_KEY) == era and isinstance(first, int):
-        core.log.skip_to(first)
-        core.nodes.commands_from = first
+        core.log.begin_era(first)
         return
     end: int = core.log.next_seq
-    core.nodes.commands_from = end
+    core.log.begin_era(end)
     core.commit.put_meta(ERA_KEY, era)
     core.commit.put_meta(FROM_KEY, end)
     core.commit_lazily(now)

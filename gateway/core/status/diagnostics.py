@@ -6,13 +6,14 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER, users_of
+from gateway.core.client.engine_reader import target_of
+from gateway.core.client.policy import reader_of
+from gateway.core.model.backlog import STAGED
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import DENIED, NAME_CHARS_MAX, ClientHistory
-from gateway.core.model.inflight import STAGED
 from gateway.core.model.session import Group, Route, Session, Target
-from gateway.core.outbound.client_policy import is_internal, of_session
+from gateway.core.outbound.permissions import of_session
 from gateway.core.routing.route_cache import route_of
-from gateway.core.session.engine_reader import target_of
 from gateway.core.status import report
 from gateway.status import diagnostics
 
@@ -35,7 +36,7 @@ def facts(core: Core, now: i64) -> diagnostics.CoreFacts:
 def revoked_rows(core: Core) -> Iterator[tuple[str, str]]:
     """Yield the persistent sessions whose user was removed."""
     for s in list(core.sessions.values()):
-        if s.durable and not is_internal(s.client_id) and users_of(core.limits, s.realm).is_removed(s.user, s.proof):
+        if s.durable and not s.policy.internal and users_of(core.limits, s.realm).is_removed(s.user, s.proof):
             yield s.client_id, s.user
 
 
@@ -112,7 +113,7 @@ def session_row(core: Core, s: Session, now: i64) -> diagnostics.Session:
         rate=rate_of(s, seen, now),
         max_bytes=row.get("max_bytes"),
         max_age_s=row.get("max_age_s"),
-        drain_rate=s.drain_rate,
+        drain_rate=s.limits.drain_rate,
         drops=core.ledger.drops(s.sid),
     )
 
@@ -183,11 +184,11 @@ def route_row(core: Core, seen: ClientHistory, topic: str, bits: int) -> diagnos
         sparkplug=route.source is not None,
         closed=route.closed or (bits & DENIED) != 0,
         expiry_s=seen.expiries.get(topic, -1) if seen.expiries is not None else -1,
-        targets=dict([name_and_qos(t) for t in targets_of(core, route)]),
+        targets=dict([name_and_qos(t) for t in receivers_of(core, route)]),
     )
 
 
-def targets_of(core: Core, route: Route) -> list[Target]:
+def receivers_of(core: Core, route: Route) -> list[Target]:
     """Return the route's targets, with the external log engine replaced by the sessions that read from it."""
     out: list[Target] = []
     for t in [*route.targets, *route.groups]:
@@ -198,7 +199,7 @@ def targets_of(core: Core, route: Route) -> list[Target]:
             out.append(t)
             continue
         for s in core.by_sid.values():
-            o = s.external
+            o = reader_of(s)
             found = None if o is None else target_of(core, s, o, route.topic)
             if found is not None:
                 out.append(found)

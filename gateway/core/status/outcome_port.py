@@ -7,13 +7,16 @@ from mypy_extensions import i64
 from gateway.core.base.acl import Rights
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.topics import SHARE, overlap
+from gateway.core.client.engine_reader import EngineReader
+from gateway.core.client.policy import reader_of
 from gateway.core.log.durable_queue import online
 from gateway.core.log.outcomes import by_arrival
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Segment
 from gateway.core.model.outcomes import LATE_MS
-from gateway.core.model.session import Backlog, EngineReader, Session
-from gateway.core.outbound.client_policy import of_session
+from gateway.core.model.session import Session
+from gateway.core.outbound.permissions import of_session
 
 LIVE_MS: Final = 2000  # a message that has waited longer is backlog
 BATCH_LIVE_MS: Final = 15_000  # likewise, for a collector that acknowledges in batches
@@ -77,7 +80,7 @@ class OutcomePort:
         for s in core.by_sid.values():
             b = s.backlog
             if b is not None and (b.count > 0 or len(b.gaps) > 0 or s.ranks is not None or core.engine.on):
-                (first if s.client_id.startswith("$") else rest).append(s.sid)
+                (first if s.policy.declared else rest).append(s.sid)
         sids = first + groups + rest
         if len(sids) <= most:
             return sids, []
@@ -105,7 +108,9 @@ class OutcomePort:
         queues = s.backlogs() if s is not None else [] if g is None or g.backlog is None else [g.backlog]
         utc_ms: int = now + core.arrivals.offset_ms
         connected = len(queues) > 0 and online(queues[0])
-        batches = s is not None and s.client is not None and s.uplink is None and s.client.window >= BATCH_WINDOW
+        batches = (
+            s is not None and s.client is not None and not s.policy.connects_out and s.client.window >= BATCH_WINDOW
+        )
         since: i64 = now - (BATCH_LIVE_MS if batches else LIVE_MS)
         waiting: list[tuple[int, int, int]] = []
         handled: list[tuple[int, int, int]] = []
@@ -120,8 +125,8 @@ class OutcomePort:
                 waiting.append((0, utc_ms, max(b.unreadable(), 1)))
             if sid not in core.outcomes.read_to:
                 backlog = len(b.gaps) > 0 or (b.count > 0 and not (connected and _is_live(b, since))) or backlog
-        if s is not None and core.engine.on and (s.external is not None or of_session(core, s) is not None):
-            o = s.external
+        if s is not None and core.engine.on and (reader_of(s) is not None or of_session(core, s) is not None):
+            o = reader_of(s)
             if not connected or (o is not None and _engine_has_backlog(core, s, o, since)):
                 waiting.append((0, utc_ms, 0 if o is None else int(o.waiting)))  # only the engine knows the rest
                 backlog = True

@@ -7,9 +7,10 @@ from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER
 from gateway.core.log.priority_queues import drops
+from gateway.core.model.backlog import LANE, ZERO, Backlog, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import LANE, ZERO, Backlog, Delivery, Group, Session
+from gateway.core.model.session import Group, Session
 from gateway.core.outbound.drain_stats import eta_s, rate_of
 from gateway.core.outbound.flush_policy import NAMES
 from gateway.core.pressure import full_store
@@ -46,7 +47,7 @@ def status(core: Core, now: i64, brief: bool = False) -> CoreStatus:
         "sessions": {"total": len(core.by_sid), "connected": connected, "persistent": persistent},
         "queue": {"messages": messages, "bytes": size, "oldest_ms": oldest(core, now)},
         "inflight": inflight,
-        "waiting_bytes": core.waiting,
+        "waiting_bytes": core.memory.waiting,
         "drain": drain_row(core),
         "retained": len(core.retained),
         "delayed": delayed_row(core, now),
@@ -193,7 +194,7 @@ def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> Sessio
     return {
         "client_id": s.client_id,
         "kind": "session",
-        "user": (s.user or None) if s.uplink is None else None,
+        "user": None if s.policy.internal else s.user or None,
         "connected": c is not None,
         "peer": c.peer if c is not None else None,
         "version": {3: "3.1", 4: "3.1.1", 5: "5.0"}.get(s.version, "?"),
@@ -206,13 +207,13 @@ def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> Sessio
         "oldest_ms": age,
         "inflight": len(s.inflight),
         "window": c.window if c is not None else 0,
-        "path": NAMES[c.path] if c is not None else None,
+        "path": NAMES[c.flush.path] if c is not None else None,
         "awaiting_rel": len(s.awaiting),
-        "drain_rate": s.drain_rate or None,
+        "drain_rate": s.limits.drain_rate or None,
         "drained_s": rate_of(core, s),
         "eta_s": eta_s(core, s),
-        "max_bytes": s.max_bytes or None,
-        "max_age_s": s.max_age_ms // 1000 or None,
+        "max_bytes": s.limits.max_bytes or None,
+        "max_age_s": s.limits.max_age_ms // 1000 or None,
         "matched": s.matched,
         "acknowledged": s.settled,
         "will_pending": s.will_at != 0,

@@ -9,11 +9,11 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.model.backlog import RELEASED, SENT, Delivery
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import RELEASED, SENT
-from gateway.core.model.session import Channel, Delivery, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
-from gateway.core.outbound.uplink_isolation import blocked_text
+from gateway.core.uplink.isolation import blocked_text
 
 STUCK_MS: Final = 2000  # of failures without an acceptance, before the uplink counts as stalled
 SLOWEST_BYTES_PER_MS: Final = 1  # of a link on which an isolated message outlasts the keep alive

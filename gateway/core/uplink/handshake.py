@@ -23,21 +23,29 @@ from gateway.core.base.uplink_config import (
     Login,
     Uplink,
 )
-from gateway.core.inbound import remote_commands
 from gateway.core.inbound.delayed import OFFERS_DELAYED
 from gateway.core.log import outcomes
-from gateway.core.log.priority_queues import set_live_first
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import APPLICATION, Channel, Session
+from gateway.core.model.connection import APPLICATION
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import SILENT
-from gateway.core.outbound import flush_policy, retained_delivery, uplink_isolation, uplink_rate
-from gateway.core.outbound.client_policy import apply_timestamps
+from gateway.core.outbound import flush_policy, retained_delivery
 from gateway.core.outbound.send import reserve_ids
-from gateway.core.outbound.uplink_verdict import kind_of_disconnect
 from gateway.core.session import stored_state
 from gateway.core.session.lifecycle import detach, disconnect, resume_session
-from gateway.core.uplink import ack_timeout, handover, remote_session, session_probe, side_traffic, subscriptions
+from gateway.core.uplink import (
+    ack_timeout,
+    adaptive_rate,
+    handover,
+    isolation,
+    remote_commands,
+    remote_session,
+    session_probe,
+    side_traffic,
+    subscriptions,
+)
+from gateway.core.uplink.verdict import kind_of_disconnect
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.errors import ProtocolError
@@ -81,8 +89,7 @@ QOS2_WINDOW_V3: Final = 20
 
 def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64) -> Channel:
     """Send CONNECT on an open transport. The previous connection is closed now, or with ``login.replaces`` later."""
-    uplink = s.uplink
-    assert uplink is not None
+    uplink = core.uplinks.configured[s.sid]
     uplinks = core.uplinks
     close_standby(core, uplink.name, now)
     before = uplinks.calls.get(uplink.name)
@@ -95,11 +102,12 @@ def dial(core: Core, link: object, peer: str, s: Session, login: Login, now: i64
     c.decoder.passes_over = login.version != V5  # 3.1.1 cannot learn the limit and would retransmit
     c.decoder.any_failure_code = True
     c.version = login.version
-    c.remote = Remote(login, uplink.rules, uplinks.origin, uplinks.hops_max)
+    c.policy = s.policy
+    c.remote = Remote(login, uplink.rules, core.origin.id, core.origin.hops_max)
     c.remote.progress = uplinks.progress_of(s)
     c.remote.topic_limits = uplink.topic_limits
     c.simple = False
-    c.connect = connect_packet(uplink, login, core.limits, uplinks.origin, login.clean)
+    c.connect = connect_packet(uplink, login, core.limits, core.origin.id, login.clean)
     core.clients[c] = True
     (uplinks.standby if stands_by else uplinks.calls)[uplink.name] = c
     data = encode(c.connect, login.version)
@@ -151,7 +159,7 @@ def on_connack(core: Core, c: Channel, remote: Remote, p: Packet, now: i64) -> N
         text = reason_name(p.reason) if c.version == V5 else RETURN_CODES[p.reason]
         refuse(core, c, p.reason, text)
         return
-    if s is None or s.uplink is None:
+    if s is None or core.uplinks.of(s) is None:
         close(core, c, "the uplink was removed", 0, now)
         return
     if not apply_limits(core, c, s, remote, p):
@@ -190,15 +198,14 @@ def start(core: Core, c: Channel, s: Session, remote: Remote, p: Connack, now: i
     core.uplinks.events.append(event)
     side_traffic.begin(core, c, s, remote, now)
     resume_session(core, c, s, now)
-    uplink_isolation.attached(s, remote.progress)
-    uplink_isolation.advance(core, s, c, remote, now)
+    isolation.attached(s, remote.progress)
+    isolation.advance(core, s, c, remote, now)
     resend_retained(core, s, remote, now)
 
 
 def apply_limits(core: Core, c: Channel, s: Session, remote: Remote, p: Connack) -> bool:
     """Apply the remote broker's limits; return False if it supports only QoS 0 and a rule needs more."""
-    uplink = s.uplink
-    assert uplink is not None
+    uplink = core.uplinks.configured[s.sid]
     properties = p.properties if p.properties is not None else Properties()
     most = properties.receive_maximum if properties.receive_maximum > 0 else 65_535
     if uplink.max_qos < 2 or remote.login.contested or not [rule for rule in uplink.out_rules() if rule.qos == 2]:
@@ -207,7 +214,7 @@ def apply_limits(core: Core, c: Channel, s: Session, remote: Remote, p: Connack)
         most = QOS2_WINDOW_V3
     remote.window = 0 if remote.login.visits else min(most, uplink.window or core.limits.max_inflight)
     remote.is_gateway = OFFERS_DELAYED in properties.user_properties
-    c.asks_time = REQUEST in properties.user_properties
+    c.times.requested = REQUEST in properties.user_properties
     c.window = remote.window
     c.max_packet = max(properties.maximum_packet_size, 0)
     remote.max_payload = uplink.max_payload
@@ -226,8 +233,8 @@ def apply_limits(core: Core, c: Channel, s: Session, remote: Remote, p: Connack)
 
 def attach(core: Core, c: Channel, s: Session, remote: Remote, present: bool, now: i64) -> None:
     """Attach the session to this connection; reset its protocol state if the remote broker has no session."""
-    assert s.uplink is not None
-    remote.takes_commands = any(overlap(rule.here, filter) for rule in s.uplink.in_rules() for filter in COMMANDS)
+    uplink = core.uplinks.configured[s.sid]
+    remote.takes_commands = any(overlap(rule.here, filter) for rule in uplink.in_rules() for filter in COMMANDS)
     remote.fresh_at = 0 if present else remote.connack_at
     remote_session.resume(core, s, remote, present, now)
     if not remote.present:
@@ -236,21 +243,19 @@ def attach(core: Core, c: Channel, s: Session, remote: Remote, present: bool, no
         s.user = remote.login.remote
         core.dirty_session(s)
         core.commit_lazily(now)
-    s.client = c
+    s.attach(c)
     stored_state.connecting(core, s, c.version)
-    c.session = s
-    apply_timestamps(core, s, c)
+    c.set_times(uplink.stamp, uplink.trusts_time)
     outcomes.reconnected(core, s.client_id, now)
     if remote.progress.isolating:
         c.window = 0
     remote.accepted_before = remote.progress.accepted
-    uplink_rate.apply(s, remote.progress.rate)
-    set_live_first(core, s, True)
+    s.limits.throttle(remote.progress.rate.limit)
+    set_live_first(core, s, s.owed() > 0 and any(rule.live_first for rule in uplink.rules))
     if remote.login.id_offset:
         s.packet_ids.start_at(s.packet_ids.wanted + remote.login.id_offset)
     reserve_ids(core, s, now)
-    c.path = APPLICATION
-    flush_policy.configure(core, c)
+    flush_policy.set_path(core, c, APPLICATION)
     remote.pinged = now
 
 
@@ -275,7 +280,7 @@ def on_other(core: Core, c: Channel, s: Session, remote: Remote, p: Packet, now:
         for filter, reason in zip(filters, p.reasons, strict=True):
             if reason >= 0x80:
                 core.uplinks.events.append(Event(remote.login, DENIED, reason, filter))
-        uplink_isolation.advance(core, s, c, remote, now)
+        isolation.advance(core, s, c, remote, now)
     elif p.type == DISCONNECT and c.version == V5:
         assert isinstance(p, Disconnect)
         remote.code = p.reason
@@ -284,7 +289,7 @@ def on_other(core: Core, c: Channel, s: Session, remote: Remote, p: Packet, now:
             remote.failure = kind_of_disconnect(p.reason)
         elif remote.login.uplink not in core.uplinks.standby:
             remote_session.doubt(core, s, True, now)
-        c.closing = True
+        c.close()
         core.touch(c)
         detach(core, c, s, False, now)
     else:
@@ -296,7 +301,7 @@ def refuse(core: Core, c: Channel, code: int, text: str) -> None:
     assert remote is not None
     remote.refused = True
     core.uplinks.events.append(Event(remote.login, REFUSED, code, text))
-    c.closing = True
+    c.close()
     core.touch(c)
 
 
@@ -354,7 +359,7 @@ def closed(core: Core, c: Channel, remote: Remote, now: i64) -> Channel | None:
     if successor is not None:
         uplinks.calls[name] = successor
         new = successor.remote
-        if s is None or s.uplink is None or core.stopping:
+        if s is None or core.uplinks.of(s) is None or core.stopping:
             close(core, successor, "the uplink was removed", 0, now)
         elif new is not None and new.connack is not None and not successor.closing:
             start(core, successor, s, new, new.connack, now)
@@ -390,10 +395,10 @@ def check(core: Core, now: i64) -> None:
             close(core, c, f"no acknowledgement within {(now - remote.oldest_since) // 1000} s", 0, now)
             continue
         p = remote.progress
-        uplink_rate.tick(s, p.rate, p.stuck_since != 0 or remote.marker != 0)
+        adaptive_rate.tick(s, p.rate, p.stuck_since != 0 or remote.marker != 0)
         remote_session.check(core, c, s, remote, now)
         side_traffic.tick(core, c, s, remote, now)
-        uplink_isolation.tick(core, s, c, remote, now)
+        isolation.tick(core, s, c, remote, now)
         resend_retained(core, s, remote, now)
 
 
@@ -405,6 +410,13 @@ def resend_retained(core: Core, s: Session, remote: Remote, now: i64) -> None:
     if p.resend_retained and not p.isolating and remote.window:
         p.resend_retained = False
         if remote.retains:
-            feeding = {f.subscription.filter for f in s.feeds if not f.resend}
+            feeding = {f.subscription.filter for f in s.retained.cursors if not f.resend}
             subs = [sub for sub in s.subscriptions.values() if sub.filter not in feeding]
             retained_delivery.add(core, s, subs, now, True)
+
+
+def set_live_first(core: Core, s: Session, on: bool) -> None:
+    """Give the live_first topics a queue of their own while a connection drains a backlog."""
+    if s.policy.prioritizes != on:
+        s.policy.prioritizes = on
+        core.trie.generation += 1  # cached routes refer to the queue

@@ -4,16 +4,16 @@ from typing import final
 
 from mypy_extensions import i64
 
-from gateway.core.base.loop_prevention import origin_pair
+from gateway.core.base.loop_prevention import Origin
 from gateway.core.base.uplink_config import DEAD_PREFIX, REPLAY_PREFIX, SESSION_PREFIX, Activity, Event, Login, Uplink
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Channel, Session
-from gateway.core.outbound import client_policy
-from gateway.core.session.internal import ensure_dead_letter_session, ensure_session, set_subscriptions
+from gateway.core.queue_edit import QueueEditor
+from gateway.core.session.internal import set_subscriptions
 from gateway.core.session.lifecycle import end_session
 from gateway.core.status import report
 from gateway.core.uplink import ack_timeout, handshake, queues, side_traffic, subscriptions
-from gateway.mqtt.packets import Filter
+from gateway.core.uplink.policy import UplinkPolicy, set_up
 from gateway.status.uplinks import OrphanSession, UplinkSession
 
 
@@ -21,9 +21,9 @@ from gateway.status.uplinks import OrphanSession, UplinkSession
 class UplinkPort:
     """An uplink's session exists from configure() on, connected or not."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: Core, editor: QueueEditor) -> None:
         self._core = core
-        self._uplinks: dict[str, Uplink] = {}  # by the client id of their sessions
+        self._editor = editor
         self._retired: list[str] = []  # names that had a queue but no uplink at the last configure()
 
     def configure(self, uplinks: list[Uplink], origin: str, hops_max: int, now: int) -> None:
@@ -34,12 +34,10 @@ class UplinkPort:
         session ends if it is empty. A connection is closed only if its rules or limits changed.
         """
         core = self._core
-        core.uplinks.origin = origin
-        core.uplinks.hops_max = hops_max
-        core.uplinks.mark = origin_pair(origin) if uplinks else b""
-        self._uplinks = {uplink.client_id: uplink for uplink in uplinks}
+        core.origin = Origin(origin, hops_max, len(uplinks) > 0)
+        wanted = {uplink.client_id for uplink in uplinks}
         for s in list(core.sessions.values()):
-            if s.client_id.startswith(SESSION_PREFIX) and s.client_id not in self._uplinks:
+            if isinstance(s.policy, UplinkPolicy) and s.client_id not in wanted:
                 retire(core, s, now)
         for uplink in uplinks:
             set_up(core, uplink, now)
@@ -68,17 +66,24 @@ class UplinkPort:
         queues.rename(self._core, SESSION_PREFIX, old, new, now)
         queues.rename(self._core, DEAD_PREFIX, old, new, now)
 
-    def removed(self, client_id: str, now: int) -> None:
-        """Recreate an uplink's session, empty, after an operator removed it."""
-        uplink = self._uplinks.get(client_id)
-        if uplink is not None:
-            set_up(self._core, uplink, now)
+    def move(self, orphan: str, heir: str, now: int) -> str:
+        """Start moving the backlog of a former uplink to the end of a current one's queue; return why not, or ""."""
+        core = self._core
+        old = core.sessions.get(SESSION_PREFIX + orphan)
+        new = core.sessions.get(SESSION_PREFIX + heir)
+        if old is None or core.uplinks.of(old) is not None:
+            return f"{orphan} is not an orphaned queue"
+        if new is None or core.uplinks.of(new) is None:
+            return f"no uplink {heir}"
+        if not self._editor.running():
+            queues.prepare_move(core, old, new, now)
+        return self._editor.move(old.client_id, None, new, now)
 
     def dial(self, link: object, peer: str, login: Login, now: int) -> Channel:
         """Send CONNECT on an open transport, closing any previous one. Raises KeyError for an unknown uplink."""
         core = self._core
         s = core.sessions[SESSION_PREFIX + login.uplink]
-        if s.uplink is None:
+        if core.uplinks.of(s) is None:
             raise KeyError(login.uplink)
         return handshake.dial(core, link, peer, s, login, now)
 
@@ -142,7 +147,7 @@ class UplinkPort:
         """Return the session's row of ``forebay sessions`` plus the uplink's fields; None for an unknown uplink."""
         core = self._core
         s = core.sessions.get(SESSION_PREFIX + name)
-        if s is None or s.uplink is None:
+        if s is None or core.uplinks.of(s) is None:
             return None
         c = s.client
         remote = c.remote if c is not None else None
@@ -161,36 +166,18 @@ class UplinkPort:
             "refused": {f"0x{code:02X}": n for code, n in core.uplinks.refused.get(s.client_id, {}).items()},
             "possible_duplicates": sessions.duplicates if sessions is not None else 0,
             "too_large": core.uplinks.too_large.get(name, 0),
-            "dead_topic": s.uplink.dead_topic or None,
-            "dead_session": DEAD_PREFIX + name if s.uplink.dead_topic or s.uplink.dead_queue else None,
+            "dead_topic": s.policy.dead_topic or None,
+            "dead_session": DEAD_PREFIX + name if s.policy.dead_topic or s.policy.keeps_dead_letters else None,
             "dead_letters": dead.owed() if dead is not None else 0,
         }
-
-
-def set_up(core: Core, uplink: Uplink, now: i64) -> None:
-    """Create or update the uplink's session and subscriptions."""
-    s = ensure_session(core, uplink.client_id)
-    before = s.uplink
-    s.uplink = uplink
-    if before is not None and before.key() != uplink.key():
-        handshake.close_all(core, uplink.name, "its settings have changed", now)
-    no_local = bool(uplink.in_rules())
-    wanted: dict[str, Filter] = {}
-    for rule in uplink.out_rules():
-        known = wanted.get(rule.here)
-        if known is None or known.qos < rule.qos:
-            wanted[rule.here] = Filter(rule.here, rule.qos, no_local, True, 1)
-    set_subscriptions(core, s, list(wanted.values()), now)
-    client_policy.apply(core, s)
-    if uplink.dead_topic:
-        ensure_dead_letter_session(core, uplink)
 
 
 def retire(core: Core, s: Session, now: i64) -> None:
     """Stop an uplink that is no longer configured."""
     name = s.client_id[len(SESSION_PREFIX) :]
     handshake.close_all(core, name, "no longer configured", now)
-    s.uplink = None
+    core.uplinks.configured.pop(s.sid, None)
+    s.policy.apply()
     if not core.uplinks.progress_of(s).suspects:  # those are out of the queue's read-ahead, and must be retried
         del core.uplinks.progress[s.client_id]
     set_subscriptions(core, s, [], now)

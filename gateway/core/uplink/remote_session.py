@@ -12,11 +12,11 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.limits import NEVER
-from gateway.core.base.uplink_config import SESSION_PREFIX, Login, rule_for
+from gateway.core.base.uplink_config import Login, rule_for
 from gateway.core.log.durable_queue import forget_id, requeue, restore_released
+from gateway.core.model.backlog import SENT, Delivery
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
-from gateway.core.model.session import Channel, Delivery, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import Progress
 from gateway.core.model.uplink.sessions import ADDRESSES_MAX, RemoteSessions
@@ -59,15 +59,15 @@ def connecting(core: Core, s: Session, remote: Remote, now: i64) -> bool:
     doubt(core, s, True, now)
     if news:
         save(core)
-        if uses_qos2(s):
+        if uses_qos2(core, s):
             core.commit_by(now)
     hangs = core.committing is not None and core.committing.hangs
-    first = news and login.records_first and uses_qos2(s) and not hangs
+    first = news and login.records_first and uses_qos2(core, s) and not hangs
     return (first or (not remote.doubted_before and holds_released(s))) and not core.health.error_since
 
 
-def uses_qos2(s: Session) -> bool:
-    uplink = s.uplink
+def uses_qos2(core: Core, s: Session) -> bool:
+    uplink = core.uplinks.of(s)
     return uplink is not None and uplink.max_qos == 2 and any(rule.qos == 2 for rule in uplink.out_rules())
 
 
@@ -77,7 +77,7 @@ def note_outcome(core: Core, s: Session, login: Login, now: i64) -> None:
     if sessions is not None and address_of(login) in sessions.unanswered:
         sessions.unanswered.remove(address_of(login))
         save(core)
-        if uses_qos2(s):
+        if uses_qos2(core, s):
             core.commit_by(now)
 
 
@@ -181,8 +181,7 @@ def requeue_inflight(core: Core, s: Session, p: Progress, sessions: RemoteSessio
         elif int(d.message.seq) not in p.suspects:  # those are retried by the isolation
             requeue(core, b, d)
     s.inflight.clear()
-    s.awaiting = {}
-    s.awaiting_since = {}
+    s.awaiting.release_all()
     core.dirty_session(s)
     return abandoned
 
@@ -230,6 +229,6 @@ def load(core: Core, meta: dict[str, int | str]) -> None:
     except (ValueError, TypeError, LookupError, AttributeError):
         core.alarms.append("the stored state of the uplinks' remote sessions is damaged: QoS 2 messages may repeat")
         for s in core.by_sid.values():
-            if s.client_id.startswith(SESSION_PREFIX):
+            if s.policy.connects_out:
                 core.uplinks.sessions[s.sid] = RemoteSessions()
                 core.uplinks.sessions[s.sid].doubted = True

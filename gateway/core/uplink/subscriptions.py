@@ -27,9 +27,8 @@ def heartbeat_filter(topic: str, version: int) -> Filter:
 
 def subscribe_rules(core: Core, c: Channel, s: Session, remote: Remote, heartbeat: bool) -> None:
     """Subscribe to the filters of the "in" rules and, with ``heartbeat``, to the heartbeat topic."""
-    assert s.uplink is not None
     known = remote.present or (c.connected and remote.connack is not None and bool(remote.login.ends_filters))
-    filters = [] if remote.login.visits else filters_of(s.uplink, c.version, known)
+    filters = [] if remote.login.visits else filters_of(core.uplinks.configured[s.sid], c.version, known)
     if heartbeat and remote.login.beat_topic:
         filters.append(heartbeat_filter(remote.login.beat_topic, c.version))
     if filters:

@@ -11,7 +11,7 @@ from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.stamp import NO_STAMP, OFF, PROPERTY, Stamp
 from gateway.core.base.topics import check_filter, split_share
-from gateway.core.outbound.client_policy import rule_of
+from gateway.core.outbound.permissions import rule_of
 from gateway.manage.endpoint import endpoint
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway

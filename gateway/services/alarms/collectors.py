@@ -30,7 +30,7 @@ def sessions_by_collector(
         start, end = _literal_ends(pattern)
         index.setdefault((len(start), len(end)), {}).setdefault((start, end), []).append((name, pattern))
     for s in sessions:
-        if s.uplink is not None:
+        if s.policy.connects_out:
             continue
         client_id = s.client_id
         names = {s.user} if s.user in found else set()
@@ -39,12 +39,12 @@ def sessions_by_collector(
                 if matches(client_id, pattern):
                     names.add(name)
         for name in names:
-            size = queued_bytes(s) if s.max_bytes else 0
+            size = queued_bytes(s) if s.limits.max_bytes else 0
             found[name].append(
                 {
                     "client_id": client_id,
                     "connected": s.client is not None,
-                    "max_bytes": s.max_bytes,
+                    "max_bytes": s.limits.max_bytes,
                     "queue_bytes": size,
                 }
             )

@@ -46,6 +46,7 @@ class Reader:
         self.clock = ClockWait(context)
         self._context = context
         self._port = context.turn.router.streams
+        self._node_port = context.turn.router.mapped_nodes
         self._task: asyncio.Task[None] | None = None
         self._listening: set[NodeId] = set()
         self._error = ""
@@ -102,7 +103,7 @@ class Reader:
             "queued": queued,
             "dropped": max(self._port.lost(STREAM), 0),
             "dead_letters": self._context.turn.router.dead_letters.count(MAPPING_ID),
-            "nodes_online": sum(not self._port.is_real_node(str(node.id)) for node in online),
+            "nodes_online": sum(not self._node_port.is_real_node(str(node.id)) for node in online),
             "mappings": [
                 {
                     "name": name, "nodes": mapper.node_counts[name], "metrics": mapper.metric_counts[name],
@@ -116,16 +117,16 @@ class Reader:
     # The mapper's outlet
 
     def claim(self, id: NodeId) -> int | None:
-        return self._port.claim_node(id.group, id.node)
+        return self._node_port.claim_node(id.group, id.node)
 
     def publish(self, node: Node, messages: list[Message], at: int, qos: int) -> None:
         now, taken = self._context.turn.time(), self._taken
         origin = (taken.clock, taken.offset) if taken is not None and taken.arrived == at else ("", 0)
         for topic, payload in messages:
             if topic == node.birth_topic:
-                self._port.begin_node(str(node.id), node.bd_seq, node.will(at), now)
+                self._node_port.begin_node(str(node.id), node.bd_seq, node.will(at), now)
                 self._rebirths.discard(node.id)
-            self._port.publish_for_node(topic, payload, at, qos, now, *origin)
+            self._node_port.publish_for_node(topic, payload, at, qos, now, *origin)
         self._context.turn.touch()
 
     def keep(self, key: str, data: bytes | None) -> None:
@@ -241,7 +242,7 @@ class Reader:
         if len(levels) < 4 or levels[2] not in ("NCMD", "DCMD"):
             return "a Sparkplug topic cannot be mapped"
         id = NodeId(levels[1], levels[3])
-        if self._port.is_real_node(str(id)):
+        if self._node_port.is_real_node(str(id)):
             return ""
         try:
             metrics = compression.read(record.payload).metrics

@@ -20,8 +20,9 @@ class Mappings(Service):
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
         self._port = context.turn.router.streams
+        self._mapped = context.turn.router.mapped_nodes
         for key, data in context.take_rows(MAPPED_KEY).items():
-            self._port.restore_node(key.removeprefix(MAPPED_KEY), data, context.turn.now())
+            self._mapped.restore_node(key.removeprefix(MAPPED_KEY), data, context.turn.now())
         self._reader: Reader | None = None
 
     def configure(self, settings: Settings) -> None:
@@ -50,11 +51,11 @@ class Mappings(Service):
     def command(self, name: str, request: Mapping[str, Any]) -> bool:
         """Tell whether the request's ``node``, as GROUP/NODE, is a real edge node. ``reclaim_node`` takes its id."""
         key = str(request.get("node"))
-        real = self._port.is_real_node(key)
+        real = self._mapped.is_real_node(key)
         if real and name == "reclaim_node":
             if self._reader is not None:
                 self._reader.mapper.drop_displaced()  # so that the mapped node begins with a birth
-            if not self._port.reclaim_node(key, self.context.turn.now()):
+            if not self._mapped.reclaim_node(key, self.context.turn.now()):
                 raise CommandError(f"{key}: a real edge node with this id is connected")
             self.context.turn.touch()
         return real

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, cast, final
 
 from gateway.core.model.outcomes import JOIN_MS
-from gateway.core.model.session import Channel
+from gateway.core.model.session import Channel, channel
 from gateway.core.model.sparkplug_nodes import BORN, COMMAND, DIED, LEFT, NBIRTH, TYPES, Event, Node, Source
 from gateway.services.nodes.compressed_payloads import inflated
 from gateway.services.nodes.facts import LossWindow, NodeFacts
@@ -146,9 +146,9 @@ class Observer:
         if event.client is not None and fresh:
             if seen.client is not None and seen.away is None:  # the old link is half open: nothing came on it since
                 seen.away = (event.heard or event.at, "connection")
-            self._connected(seen, event.node, event.client, event.b)
+            self._connected(seen, event.node, channel(event.client), event.b)
         seen.connected = True
-        session = None if event.client is None else event.client.session
+        session = None if event.client is None else channel(event.client).session
         if session is not None:
             seen.state_topics = [name for name in session.subscriptions if name.startswith(_STATE_PREFIXES)]
         if seen.away is not None:

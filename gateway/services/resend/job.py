@@ -10,6 +10,7 @@ from typing import Final, final
 
 from gateway.core.base.commands import is_command
 from gateway.core.base.ingest_properties import is_late
+from gateway.core.model.broker_state import Reading
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 from gateway.core.model.record_format import Entry
@@ -78,15 +79,9 @@ class Job:
         self._missing = self._port.missing(segments, self._start, self._end)
         history = History(self._turn.router.bridge.nodes())
         while pinned:
-            chunk: list[Segment] = []
-            size = 0
-            for segment in pinned:
-                chunk.append(segment)
-                size += segment.bytes
-                if size >= READ_BYTES:
-                    break
-            parts = await self._read(chunk)
-            for segment in chunk:  # first, so that they can make room for their copies
+            reading = self._port.read(pinned)
+            parts = await self._parts(reading)
+            for segment in reading.segments:  # first, so that they can make room for their copies
                 if lacks_messages(segment, self._start):  # compaction continues during a resend
                     self._missing.append(self._port.range_of(segment))
                 self._port.unpin(pinned.popleft(), self._turn.now())
@@ -94,8 +89,7 @@ class Job:
                 await self._copy_part(part, history)
             self.state["percent"] = 100 - 100 * len(pinned) // len(segments)
 
-    async def _read(self, chunk: list[Segment]) -> list[Part]:
-        reading = self._port.read(chunk)
+    async def _parts(self, reading: Reading) -> list[Part]:
         await self._wait(lambda: "the disk does not answer" if reading.rows is None else "")
         return self._port.parts(reading)
 

@@ -95,7 +95,7 @@ class Uplinks(Service):
         if name == "uplink_rename":  # its state is carried over if the next settings have the new name
             self._renaming = (self._named(uplink).row.name, to)
         elif name == "uplink_move":
-            if refusal := self._turn.router.queue_editor.move(str(uplink), to, self._turn.now()):
+            if refusal := self._turn.router.uplinks.move(str(uplink), to, self._turn.now()):
                 raise CommandError(refusal)
             self._turn.touch()
         else:

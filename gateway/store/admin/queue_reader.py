@@ -16,10 +16,10 @@ from typing import Any, Final, NamedTuple, final
 from gateway.core.base.store_batch import PARTIAL, Snapshot
 from gateway.core.log.gaps import META_KEY
 from gateway.core.model.arrival_clock import CLOCK_NAMES, ArrivalClock
+from gateway.core.model.backlog import LANE
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import Corrupt, SessionState, StoredTarget, unpack_segment_targets, unpack_state
-from gateway.core.model.session import LANE
 from gateway.store.db.connection import connect_read_only, one_line
 from gateway.store.db.damage.read_errors import reading, retrying
 from gateway.store.db.journal import JournalContent, read_position

@@ -13,7 +13,7 @@ from zlib import crc32
 
 from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, SessionRow, Snapshot
-from gateway.core.model.session import LANE
+from gateway.core.model.backlog import LANE
 from gateway.store.db.damage.repairs import Repairs
 from gateway.store.db.migrations import optional_column
 from gateway.store.db.totals import SET_COUNTER, totals_valid

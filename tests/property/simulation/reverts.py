@@ -12,10 +12,10 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gateway.core.inbound.backpressure import _gate
-from gateway.core.inbound.publish import ingest
+from gateway.core.inbound.sparkplug_ingest import ingest
 from gateway.core.log.quota_shares import admits_retained
-from gateway.core.log.readahead import rows_by_segment
 from gateway.core.log.retention import drop_oldest
+from gateway.core.log.scan import rows_by_segment
 from gateway.core.pressure.reclaim import arrived
 from gateway.core.session.purge import discard
 from gateway.core.startup import finish

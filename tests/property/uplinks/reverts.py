@@ -31,7 +31,7 @@ class Revert(NamedTuple):
 REVERTS = {
     "pubrec_counts_as_delivery": Revert(
         lambda s: s.qos == 2 and s.out and s.brokers == 2 and s.has("cut"),
-        "lost: .*out", on_pubrec, "if s.uplink is None:", "if True:",
+        "lost: .*out", on_pubrec, "if not s.policy.keeps_until_pubcomp:", "if True:",
     ),
     "the_address_identifies_the_session": Revert(
         lambda s: s.qos == 2 and s.out and s.topology == "balancer" and s.has("cut"),

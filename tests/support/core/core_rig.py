@@ -4,9 +4,10 @@ from typing import Any
 
 from gateway.core.base.counters import Ledger
 from gateway.core.base.topics import Trie
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.retained import Retained
-from gateway.core.model.session import Backlog, Session
+from gateway.core.model.session import Session
 from tests.conformance.client import Client
 from tests.support.core.memory import MemoryBroker
 

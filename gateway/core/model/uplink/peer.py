@@ -57,7 +57,6 @@ class Remote:
         self.pongs: int = 0
         self.progress = Progress()  # the uplink's, which outlasts the connection
         self.accepted_before: int = 0  # ``Progress.accepted`` at the CONNACK
-        self.paced: bool = False  # the rate limit applies to every message
         self.max_payload: i64 = 0  # bytes, 0 = no limit
         self.topic_limits: TopicLimits | None = None
         # the age of incoming commands

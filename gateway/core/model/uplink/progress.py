@@ -1,11 +1,10 @@
 """An uplink's record of failed deliveries, kept across connections. Times are monotonic ms."""
 
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from mypy_extensions import i64
 
-if TYPE_CHECKING:
-    from gateway.core.model.session import Delivery
+from gateway.core.model.backlog import Delivery
 
 # kinds of failure; 0 = none
 PERMANENT: Final = 1  # a reason code that blames the message
@@ -21,7 +20,7 @@ class Suspect:
     it.
     """
 
-    def __init__(self, delivery: "Delivery") -> None:
+    def __init__(self, delivery: Delivery) -> None:
         self.delivery = delivery
         self.kind: int = 0  # of its last failure
         self.why: str = ""

@@ -1,42 +1,28 @@
-"""The state shared by all uplinks: connections, events and dead letters."""
+"""The state shared by all uplinks: connections, events and counters."""
 
 from typing import final
 
-from gateway.core.base.uplink_config import BEAT, Event, Login
-from gateway.core.model.message import Message
-from gateway.core.model.session import Channel, Delivery, Session
+from gateway.core.base.uplink_config import BEAT, Event, Login, Uplink
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.progress import Progress
 from gateway.core.model.uplink.sessions import RemoteSessions
 
 
 @final
-class DeadLetter:
-    """A refused message; it stays queued until its dead-letter copy is durable."""
-
-    def __init__(self, session: Session, delivery: Delivery, reason: str, why: str) -> None:
-        self.session = session
-        self.delivery = delivery
-        self.reason = reason  # of the drop
-        self.why = why  # stored with the copy, such as "0x87" or "closed"
-        self.copy: Message | None = None
-
-
-@final
 class Uplinks:
     def __init__(self) -> None:
+        self.configured: dict[int, Uplink] = {}  # by sid; the queue of a removed uplink has no entry
         self.calls: dict[str, Channel] = {}  # by uplink name, including handshakes in progress
         self.standby: dict[str, Channel] = {}  # their replacements
         self.events: list[Event] = []
-        self.dead: list[DeadLetter] = []  # no copy yet
-        self.copying: list[DeadLetter] = []  # the copy awaits its commit
-        self.mark: bytes = b""  # this gateway's encoded origin property; b"" = no uplinks
-        self.origin: str = ""  # this gateway's id
-        self.hops_max: int = 0
         self.refused: dict[str, dict[int, int]] = {}  # by client id of the session: reason code -> how often
 
         self.too_large: dict[str, int] = {}  # by name: inbound messages above our packet size limit
         self.progress: dict[str, Progress] = {}  # by client id of the session
         self.sessions: dict[int, RemoteSessions] = {}  # by sid
+
+    def of(self, s: Session) -> Uplink | None:
+        return self.configured.get(s.sid)
 
     def progress_of(self, s: Session) -> Progress:
         found = self.progress.get(s.client_id)

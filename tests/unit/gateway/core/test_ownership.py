@@ -1,19 +1,27 @@
 """Only the module that owns a piece of state changes its fields; other modules read the fields and call its methods."""
 
 import ast
+import graphlib
 import re
 from pathlib import Path
 
 import pytest
 
-from gateway.core.model.session import Backlog
+from gateway.core.model.backlog import Backlog
 
 GATEWAY = Path(__file__).parents[4] / "gateway"
 # ``held`` has operations of its own, and ``dirty`` belongs to the commit.
 BACKLOG_FIELDS = "|".join(name for name in dir(Backlog(0, 0)) if name not in ("held", "dirty"))
 OWNERS = {
-    "log": rf"(^b|backlog|\.zero)\.({BACKLOG_FIELDS})|(commit|committing)\.\w+",
-    "inflight.py": r"\.inflight\.\w+|\.counted",
+    "log backlog.py": rf"(^b|backlog|\.zero)\.({BACKLOG_FIELDS})",
+    "log": r"(commit|committing)\.\w+",
+    "connection.py": r"^c\.(closing|congested|qos0_queued|quick|full_window)|\.times\.(stamp|on|trusted)",
+    "flush_policy.py write_coalescer.py connection.py": r"\.flush\.(path|coalesces|buffer|waiting)",
+    "session_parts.py": r"^s\.(limits|pace)\.\w+",
+    "retained_delivery.py session_parts.py": r"^s\.retained\.\w+",
+    "permissions.py policy.py dead_letters.py": r"(^s|session)\.rights",
+    "wills.py owners.py startup.py": r"^s\.will(_at)?",
+    "inflight.py": r"\.inflight\.\w+|\.counted|\.awaiting\.\w+",
     "packet_ids.py": r"\.packet_ids\.\w+",
     "session_queue.py": r"\.queue\.\w+|\.qos0|\.qos12",
     "read_gate.py": r"\.gate\.\w+",
@@ -33,7 +41,7 @@ def changed_by(node: ast.AST) -> ast.AST | None:
 
 def violations(source: str, module: Path) -> list[str]:
     """Find changes to owned fields, also through a local alias (but not through a parameter)."""
-    owned = "|".join(pattern for owner, pattern in OWNERS.items() if owner not in module.parts[-2:])
+    owned = "|".join(pattern for owners, pattern in OWNERS.items() if not set(owners.split()) & set(module.parts[-2:]))
     found = []
     for function in ast.walk(ast.parse(source)):
         if isinstance(function, ast.FunctionDef):
@@ -64,6 +72,9 @@ def test_state_fields_are_changed_only_by_the_owning_module() -> None:
         "x = core.log; x.deferred.popleft()",
         "b = find(); b.count += 1",
         "d.backlog.ahead.add(1)",
+        "c.closing = True",
+        "s.limits.max_bytes = 1",
+        "s.awaiting.commits.clear()",
     ],
 )
 def test_field_change_outside_the_owning_module_is_detected(code: str) -> None:
@@ -78,5 +89,16 @@ def test_drivers_reach_the_core_only_through_the_router() -> None:
     assert modules_with(r"router\.core\b", "net", "server", "store", "services", "commission") == []
 
 
-def test_only_the_route_cache_refers_to_the_engine_in_the_publish_path() -> None:
-    assert modules_with(r"core\.engine\b", "core/inbound", "core/routing", "core/outbound") == ["route_cache.py"]
+def test_the_publish_path_does_not_refer_to_engines_or_uplinks() -> None:
+    assert modules_with(r"core\.(engine|uplinks?)\b|\.remote\b", "core/inbound", "core/routing", "core/outbound") == []
+
+
+def test_the_model_has_no_import_cycle_even_for_type_checking() -> None:
+    graph = {
+        ".".join(path.relative_to(GATEWAY.parent).with_suffix("").parts): {
+            node.module for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, ast.ImportFrom)
+        }
+        for path in GATEWAY.glob("core/model/**/*.py")
+    }
+    order = list(graphlib.TopologicalSorter(graph).static_order())
+    assert order.index("gateway.core.model.policy") < order.index("gateway.core.model.session")

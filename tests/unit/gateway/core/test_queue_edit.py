@@ -61,7 +61,7 @@ def test_requeued_dead_letters_go_only_to_their_uplink(topic: str) -> None:
     remote = with_dead_letters(topic)
     b = remote.b
     connect(b, "other").subscribe("t", qos=1)
-    assert finished(b, b.router.queue_editor.requeue("$dead/up", None, b.now)) == 2
+    assert finished(b, b.router.dead_letters.requeue("$dead/up", None, b.now)) == 2
     remote.run(2)
 
     def shown(p: Publish) -> tuple[bytes, int, bytes]:
@@ -78,7 +78,7 @@ def test_a_requeue_ends_when_its_copies_are_delivered_before_their_commit() -> N
     b.advance(5000)
     b.hold()
     b.submitted = Batch(STAMP_ALONE)  # the store is busy with a commit that the router never hears of
-    assert b.router.queue_editor.requeue("$dead/up", None, b.now) == ""
+    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
     b.pump()
     remote.run(1)
     assert remote.numbers()[-2:] == [1, 2]
@@ -94,9 +94,9 @@ def test_crash_during_a_dead_letter_requeue_loses_nothing() -> None:
     remote.peer.link.close()
     b.advance(2000)
     b.hold()
-    assert b.router.queue_editor.requeue("$dead/up", None, b.now) == ""
+    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
     b.pump()
-    assert "being changed" in b.router.queue_editor.requeue("$dead/up", None, b.now)
+    assert "being changed" in b.router.dead_letters.requeue("$dead/up", None, b.now)
     b.crash()
     configure(b, uplink(Rule(OUT, "t")))
     assert session_of(b, "$dead/up").owed() + session_of(b, "$uplink/up").owed() == 2

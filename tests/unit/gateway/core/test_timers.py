@@ -86,7 +86,7 @@ def test_long_store_failure_refuses_publishes(version: int) -> None:
     s = session_of(b, "s")
     assert core_of(b).ledger.drops(s.sid).get("disk", 0) >= 1
     assert unaccounted(core_of(b).ledger, s.sid, int(s.matched), int(s.settled), len(s.inflight)) == 0
-    assert session_of(b, "p").awaiting == {}
+    assert session_of(b, "p").awaiting.commits == {}
     client.take_all()
     b.advance(2_000)
     assert not core_of(b).log.segments
@@ -99,7 +99,7 @@ def test_refused_packet_id_is_freed_even_after_a_crash_or_disconnect() -> None:
     publisher.publish("t", b"1", 2, pid=7)
     publisher.drop()
     fail_for(b, 4_000)
-    assert session_of(b, "p").awaiting == {}
+    assert session_of(b, "p").awaiting.commits == {}
     assert b.submitted is None or unpack_state(b.submitted.cursors[session_of(b, "p").sid]).awaiting == []
     b.advance(600)
     b.release_one()

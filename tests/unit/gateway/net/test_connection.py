@@ -7,7 +7,7 @@ from typing import cast, final
 import pytest
 
 from gateway.core.base.limits import Limits
-from gateway.core.model.session import BATCH_MAX
+from gateway.core.model.connection import BATCH_MAX
 from gateway.core.router import Router
 from gateway.net.connection import (
     CLOSE_MS,

@@ -171,7 +171,7 @@ def test_clients_cannot_publish_to_sys_topics() -> None:
     publisher = connect(b, "p")
     assert publisher.put("$SYS/x", b"", 1).reason == 0x87
     assert core_of(b).ledger.drops(0) == {"acl": 1}
-    assert session_of(b, "p").awaiting == {}
+    assert session_of(b, "p").awaiting.commits == {}
 
 
 def test_qos_0_is_delivered_but_not_retained_on_a_full_disk() -> None:

@@ -6,8 +6,9 @@ import pytest
 
 from gateway.core.base.limits import Limits
 from gateway.core.inbound.publisher_acks import release_acks
+from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import Core
-from gateway.core.model.message import PendingAck
+from gateway.core.model.connection import PendingAck
 from gateway.core.model.session import Channel
 from gateway.mqtt.packets import PUBACK, PUBREC
 from tests.support.core.core_rig import broker, connect
@@ -24,7 +25,7 @@ def waiting(c: Channel, type: int, *ids: int) -> list[PendingAck]:
 
 
 def test_acknowledgements_are_sent_only_from_the_completed_head_of_the_queue() -> None:
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     c = Channel(None, "", 100, 0)
     c.version = 4
     acks = waiting(c, PUBACK, 1, 2, 300)
@@ -42,7 +43,7 @@ def test_acknowledgements_are_sent_only_from_the_completed_head_of_the_queue() -
 
 
 def test_puback_carries_its_reason_code() -> None:
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     c = Channel(None, "", 100, 0)
     c.version = 5
     a = waiting(c, PUBACK, 1)[0]
@@ -52,7 +53,7 @@ def test_puback_carries_its_reason_code() -> None:
 
 
 def test_disconnected_publisher_gets_no_acknowledgement() -> None:
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     c = Channel(None, "", 100, 0)
     waiting(c, PUBACK, 1)[0].done = True
     c.closing = True

@@ -322,7 +322,7 @@ def test_a_requeued_dead_letter_keeps_its_time():
         for refused in remote.publishes():
             remote.puback(refused.packet_id, 0x99)
         b.advance(1000)
-    assert b.router.queue_editor.requeue("$dead/up", None, b.now) == ""
+    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
     b.advance(5000)
     assert json.loads(remote.take().payload) == {"value": 1, "timestamp": at}
 
@@ -330,7 +330,7 @@ def test_a_requeued_dead_letter_keeps_its_time():
 def test_an_uplink_sends_a_message_whose_time_exceeds_max_payload():
     b = site()
     forwarding(b, Stamp(PAYLOAD))
-    core_of(b).sessions["$uplink/up"].uplink.max_payload = 10
+    core_of(b).uplinks.of(core_of(b).sessions["$uplink/up"]).max_payload = 10
     put(b, b"21.5")
     remote = uplink_rig.dial(b)
     remote.accept()
@@ -387,7 +387,7 @@ def test_a_step_moves_a_mapped_value_only_if_it_has_arrived_in_this_boot():
     b.crash()
     at = put(b)
     for time, offset in ((earlier, 1), (at, 2)):
-        b.router.streams.publish_for_node(
+        b.router.mapped_nodes.publish_for_node(
             "spBv1.0/g/NDATA/n", spb_bytes.data(offset), time, 1, b.now, "unsynchronised", offset
         )
     b.advance(1000)

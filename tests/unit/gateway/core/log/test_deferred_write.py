@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from gateway.core.log.deferred_write import PROMPT
 from gateway.core.model.record_format import unpack_segment_targets
+from gateway.core.model.session_parts import PROMPT
 from tests.support.core.memory import MemoryBroker
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
@@ -170,9 +170,9 @@ def test_one_missed_deferral_window_marks_a_session_as_slow(broker: MemoryBroker
             broker.advance(WINDOW_MS + 1)  # one answer too late, and counting starts anew
         station.take()
         if turn == PROMPT - 2:
-            assert broker.router.core.sessions["r"].slow
+            assert broker.router.core.sessions["r"].pace.slow
     broker.advance(2000)
-    assert not broker.router.core.sessions["r"].slow
+    assert not broker.router.core.sessions["r"].pace.slow
     broker.hold()
     sender.publish("t/a")
     assert waits(broker)

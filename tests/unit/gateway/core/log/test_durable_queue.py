@@ -1,10 +1,11 @@
 """A durable queue: inflight messages, redelivery, and out-of-order acknowledgements."""
 
 from gateway.core.base.limits import Limits
+from gateway.core.kinds import KINDS
 from gateway.core.log import durable_queue
+from gateway.core.model.backlog import AHEAD_MAX, Backlog, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message, Segment
-from gateway.core.model.session import AHEAD_MAX, Backlog, Delivery
 
 
 def entry(seq: int, segment: Segment | None = None) -> Delivery:
@@ -15,7 +16,7 @@ def entry(seq: int, segment: Segment | None = None) -> Delivery:
 
 
 def test_requeued_message_keeps_its_position() -> None:
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     b = Backlog(1, 0)
     first, third = entry(1), entry(3)
     durable_queue.push(b, entry(2))
@@ -31,7 +32,7 @@ def test_requeued_message_keeps_its_position() -> None:
 
 def test_acknowledgement_that_overtakes_a_requeued_message_is_stored_separately() -> None:
     """The acknowledgement must be stored separately, since the cursor stays at the older message."""
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     b = Backlog(1, 0)
     written = Segment(1)
     first, second = entry(1, written), entry(2, written)
@@ -48,7 +49,7 @@ def test_acknowledgement_that_overtakes_a_requeued_message_is_stored_separately(
 
 
 def test_message_requeued_to_a_queue_not_in_memory_is_reread_from_disk() -> None:
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     b = Backlog(1, 0)
     d = entry(5)
     b.held.add(d)
@@ -59,7 +60,7 @@ def test_message_requeued_to_a_queue_not_in_memory_is_reread_from_disk() -> None
 
 
 def test_one_unacknowledged_message_does_not_cause_unbounded_state_growth() -> None:
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     b = Backlog(1, 0)
     written = Segment(1)
     b.held.add(entry(1, written))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.core.log.outage import OUTAGE_MS
+from gateway.core.model.policy import OUTAGE_MS
 from tests.support.core.memory import MemoryBroker
 from tests.support.core.timed_client import TimedClient
 

@@ -2,7 +2,7 @@
 
 from gateway.core.base.limits import ClientRule
 from gateway.core.log.priority_queues import META_CHANGES, META_TABLE, drops, idle, in_memory, restored, sids
-from gateway.core.model.session import LANE, ZERO
+from gateway.core.model.backlog import LANE, ZERO
 from tests.conformance.client import Client
 from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 from tests.support.core.memory import MemoryBroker

@@ -3,12 +3,14 @@
 import pytest
 
 from gateway.core.base.limits import Limits
+from gateway.core.kinds import KINDS
 from gateway.core.log import durable_queue, readahead
+from gateway.core.log.scan import schedule_read
+from gateway.core.model.backlog import Backlog, Delivery
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.record_format import TargetSet, number, pack_message, pack_segment_records, pack_target
-from gateway.core.model.session import Backlog, Delivery
 from tests.conformance.client import Client
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 from tests.support.core.memory import MemoryBroker
@@ -104,7 +106,7 @@ def test_dropping_a_damaged_segment_skips_no_other_messages() -> None:
         b.advance(11_000)  # so that each has a segment of its own
     core = core_of(b)
     fifth = list(core.log.segments.values())[4]
-    reading = readahead.request(core, Reading(None, [fifth], 0, "evicted"))
+    reading = schedule_read(core, Reading(None, [fifth], readahead.expire))
     core.reads.clear()
     b.router.on_segments(reading, [(fifth.id, b"")], b.now)
     client = connect(b, "s", receive_maximum=1)
@@ -175,7 +177,7 @@ def test_read_ahead_slice_is_also_limited_in_bytes() -> None:
 @pytest.mark.parametrize("seq", [2, 3, 4])
 def test_read_ahead_skips_inflight_messages_and_they_can_be_requeued(seq: int) -> None:
     """A shared subscription's delivery that is requeued after its batch was read keeps its position."""
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     b = Backlog(1, 0)
     segment = Segment(1)
     segment.committed = True

@@ -1,9 +1,10 @@
 """Timers, and the conditions under which a commit is due."""
 
 from gateway.core.base.limits import Limits
+from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import SESSION_END, Core
 from gateway.core.model.commit import Commit
-from gateway.core.model.message import PendingAck
+from gateway.core.model.connection import PendingAck
 from gateway.core.model.read_gate import PENDING_MAX
 from gateway.core.model.session import Session
 from gateway.mqtt.packets import PUBACK
@@ -11,7 +12,7 @@ from tests.support.core.core_rig import broker, connect, core_of, session_of
 
 
 def core() -> Core:
-    return Core(Limits(), 1000, 1)
+    return Core(Limits(), 1000, 1, KINDS)
 
 
 def test_timers_of_ended_objects_do_not_accumulate() -> None:

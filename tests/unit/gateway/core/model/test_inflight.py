@@ -4,9 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.core.model.inflight import SPARE, QueueInflight
+from gateway.core.model.backlog import SPARE, Delivery, QueueInflight
 from gateway.core.model.message import Message
-from gateway.core.model.session import Delivery
 
 STEPS = st.lists(st.tuples(st.sampled_from(["add", "add", "settle", "settle", "first", "back"]), st.integers(0, 200)))
 

@@ -45,7 +45,7 @@ def test_captured_events_are_returned_once() -> None:
 def test_a_topic_alias_is_resolved() -> None:
     w, c = Watch("press", WILL), Channel(None, "", 100, 0)
     w.client = c
-    c.aliases_in[3] = b"long/topic"
+    c.aliases.incoming[3] = b"long/topic"
     w.packet(c, publish(b"", alias=3), 0)
     assert w.take()[0].topic == b"long/topic"
 

@@ -1,7 +1,8 @@
 """Queue cursors, and a connection's pending output."""
 
+from gateway.core.model.backlog import Backlog, Delivery
 from gateway.core.model.message import Message
-from gateway.core.model.session import Backlog, Channel, Delivery
+from gateway.core.model.session import Channel
 
 
 def delivery(seq: int) -> Delivery:

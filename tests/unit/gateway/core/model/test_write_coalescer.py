@@ -11,7 +11,7 @@ IDLE, INTERVAL, EXPIRATION = 200, 100, 5000
 
 def client(buffer: int = 5) -> Channel:
     made = Channel(object(), "peer", 1000, 0)
-    made.buffer = buffer
+    made.flush.buffer = buffer
     return made
 
 
@@ -34,7 +34,7 @@ def test_write_between_the_flush_request_and_the_flush_is_included_in_it() -> No
     c.take()
     assert not f.wrote(c, 0)
     f.flushed(c, 0)
-    assert c.waiting == 1
+    assert c.flush.waiting == 1
     assert f.run(200) == []
     assert f.run(300) == [c]
 
@@ -101,7 +101,7 @@ def test_least_recently_written_client_is_evicted() -> None:
             assert f.overflow() is None
     assert f.overflow() is b
     assert f.overflow() is None
-    assert b.waiting == 1
+    assert b.flush.waiting == 1
     assert f.everything() == [a, c]
 
 
@@ -189,7 +189,7 @@ def test_flush_cache_matches_the_reference_model(
                 assert evicted is clients[model.order[0]]
                 gone = model.order[0]
                 model.forget(gone)
-                if evicted.waiting:
+                if evicted.flush.waiting:
                     touched.add(gone)
         elif what == "take":
             take(n)
@@ -216,7 +216,7 @@ def test_flush_cache_matches_the_reference_model(
             now = end
         for i, c in enumerate(clients):
             waiting = model.unflushed.get(i, [])
-            assert c.waiting == len(waiting)
+            assert c.flush.waiting == len(waiting)
             assert all(now - at <= IDLE + INTERVAL for at in waiting)
             assert i in touched or len(waiting) < max(count, 1)
         assert len(f) == len(model.order)

@@ -2,6 +2,7 @@
 
 from gateway.core.base.limits import Limits
 from gateway.core.base.token_bucket import BURST_MS, DrainLimit
+from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
 from gateway.core.outbound.scheduler import throttled
@@ -9,14 +10,14 @@ from gateway.core.outbound.scheduler import throttled
 
 def rig(rate: int) -> tuple[Core, Session]:
     s = Session(1, "s")
-    s.drain_limit = DrainLimit(rate, 0)
-    return Core(Limits(), 0, 1), s
+    s.limits.drain = DrainLimit(rate, 0)
+    return Core(Limits(), 0, 1, KINDS), s
 
 
 def drained(core: Core, s: Session, now: int) -> int:
     n = 0
     while not throttled(core, s, now):
-        s.drain_limit.spend(1)
+        s.limits.drain.spend(1)
         n += 1
     return n
 
@@ -38,7 +39,7 @@ def test_throttled_client_is_rescheduled() -> None:
     core, s = rig(3)
     drained(core, s, 1000)
     assert throttled(core, s, 1001)
-    at = 1001 + s.drain_limit.wait(1001)
+    at = 1001 + s.limits.drain.wait(1001)
     assert core.apps.paced == {s: at}
     assert core.wake_at == at
     assert throttled(core, s, at - 1)
@@ -48,5 +49,5 @@ def test_throttled_client_is_rescheduled() -> None:
 def test_client_is_not_throttled_once_its_drain_limit_is_removed() -> None:
     core, s = rig(1)
     drained(core, s, 0)
-    s.drain_limit = None
+    s.limits.drain = None
     assert not throttled(core, s, 0)

@@ -5,9 +5,12 @@ from typing import Any
 import pytest
 
 from gateway.core.base.limits import ClientRule, Limits
+from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import APPLICATION, Channel
-from gateway.core.outbound.flush_policy import add_to_batch, configure, flush_cache
+from gateway.core.model.connection import APPLICATION
+from gateway.core.model.session import Channel
+from gateway.core.outbound.flush_policy import add_to_batch, flush_cache
+from gateway.core.pressure.full_store import configure
 from tests.support.core.core_rig import core_of, session_of
 from tests.support.core.memory import MemoryBroker
 from tests.support.core.timed_client import TimedClient
@@ -296,13 +299,13 @@ def test_end_of_a_batch_is_flushed_regardless_of_message_count_and_idle_time() -
 
 
 def test_only_packets_within_a_batch_count_towards_its_size() -> None:
-    core, c = Core(Limits(), 0, 0), Channel(object(), "peer", 1000, 0)
-    c.path = APPLICATION
+    core, c = Core(Limits(), 0, 0, KINDS), Channel(object(), "peer", 1000, 0)
+    c.flush.path = APPLICATION
     configure(core, c)
     for in_batch, count in ((True, 1), (True, 2), (False, 2)):
-        c.in_batch, c.in_sends = in_batch, False
+        c.flush.in_batch, c.in_sends = in_batch, False
         add_to_batch(core, c)
-        assert (c.in_sends, c.batch) == (True, count)
+        assert (c.in_sends, c.flush.batch) == (True, count)
 
 
 def writes(b: MemoryBroker, name: str) -> list[list[int]]:

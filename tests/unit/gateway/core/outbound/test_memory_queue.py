@@ -36,8 +36,8 @@ def test_shared_memory_limit_drops_from_the_longest_queues() -> None:
     for number in range(100):
         publisher.put("big/x", bytes(5000))
         publisher.put("small", str(number).encode())
-        assert core_of(b).waiting <= 400_000 + 4 * SHARE_BYTES
-    assert core_of(b).waiting == sum(int(s.queue.bytes) for s in core_of(b).by_sid.values())
+        assert core_of(b).memory.waiting <= 400_000 + 4 * SHARE_BYTES
+    assert core_of(b).memory.waiting == sum(int(s.queue.bytes) for s in core_of(b).by_sid.values())
     assert core_of(b).ledger.drops(session_of(b, "small").sid) == {}
     assert [int(got.payload) for got in small.take_all()] == list(range(100))
     for hog in hogs:
@@ -45,7 +45,7 @@ def test_shared_memory_limit_drops_from_the_longest_queues() -> None:
         lost = core_of(b).ledger.drops(s.sid)["queue_full"]
         assert lost + len(in_memory(s)) == 99
         hog.drop()
-    assert core_of(b).waiting == 0
+    assert core_of(b).memory.waiting == 0
 
 
 def test_byte_limit_drops_from_the_same_priority_first_and_then_from_the_lowest() -> None:

@@ -6,9 +6,11 @@ import pytest
 
 from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription
+from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Channel, RetainedCursor, Session
+from gateway.core.model.retained import RetainedCursor
+from gateway.core.model.session import Channel, Session
 from gateway.core.outbound import retained_delivery
 
 
@@ -16,7 +18,7 @@ from gateway.core.outbound import retained_delivery
 def core() -> Core:
     limits = Limits()
     limits.max_mqueue_len = 10
-    core = Core(limits, 0, 1)
+    core = Core(limits, 0, 1, KINDS)
     for i in range(100):
         core.retained.set(f"t/{i}", Message(f"t/{i}".encode(), b"x" * 100, 1, True, b"", 0))
     return core
@@ -28,7 +30,7 @@ def subscribed(core: Core, qos: int) -> tuple[Session, Channel]:
     s.client, c.session = c, s
     sub = Subscription(1, "t/#", qos)
     s.subscriptions["t/#"] = sub
-    s.feeds.append(RetainedCursor(sub, core.retained.scan("t/#")))
+    s.retained.cursors.append(RetainedCursor(sub, core.retained.scan("t/#")))
     return s, c
 
 
@@ -48,7 +50,7 @@ def test_retained_qos_0_delivery_pauses_when_the_connection_is_congested(core: C
     retained_delivery.pump_retained(core, s, 0)
     first = s.settled
     assert 0 < first < 20 and c.congested and not s.queue.qos0
-    while s.feeds:
+    while s.retained.cursors:
         c.take()
         c.congested = False
         retained_delivery.pump_retained(core, s, 0)
@@ -59,7 +61,7 @@ def test_offline_session_gets_no_retained_delivery(core: Core) -> None:
     s, _ = subscribed(core, 0)
     s.client = None
     retained_delivery.pump_retained(core, s, 0)
-    assert s.matched == 0 and s.feeds
+    assert s.matched == 0 and s.retained.cursors
 
 
 def test_replaced_or_cleared_messages_are_not_sent_twice(core: Core) -> None:
@@ -67,14 +69,14 @@ def test_replaced_or_cleared_messages_are_not_sent_twice(core: Core) -> None:
     core.retained.set("t/0", Message(b"t/0", b"new", 0, True, b"", 0))
     core.retained.remove("t/1")
     retained_delivery.pump_retained(core, s, 0)
-    assert s.settled == 98 and not s.feeds
+    assert s.settled == 98 and not s.retained.cursors
 
 
 def test_unsubscribe_ends_the_retained_delivery(core: Core) -> None:
     s, _ = subscribed(core, 0)
     del s.subscriptions["t/#"]
     retained_delivery.pump_retained(core, s, 0)
-    assert s.matched == 0 and not s.feeds
+    assert s.matched == 0 and not s.retained.cursors
 
 
 def test_resubscribe_restarts_the_retained_delivery(core: Core) -> None:

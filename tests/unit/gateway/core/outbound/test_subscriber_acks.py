@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.core.model.inflight import RELEASED, RELEASING
+from gateway.core.model.backlog import RELEASED, RELEASING
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 
 

@@ -4,8 +4,10 @@ import pytest
 
 from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription
+from gateway.core.kinds import KINDS
+from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
-from gateway.core.model.session import Backlog, Channel, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.routing.route_cache import (
     CACHE_BYTES_MIN,
     CACHED_TOPIC_BYTES_MAX,
@@ -19,7 +21,7 @@ from tests.support.core.core_rig import broker, connect, core_of, fill
 
 
 def core_with(*subs: Subscription) -> Core:
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     for sub in subs:
         if sub.sid not in core.by_sid:
             core.by_sid[sub.sid] = Session(sub.sid, str(sub.sid))

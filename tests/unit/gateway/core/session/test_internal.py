@@ -1,8 +1,8 @@
 """Internal sessions, which the broker creates itself."""
 
 from gateway.core.base.limits import NEVER
-from gateway.core.base.uplink_config import Uplink
-from gateway.core.session.internal import ensure_dead_letter_session, ensure_session, set_subscriptions
+from gateway.core.dead_letters import ensure_dead_letter_session
+from gateway.core.session.internal import ensure_session, set_subscriptions
 from gateway.mqtt.packets import Filter
 from tests.support.core.core_rig import broker, connect, core_of, fill, session_of
 from tests.support.core.memory import MemoryBroker
@@ -57,10 +57,10 @@ def test_retained_messages_are_queued_once_for_a_new_filter() -> None:
 
 def test_dead_letter_session_queues_messages_under_its_topic() -> None:
     b = broker()
-    up = Uplink("up", [])
-    up.dead_topic = "dead"
-    ensure_dead_letter_session(core_of(b), up)
-    ensure_dead_letter_session(core_of(b), up)
+    source = ensure_session(core_of(b), "$uplink/up")
+    source.policy.dead_topic = "dead"
+    ensure_dead_letter_session(core_of(b), source)
+    ensure_dead_letter_session(core_of(b), source)
     b.pump()
     fill(b, "dead/a/b", 2)
     assert session_of(b, "$dead/up").owed() == 2

@@ -3,6 +3,7 @@
 import pytest
 
 from gateway.core.base.limits import NEVER, Limits
+from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import Core
 from gateway.core.session.lifecycle import expiry_of
 from gateway.mqtt.packets import Connect, Properties
@@ -35,7 +36,7 @@ def asked(version: int, clean: bool, seconds: int | None) -> Connect:
 def test_granted_session_expiry_follows_the_request_and_the_limits(
     connect: Connect, most: int, rule: list[tuple[str, int]], expected: tuple[int, int]
 ) -> None:
-    core = Core(Limits(), 0, 1)
+    core = Core(Limits(), 0, 1, KINDS)
     core.limits.session_expiry_s = 7200
     core.limits.max_session_expiry_s = most
     core.limits.min_session_expiry = rule

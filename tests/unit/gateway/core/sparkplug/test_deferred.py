@@ -115,9 +115,9 @@ def test_deferred_writes_resume_although_a_commit_is_always_in_progress() -> Non
 def test_ingest_ids_are_reserved_ahead_although_no_message_is_written() -> None:
     plant = settled()
     core = core_of(plant.broker)
-    core.log.skip_to(core.nodes.ids_end - ID_BLOCK // 4)
+    core.log.skip_to(core.log.reserved_to - ID_BLOCK // 4)
     plant.say("NDATA", data(1))
-    assert core.nodes.ids_end - core.log.next_seq > ID_BLOCK // 2
+    assert core.log.reserved_to - core.log.next_seq > ID_BLOCK // 2
 
 
 def test_the_loss_window_of_a_crash_starts_at_the_last_commit_of_any_kind() -> None:

@@ -164,7 +164,7 @@ def test_a_dead_lettered_command_is_not_requeued() -> None:
         for p in remote.publishes():
             remote.puback(p.packet_id, 0x99 if p.topic == DCMD.encode() else 0)
     assert session_of(b, "$dead/up").owed() == 1
-    assert b.router.queue_editor.requeue("$dead/up", None, b.now) == ""
+    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
     b.advance(2000)
     assert (remote.publishes(), session_of(b, "$dead/up").owed(), expired(b, "$dead/up")) == ([], 0, 1)
 

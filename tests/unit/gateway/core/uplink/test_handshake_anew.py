@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.core.base.uplink_config import IN, OUT, Rule
-from gateway.core.model.inflight import RELEASED, SENT, STAGED
+from gateway.core.model.backlog import RELEASED, SENT, STAGED
 from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack
 from tests.support.core.core_rig import connect, fill, session_of
 from tests.support.uplink.uplink_rig import dial, gateway, uplink

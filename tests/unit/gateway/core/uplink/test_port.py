@@ -50,11 +50,21 @@ def test_uplink_limits_are_applied_to_its_session() -> None:
     up.max_bytes, up.max_age_s, up.max_rate, up.max_bytes_s = 1000, 60, 5, 700
     b = gateway(up)
     s = session_of(b, SESSION)
-    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_limit.rates) == (1000, 60_000, 5, (5, 700))
+    assert (s.limits.max_bytes, s.limits.max_age_ms, s.limits.drain_rate, s.limits.drain.rates) == (
+        1000,
+        60_000,
+        5,
+        (5, 700),
+    )
     b.router.reload(b.limits, b.now)
-    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_limit.rates) == (1000, 60_000, 5, (5, 700))
+    assert (s.limits.max_bytes, s.limits.max_age_ms, s.limits.drain_rate, s.limits.drain.rates) == (
+        1000,
+        60_000,
+        5,
+        (5, 700),
+    )
     configure(b, uplink(Rule(OUT, "t")))
-    assert (s.max_bytes, s.max_age_ms, s.drain_rate, s.drain_limit) == (0, 0, 0, None)
+    assert (s.limits.max_bytes, s.limits.max_age_ms, s.limits.drain_rate, s.limits.drain) == (0, 0, 0, None)
 
 
 def test_crash_resends_only_inflight_and_recently_acknowledged_messages() -> None:
@@ -190,7 +200,7 @@ def test_removed_uplink_keeps_its_backlog_but_gets_no_new_messages() -> None:
     assert b.router.uplinks.row("up", b.now) is None
     with pytest.raises(KeyError):
         b.dial(login())
-    assert b.router.core.uplinks.mark == b""
+    assert b.router.core.origin.mark == b""
     b.crash()
     configure(b, uplink(Rule(OUT, "t")))
     peer = dial(b)

@@ -221,7 +221,7 @@ def test_a_requeued_dead_letter_is_pending_and_then_closes_its_gap():
     report = site.report(destination="up")
     assert gaps(report) == [("$uplink/up", "line/t", "refused", 1)] and report["gaps"][0]["dead_lettered"]
     assert totals(report, "$uplink/up") == {"dead_lettered": 1}
-    site.b.router.queue_editor.requeue("$dead/up", None, site.b.now)
+    site.b.router.dead_letters.requeue("$dead/up", None, site.b.now)
     site.wait(3000)
     site.restart()
     assert site.report(last=at + MINUTE)["verdict"] == "pending"

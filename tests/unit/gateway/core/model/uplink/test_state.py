@@ -1,9 +1,11 @@
 """The core's records of outbound connections."""
 
 from gateway.core.base.uplink_config import BEAT, Login
+from gateway.core.model.backlog import Delivery
+from gateway.core.model.broker_state import DeadLetter
 from gateway.core.model.message import Message
-from gateway.core.model.session import Delivery, Session
-from gateway.core.model.uplink.state import DeadLetter, Uplinks
+from gateway.core.model.session import Session
+from gateway.core.model.uplink.state import Uplinks
 
 
 def test_refusals_are_counted_by_session_and_reason() -> None:

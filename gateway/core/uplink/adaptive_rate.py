@@ -4,7 +4,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.base.token_bucket import DrainLimit
 from gateway.core.model.session import Session
 from gateway.core.model.uplink.progress import AdaptiveRate
 
@@ -23,12 +22,12 @@ def lower(s: Session, rate: AdaptiveRate, now: i64) -> None:
     rate.step = max(rate.limit // 25, 1)
     rate.calm_s = 0
     rate.lowered_at = now
-    apply(s, rate)
+    s.limits.throttle(rate.limit)
 
 
 def lift(s: Session, rate: AdaptiveRate) -> None:
     rate.limit = 0
-    apply(s, rate)
+    s.limits.throttle(rate.limit)
 
 
 def tick(s: Session, rate: AdaptiveRate, stuck: bool) -> None:
@@ -41,19 +40,4 @@ def tick(s: Session, rate: AdaptiveRate, stuck: bool) -> None:
         if rate.calm_s % DOUBLING_S == 0:
             rate.step *= 2
         rate.limit = rate.limit + rate.step if rate.limit < LIFTED else 0
-    apply(s, rate)
-
-
-def apply(s: Session, rate: AdaptiveRate) -> None:
-    """Set the session's drain limit to the lower of the adaptive and the configured rate."""
-    uplink = s.uplink
-    if uplink is None:
-        return
-    messages = min(rate.limit, uplink.max_rate) if rate.limit and uplink.max_rate else rate.limit or uplink.max_rate
-    if not messages and not uplink.max_bytes_s:
-        s.drain_limit = None
-    elif s.drain_limit is None or s.drain_limit.rates != (messages, uplink.max_bytes_s):
-        s.drain_limit = DrainLimit(messages, uplink.max_bytes_s)
-    c = s.client
-    if c is not None and c.remote is not None:
-        c.remote.paced = rate.limit != 0 or uplink.paces_live
+    s.limits.throttle(rate.limit)

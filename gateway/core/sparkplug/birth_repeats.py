@@ -8,11 +8,12 @@ connection gets them again. A shared subscription gets none, because each of its
 from typing import Final
 
 from gateway.core.base.ingest_properties import is_late
+from gateway.core.model.backlog import Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Channel, Delivery, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, Birth, Node, Source
-from gateway.core.outbound.client_policy import is_internal, withholds
+from gateway.core.outbound.permissions import withholds
 from gateway.mqtt.user_properties import encode_pair
 
 MARKS: Final = encode_pair(b"forebay-late", b"1") + encode_pair(b"forebay-repeated", b"1")
@@ -23,7 +24,7 @@ def missing_births(core: Core, c: Channel, d: Delivery) -> list[Delivery]:
     m = d.message
     b = d.backlog
     s = c.session
-    if b is None or s is None or b.session is not s or b.external or m.single or c.remote is not None or len(c.mark):
+    if b is None or s is None or b.owner is not s or b.external or m.single or len(c.mark):
         return []
     route = core.routes.by_topic.get(m.topic)
     source = route.source if route is not None and route.generation == core.trie.generation else None
@@ -60,7 +61,7 @@ def has_latest(c: Channel, node: Node, device: str, m: Message) -> bool:
 def add_repeat(core: Core, s: Session, source: Source, birth: Birth, found: list[Delivery]) -> None:
     """Add a birth to those to resend, if the session subscribes to it and is allowed to read it."""
     topic = source.topic
-    if not birth.payload or is_internal(s.client_id) or withholds(core, s, topic):
+    if not birth.payload or withholds(s, topic):
         return
     subs = [sub for sub in core.trie.match(topic) if sub.sid == s.sid]
     if subs:

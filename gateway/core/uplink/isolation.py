@@ -1,7 +1,7 @@
 """Isolate poison messages on an uplink.
 
 A message that fails becomes a suspect and is set aside, while the others are sent. Once another message is accepted,
-the suspect is retried and classified (uplink_verdict.py). Messages are sent one at a time only while a failure cannot
+the suspect is retried and classified (verdict.py). Messages are sent one at a time only while a failure cannot
 be attributed to a message, or no message is accepted. The uplink then pauses and drops nothing, and the oldest suspect
 is sent first to keep the order.
 """
@@ -11,18 +11,18 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
+from gateway.core.dead_letters import dead_letter
 from gateway.core.log.durable_queue import forget_inflight, recall, requeue
+from gateway.core.model.backlog import SENT, Delivery
 from gateway.core.model.broker_state import Core
-from gateway.core.model.inflight import SENT
-from gateway.core.model.session import Channel, Delivery, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
-from gateway.core.outbound import uplink_rate
 from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, expire_inflight, start, write
-from gateway.core.outbound.uplink_send import dead_letter
-from gateway.core.outbound.uplink_verdict import (
+from gateway.core.uplink import adaptive_rate
+from gateway.core.uplink.verdict import (
     CHEAP_PROBES,
     DOUBT_MAX,
     PROBES,
@@ -66,7 +66,7 @@ def failed(core: Core, s: Session, remote: Remote, x: Suspect, kind: int, why: s
     x.failures += 1
     x.unproven = True
     x.due = False
-    to_topic = s.uplink is not None and s.uplink.dead_topic != ""
+    to_topic = s.policy.dead_topic != ""
     if not is_backpressure(remote, x) and is_poison(p, x, has_probe(s, p), to_topic):
         condemn(core, s, p, x)
     elif x is first(p):
@@ -79,7 +79,7 @@ def failed(core: Core, s: Session, remote: Remote, x: Suspect, kind: int, why: s
         probes = CHEAP_PROBES if x.answered else PROBES[kind]
         if p.misses >= probes << min(p.rounds, 5 if kind == PERMANENT else 1):
             if kind == THROTTLED and x.answered and not p.isolating:
-                uplink_rate.lower(s, p.rate, now)
+                adaptive_rate.lower(s, p.rate, now)
             for one in p.suspects.values():
                 one.proofs = 0 if one.kind == THROTTLED else one.proofs  # the quota is not theirs alone
             pause(core, s, p, False, now)
@@ -144,7 +144,7 @@ def condemn(core: Core, s: Session, p: Progress, x: Suspect) -> None:
     p.rounds = 0
     p.unchecked = max(p.unchecked - 1, 0)
     if x.kind == THROTTLED:
-        uplink_rate.lift(s, p.rate)
+        adaptive_rate.lift(s, p.rate)
     if p.suspects and first(p).proofs:
         first(p).due = True
     dead_letter(core, s, d, REFUSED, x.why)

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.core.base.limits import ClientRule, Limits
-from gateway.core.outbound.client_policy import rule_of
+from gateway.core.outbound.permissions import rule_of
 from tests.support.core.core_rig import broker, connect, core_of, session_of
 
 
@@ -43,13 +43,13 @@ def test_rule_by_user_name_applies_while_offline_and_after_a_crash() -> None:
     connect(b, "s", username="historian", password=b"x").drop()
     for _ in range(2):
         s = session_of(b, "s")
-        assert (s.max_bytes, s.max_age_ms) == (500, 7000)
+        assert (s.limits.max_bytes, s.limits.max_age_ms) == (500, 7000)
         assert core_of(b).apps.bounded == {s: True}
         b.crash()
     assert b.router.reassign("s", "", b.now) == ""
     connect(b, "s", username="other", password=b"x")
     s = session_of(b, "s")
-    assert (s.max_bytes, s.max_age_ms) == (0, 0)
+    assert (s.limits.max_bytes, s.limits.max_age_ms) == (0, 0)
     assert not core_of(b).apps.bounded
 
 
@@ -57,7 +57,7 @@ def test_client_rule_overrides_the_default() -> None:
     b = broker(client_types=[ClientRule("s", "", True, max_bytes=0, drain_rate=9)], app_max_bytes=1, app_drain_rate=5)
     connect(b, "s")
     s = session_of(b, "s")
-    assert (s.max_bytes, s.drain_rate) == (0, 9)
+    assert (s.limits.max_bytes, s.limits.drain_rate) == (0, 9)
 
 
 def test_reload_applies_changed_client_type_rules() -> None:
@@ -73,4 +73,4 @@ def test_client_rules_do_not_apply_to_non_persistent_sessions() -> None:
     b = broker(client_types=[ClientRule("*", "", True)], app_max_bytes=1, app_drain_rate=1)
     connect(b, "s", clean=True, expiry=0)
     s = session_of(b, "s")
-    assert (s.max_bytes, s.drain_rate) == (0, 0)
+    assert (s.limits.max_bytes, s.limits.drain_rate) == (0, 0)

@@ -1,18 +1,18 @@
-"""Uplink-specific sending: topic mapping, loop prevention, the remote broker's limits and dead letters."""
+"""Uplink-specific sending: topic mapping, loop prevention and the remote broker's limits."""
 
 from mypy_extensions import i64
 
 from gateway.core.base.commands import is_command
 from gateway.core.base.loop_prevention import add_hop, hops
 from gateway.core.base.topics import matches
+from gateway.core.model.backlog import Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
-from gateway.core.model.session import Channel, Delivery, Session
+from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
-from gateway.core.model.uplink.state import DeadLetter
 from gateway.mqtt.encode import encode_publish, publish_properties
 from gateway.mqtt.packets import V5
-from gateway.status.drop_reasons import LOOP, NO_RULE, REFUSED, TOO_LARGE
+from gateway.status.drop_reasons import LOOP, NO_RULE, TOO_LARGE
 
 
 def accepts(c: Channel, remote: Remote, d: Delivery, now: i64) -> bool:
@@ -20,17 +20,6 @@ def accepts(c: Channel, remote: Remote, d: Delivery, now: i64) -> bool:
     if remote.there and c.max_packet == 0 and remote.max_payload == 0 and bare(d):
         return True
     return not drop_reason(c, remote, d, now)
-
-
-def stays_qos2(remote: Remote | None, d: Delivery) -> bool:
-    """Downgrade to the remote broker's Maximum QoS; return True if the delivery stays QoS 2.
-
-    A command is downgraded too: the remote broker would hold it until the PUBREL, which might arrive after the command
-    has expired.
-    """
-    if remote is not None and (remote.qos_max < 2 or (d.message.deadline != 0 and is_command(d.message.topic))):
-        d.qos = 1
-    return d.qos == 2
 
 
 def write(c: Channel, remote: Remote, d: Delivery, dup: bool, now: i64) -> bool:
@@ -52,36 +41,11 @@ def write(c: Channel, remote: Remote, d: Delivery, dup: bool, now: i64) -> bool:
     return True
 
 
-def reject(core: Core, s: Session, d: Delivery, now: i64) -> str:
-    """Return the drop reason of a delivery that cannot be forwarded, or dead-letter it and return ""."""
-    c = s.client
-    reason = TOO_LARGE
-    if c is not None and c.remote is not None:
-        reason = drop_reason(c, c.remote, d, now) or TOO_LARGE
-    if d.backlog is None or reason == LOOP:
-        return reason
-    why = c.remote.violation(d.message.topic) if c is not None and c.remote is not None else ""
-    dead_letter(core, s, d, REFUSED if why else reason, why or reason)
-    return ""
-
-
-def dead_letter(core: Core, s: Session, d: Delivery, reason: str, why: str) -> None:
-    """Schedule a delivery that is not inflight for its session's dead-letter queue; the drop is counted under
-    ``reason``.
-    """
-    b = d.backlog
-    assert b is not None
-    if not d.held:
-        b.held.add(d)
-    core.uplinks.dead.append(DeadLetter(s, d, reason, why))
-    core.commit.hurry()
-
-
 def may_resend(core: Core, s: Session, topic: str, m: Message) -> bool:
     """Tell whether a retained message may be resent: it is outbound only, was already forwarded, and is
     not a command.
     """
-    uplink = s.uplink
+    uplink = core.uplinks.of(s)
     if uplink is None or any(matches(rule.here, topic) for rule in uplink.in_rules()):
         return False
     if is_command(m.topic) or m.topic in core.uplinks.progress_of(s).rejected_retained:

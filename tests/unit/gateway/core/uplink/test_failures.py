@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from gateway.core.base.uplink_config import OUT, Rule
-from gateway.core.outbound.uplink_isolation import PAUSE_MS, PAUSE_MS_MAX
+from gateway.core.uplink.isolation import PAUSE_MS, PAUSE_MS_MAX
 from gateway.mqtt.packets import Disconnect, Publish
 from tests.support.core.core_rig import fill, session_of
 from tests.support.uplink.scripted_remote import ScriptedRemote

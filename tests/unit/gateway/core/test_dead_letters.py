@@ -108,7 +108,7 @@ def test_drop_is_counted_once_if_the_session_ends_while_dead_lettering() -> None
     assert b.router.core.ledger.drops(0).get("refused") is None
     assert b.router.core.ledger.drops(0)["session_end"] == 1
     assert b.router.core.ledger.drops(sid) == {}
-    assert not b.router.core.uplinks.copying
+    assert not b.router.core.dead_letters.copying
 
 
 def test_waiting_publisher_is_acknowledged_once_the_dead_letter_is_stored() -> None:
@@ -153,7 +153,7 @@ def test_message_is_dropped_if_its_dead_letter_topic_is_too_long() -> None:
 
 def test_key_value_pairs_are_encoded_as_user_properties() -> None:
     assert encode_pair(b"k", b"v") == b"\x26\x00\x01k\x00\x01v"
-    assert broker().router.core.uplinks.dead == []
+    assert broker().router.core.dead_letters.new == []
 
 
 @pytest.mark.parametrize("others", [False, True])

@@ -1,0 +1,170 @@
+"""The policy of an MQTT client's session: the ACL, the rules of its client type, and its roles.
+
+A client can be the Sparkplug primary host, and one of the APPLICATION type can read from an external log engine.
+"""
+
+from typing import final
+
+from mypy_extensions import i64
+
+from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
+from gateway.core.base.limits import UNSET, Limits
+from gateway.core.base.name_patterns import matches
+from gateway.core.base.stamp import NO_STAMP, Stamp
+from gateway.core.client import engine_reader
+from gateway.core.client.engine_reader import EngineReader
+from gateway.core.inbound.loops import drops_loop
+from gateway.core.log import replay, retention
+from gateway.core.model.backlog import Delivery, placeholder
+from gateway.core.model.broker_state import Core, Kind
+from gateway.core.model.connection import Connection
+from gateway.core.model.engine_state import CLOSED, ENDED, FILTERS, KNOWN, OPENED
+from gateway.core.model.policy import Policy
+from gateway.core.model.session import Channel, Session
+from gateway.core.model.sparkplug_nodes import COMMAND, parse
+from gateway.core.outbound.permissions import of_session, rights_for, rule_of
+from gateway.core.sparkplug.birth_repeats import missing_births
+from gateway.core.sparkplug.primary_host import identify_host
+from gateway.mqtt.packets import Connect, Publish
+
+
+class ClientPolicy(Policy):
+    def __init__(self, core: Core, s: Session) -> None:
+        super().__init__()
+        self.core = core
+        self.session = s
+        self.reader: EngineReader | None = None  # set while the session reads from an engine
+        self.internal = False
+        self.declared = False
+        self.has_client_type = True
+
+    def apply(self) -> None:
+        core = self.core
+        s = self.session
+        limits = core.limits
+        s.rights = rights_for(core, s.client_id, s.user, s.proof, s.realm)
+        if s.client is not None:
+            s.client.set_times(collector_stamp(limits, s), is_trusted(limits, s, s.client))
+        rule = of_session(core, s)
+        if rule is None:
+            retention.set_limits(core, s, 0, 0)
+            s.limits.set_rate(0)
+        else:
+            max_bytes = limits.app_max_bytes if rule.max_bytes == UNSET else rule.max_bytes
+            max_age_s = limits.app_max_age_s if rule.max_age_s == UNSET else rule.max_age_s
+            retention.set_limits(core, s, max_bytes, max_age_s)
+            s.limits.set_rate(limits.app_drain_rate if rule.drain_rate == UNSET else rule.drain_rate)
+
+    def withholds(self, topic: str) -> bool:
+        """Keep the nodes' messages from the primary host, which gets them from the Sparkplug replay."""
+        if not self.primary_host or self.core.nodes.host_bypass:
+            return False
+        found = parse(topic)
+        return found is not None and found[0] < COMMAND
+
+    def reads_elsewhere(self, topic: str) -> bool:
+        return self.reader is not None and self.core.engine.captures(topic)
+
+    def consumes(self, topic: bytes, p: Publish, now: i64) -> bool:
+        return len(p.props) > 0 and drops_loop(self.core, self.session, p)
+
+    def prerequisites(self, d: Delivery) -> list[Delivery]:
+        c = self.session.client
+        return [] if c is None else missing_births(self.core, c, d)
+
+    def on_settled_elsewhere(self, d: Delivery) -> None:
+        b = d.backlog
+        if b is not None and d.held:
+            b.held.settle(d)
+        reader = self.reader
+        if reader is not None and reader.backlog is b:
+            reader.waiting -= 1
+            self.core.engine.settled.append((self.session.client_id, int(d.message.seq)))
+
+    def on_connected(self, p: Connect, present: bool) -> None:
+        core = self.core
+        s = self.session
+        self._choose_source()
+        identify_host(core, s)
+        reader = self.reader
+        b = s.backlog
+        if reader is not None:
+            reader.behind = b is not None and b.count > 0
+            reader.caught_up = 0
+            core.engine.tell(OPENED, s.client_id, engine_reader.filters_of(core, s), p.clean_start)
+        elif b is not None:
+            if not present and of_session(core, s) is not None and engine_reader.earliest(core, s):
+                replay.prepare(core, b, 0, [], None)
+        elif core.engine.on and p.clean_start:
+            rule = rule_of(core.limits, s.client_id, s.user or None)
+            if rule is not None and rule.application:
+                core.engine.tell(ENDED, s.client_id, [], True)
+
+    def on_subscriptions_changed(self) -> None:
+        if self.reader is not None:
+            self._tell(FILTERS, engine_reader.filters_of(self.core, self.session))
+
+    def on_disconnected(self, c: Connection, now: i64) -> None:
+        if self.reader is not None:
+            engine_reader.withdraw(self.core, self.session, self.reader)
+            self.reader.targets = {}
+            self._tell(CLOSED, [])
+
+    def on_ended(self) -> None:
+        if self.reader is not None:
+            engine_reader.withdraw(self.core, self.session, self.reader)
+            self.reader = None
+            self.max_qos = 2
+            self._tell(ENDED, [])
+
+    def announce(self) -> None:
+        """Announce an offline session and its filters to the engine, at start-up."""
+        s = self.session
+        if s.incomplete and s.client_id in self.core.limits.collectors and ("*" in s.client_id or "?" in s.client_id):
+            return  # it queues locally until a client gives it its id
+        self._choose_source()
+        if self.reader is not None and s.client is None:
+            self._tell(KNOWN, engine_reader.filters_of(self.core, s))
+
+    def _choose_source(self) -> None:
+        """Let an APPLICATION-type session read from the engine if there is one, and any other from the store."""
+        wanted = self.core.engine.on and of_session(self.core, self.session) is not None
+        if wanted == (self.reader is not None):
+            return
+        if wanted:
+            self.reader = EngineReader(placeholder(self.session))
+            self.max_qos = 1  # engines store no QoS 2 state
+        else:
+            self.on_ended()
+        self.core.trie.generation += 1
+
+    def _tell(self, event: str, filters: list[str]) -> None:
+        self.core.engine.tell(event, self.session.client_id, filters)
+
+
+@final
+class Clients(Kind):
+    def policy(self, core: Core, s: Session) -> Policy:
+        return ClientPolicy(core, s)
+
+
+def reader_of(s: Session) -> EngineReader | None:
+    policy = s.policy
+    return policy.reader if isinstance(policy, ClientPolicy) else None
+
+
+def is_trusted(limits: Limits, s: Session, c: Channel) -> bool:
+    """Tell whether the arrival times in a client's PUBLISHes are kept."""
+    realm = limits.realms.get(s.realm)
+    verified = s.proof == CERTIFICATE or (s.proof == PASSWORD and (realm is None or not realm.foreign_users))
+    # Only the CONNACK can ask a gateway to replace its publishers' claims, so a reload grants no trust.
+    return verified and s.user in limits.trusted_time_users and (c.times.trusted or not c.connected)
+
+
+def collector_stamp(limits: Limits, s: Session) -> Stamp:
+    """Return how a session gets arrival times."""
+    for one in limits.declared:
+        named = matches(s.client_id, one.client_id) or (one.failover != "" and matches(s.client_id, one.failover))
+        if named and (s.user == one.user or limits.users.proof_for(one.user) == UNVERIFIED):
+            return one.stamp
+    return NO_STAMP

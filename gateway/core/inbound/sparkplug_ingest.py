@@ -1,0 +1,117 @@
+"""The Sparkplug step of the publish path: classify a node's message, and queue it for collectors at QoS 1 at least."""
+
+from mypy_extensions import i64
+
+from gateway.core.inbound.delivery import (
+    deliver_acknowledged,
+    forward_qos0,
+    forwards_frame,
+    retain_qos0,
+)
+from gateway.core.inbound.publisher_acks import acknowledge
+from gateway.core.log import outcomes
+from gateway.core.log.deferred_write import commit_all, may_defer
+from gateway.core.log.write_stall import disk_behind, overdrawn
+from gateway.core.model.broker_state import Core
+from gateway.core.model.message import Message
+from gateway.core.model.session import Channel, Route, Session
+from gateway.core.model.sparkplug_nodes import DBIRTH, NDEATH
+from gateway.core.routing.fanout import (
+    deliver_durable,
+    deliver_rest,
+    lose,
+    note_state,
+)
+from gateway.core.sparkplug.births import store_birth
+from gateway.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
+from gateway.core.sparkplug.order import LATE, LIVE
+from gateway.core.sparkplug.origin import with_origin
+from gateway.mqtt.packets import Publish
+from sparkplug.aware import stamp_death
+
+
+def ingest(core: Core, c: Channel, s: Session, route: Route, p: Publish, m: Message, now: i64) -> bool:
+    """Handle a message on a Sparkplug topic. Return False if it is still to be delivered like any other."""
+    source = route.source
+    if source is None:
+        note_state(core, route, m)
+        return False
+    if route.is_command:
+        m.deadline = command_deadline(core, route, m.deadline, now)
+        if not s.policy.primary_host or admits_command(core, source, m.payload):
+            return False
+        if p.qos:
+            acknowledge(core, c, s, p, False, 0)
+        return True
+    if p.retain and not p.qos:
+        retain_qos0(core, route, p, m, now)
+    late = classify(core, c, source, m.payload, m.qos, p.dup, now)
+    if late == LATE:
+        route = with_origin(core, route)
+    offset = core.log.next_seq
+    if late == REPEATED:
+        commit_all(core)  # the original's write may be deferred, and the acknowledgement promises durability
+        acknowledge(core, c, s, p, True, 0)
+    elif p.qos:
+        deliver_acknowledged(core, c, s, route, p, for_collectors(core, m, late, now) if route.durable else m, m, now)
+    else:
+        _log_upgraded(core, s, route, m, late, now)
+        if core.log.next_seq > offset:
+            c.qos0_offset = offset
+        if forwards_frame(core, route, p):
+            forward_qos0(core, c, s, route, p, m, now)
+        elif route.targets or route.groups:
+            deliver_rest(core, route, m, s, now)
+        else:
+            core.ledger.no_subscriber += 1
+    if late == LIVE and source.kind <= DBIRTH:
+        store_birth(core, source, m.payload, offset, now)
+    return True
+
+
+def ingest_will(core: Core, s: Session | None, route: Route, m: Message, now: i64) -> bool:
+    """Like ingest(), for a will."""
+    source = route.source
+    if source is None or route.is_command:
+        return False
+    if core.limits.bridge_death_time and source.kind == NDEATH:
+        m.payload = stamp_death(source.topic, m.payload, now + core.arrivals.offset_ms)
+    late = classify(core, None, source, m.payload, m.qos, False, now)
+    if late == LATE:
+        route = with_origin(core, route)
+    # A will may have the same bytes as the last one, but another connection has ended.
+    _log_upgraded(core, s, route, m, LIVE if late == REPEATED else late, now)
+    deliver_rest(core, route, m, s, now)
+    return True
+
+
+def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late: i64, now: i64) -> None:
+    """Give durable queues a Sparkplug will or QoS 0 message, upgraded to at least QoS 1."""
+    if not route.durable:
+        return
+    if overdrawn(core) or (not m.promised and disk_behind(core)):
+        lose(core, route, m, s)
+        return
+    upgraded = for_collectors(core, m, late, now)
+    upgraded.promised = m.promised
+    defer = False
+    if not m.promised:
+        upgraded.due = core.qos0_due(now)
+        outcomes.expose_targets(core, route.durable)
+        if _may_precede_commit(core, route):
+            # Also when the write is not deferred: a message that waits keeps all later ones from being deferred.
+            upgraded.waits = core.log.next_seq >= core.log.reserved_to
+            defer = may_defer(core, route.durable)
+    deliver_durable(core, route, upgraded, s, defer, now)
+
+
+def _may_precede_commit(core: Core, route: Route) -> bool:
+    """Tell whether a QoS 0 message is allowed to be delivered before its commit. After a crash, other collectors could
+    then miss it.
+    """
+    limits = core.limits
+    if limits.commit_window_ms == 0 or limits.log_keep_bytes:
+        return False
+    if limits.bridge_elide:
+        return True
+    return limits.bridge_elide_single and len(route.durable) == 1 and route.durable[0].owner is not None
