@@ -261,7 +261,7 @@ class EnginePort:
         return s.limits.drain_rate
 
     def earliest(self, client_id: str) -> bool:
-        """Tell whether a new session of this client replays from the earliest message."""
+        """Tell whether a new session of this client starts at the earliest message."""
         s = self._core.sessions.get(client_id)
         return s is not None and engine_reader.earliest(self._core, s)
 

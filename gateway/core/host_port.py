@@ -21,7 +21,7 @@ class HostPort:
         self._core = core
         self._targets: dict[str, Target | None] = {}  # the host's subscriptions, by topic
         self._generation: int = -1
-        self._client: Channel | None = None  # that they belong to
+        self._client: Channel | None = None  # the connection for which ``_targets`` was cached
 
     def client(self) -> Channel | None:
         """Return the host's connection."""

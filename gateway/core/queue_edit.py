@@ -59,7 +59,7 @@ class QueueEditor:
 
     def __init__(self, core: Core) -> None:
         self._core = core
-        self.edit: Edit | None = None  # the last one
+        self.edit: Edit | None = None  # the latest edit
 
     def drop(self, client_id: str, positions: list[int], now: int) -> str:
         """Drop the messages at these log offsets. A client that has one of them inflight is disconnected."""

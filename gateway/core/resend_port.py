@@ -10,7 +10,7 @@ from gateway.core.base.topics import matches
 from gateway.core.client.policy import reader_of
 from gateway.core.log.deferred_write import append_copy, commit_all
 from gateway.core.log.durable_queue import is_queued
-from gateway.core.log.replay_retention import trim
+from gateway.core.log.retained_log import trim
 from gateway.core.log.retention import backlog_bytes
 from gateway.core.log.scan import next_batch, pin, rows_by_segment, schedule_read
 from gateway.core.log.segments import unpin
@@ -26,9 +26,10 @@ from gateway.core.routing.route_cache import route_of
 from gateway.core.sparkplug.ingest import ID_BLOCK, reserve
 from gateway.core.sparkplug.origin import stored_origin
 
-FILL_PERCENT: Final = 92  # of the quota: above the share of the retained log, and below eviction
-RELEASE_PERCENT: Final = 96  # of the quota: above it, the pinned segments must make room for live traffic
-QUEUE_PERCENT: Final = 90  # of a queue's own limit; the rest is left to live traffic
+# Copies wait above this share of the quota, which lies between the retained log's limit and eviction.
+FILL_PERCENT: Final = 92
+RELEASE_PERCENT: Final = 96  # above this share of the quota, the pinned segments must make room for live traffic
+QUEUE_PERCENT: Final = 90  # copies may fill this share of a queue's own limit; the rest is left to live traffic
 UNCOMMITTED_BYTES: Final = 262_144  # more copies than this would delay the publishers' acknowledgements
 SKIP_MIN: Final = ID_BLOCK // 2  # a restart can skip at least this many offsets, although no message is missing
 

@@ -80,7 +80,7 @@ from gateway.status.diagnostics import CoreFacts
 from gateway.status.sessions import SessionRow
 
 Port = TypeVar("Port")
-READS_MAX: Final = 8  # with the store at a time, since their answers wait in RAM
+READS_MAX: Final = 8  # reads in progress at a time, since their results wait in RAM
 FLUSH_BYTES: Final = 4_194_304
 _NOBODY: Final[list[Channel]] = []  # shared empty list; never mutated
 

@@ -8,7 +8,7 @@ from gateway.core.base.limits import NEVER
 from gateway.core.base.store_batch import ReadRow, Snapshot
 from gateway.core.base.topics import Subscription, split_share
 from gateway.core.inbound.delayed import load_delayed
-from gateway.core.log import arrival, drops, gaps, priority_queues, replay
+from gateway.core.log import arrival, drops, gaps, history, priority_queues
 from gateway.core.log.durable_queue import (
     add_pending,
     all_backlogs,
@@ -124,7 +124,7 @@ def load_state(core: Core, s: Session, state: SessionState) -> None:
     b = s.backlog
     if b is not None and state.history >= 0:
         filters = [Subscription.from_row(s.sid, filter, options, id) for filter, options, id in state.filters]
-        replay.prepare(core, b, state.history, filters, s.rights)
+        history.prepare(core, b, state.history, filters, s.rights)
     for packet_id in state.awaiting:
         s.awaiting.add(packet_id, 0)
     for packet_id, owner, seq in state.sent:
@@ -320,7 +320,7 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         s.matched = (
             sum([b.count + b.unreadable() for b in own]) + len(elsewhere) + sum(priority_queues.drops(core, s).values())
         )
-    replay.resume(core, now)
+    history.resume(core, now)
     for segment in [one for one in core.log.segments.values() if one.pending == 0]:
         retire(core, segment, now)
     core.partial_rows = {}
@@ -344,7 +344,7 @@ def count_partial_row(core: Core, b: Backlog, id: int, part: Part, total: int) -
             add_pending(b, segment, 1, m.size)
     missing: int = min(total - len(own), segment.last - int(b.cursor))  # at most: some may have been settled
     if part.unreadable:
-        replay.rewind_to_cursor(b)
+        history.rewind_to_cursor(b)
         gaps.add_row(core, b, gaps.begin(b, segment, missing), id, segment)
     elif part.damaged and missing > 0:
         drops.drop_unread(core, b, DAMAGED, [segment], missing)

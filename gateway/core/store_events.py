@@ -4,11 +4,21 @@ from mypy_extensions import i64
 
 from gateway.core.base.store_batch import ReadRow
 from gateway.core.inbound.publisher_acks import release_acks
-from gateway.core.log import readahead, replay
+from gateway.core.log import history, readahead
 from gateway.core.log.segments import written
 from gateway.core.log.write_stall import clear_error
 from gateway.core.model.broker_state import Core
-from gateway.core.model.commit import CONNACKED, HISTORY, IDS, RELEASE, REPLAYED, RETAINED, SEND, STAGED_SEND, Waiter
+from gateway.core.model.commit import (
+    CONNACKED,
+    HISTORY,
+    IDS,
+    RELEASE,
+    RETAINED,
+    RETAINED_QUEUED,
+    SEND,
+    STAGED_SEND,
+    Waiter,
+)
 from gateway.core.model.connection import PendingAck
 from gateway.core.model.message import Message
 from gateway.core.model.session import Channel, Group, Session, channel, targets_of
@@ -88,11 +98,11 @@ def run_commit_waiter(core: Core, w: Waiter, now: i64) -> None:
             subscriber_acks.released(core, s, w.value, now)
         elif w.kind == RETAINED:
             subscribe.send_retained(core, s, now)
-        elif w.kind == REPLAYED:
-            retained_delivery.replayed(core, s, w.data.decode(), now)
+        elif w.kind == RETAINED_QUEUED:
+            retained_delivery.on_queued(core, s, w.data.decode(), now)
         elif w.kind == HISTORY:
             assert s.backlog is not None
-            replay.count(core, s.backlog, now)
+            history.count(core, s.backlog, now)
             pump(core, s, now)
         elif w.kind == IDS:
             s.packet_ids.persisted(w.value)

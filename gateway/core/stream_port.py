@@ -46,8 +46,8 @@ class Read:
         self.row = row
         self.reading = reading
         self.messages: list[Message] = []
-        self.segments: list[Segment] = []  # of each message
-        self.origins: dict[int, tuple[int, int]] = {}  # of the late ones, by offset
+        self.segments: list[Segment] = []  # the segment of each message
+        self.origins: dict[int, tuple[int, int]] = {}  # the origins of late messages, by offset
         self.more: bool = False  # further messages were committed already
         self.failed: bool = False  # repeat it, without a row
 

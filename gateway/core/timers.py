@@ -6,7 +6,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.inbound import delayed
-from gateway.core.log import readahead, replay_retention, retention
+from gateway.core.log import readahead, retained_log, retention
 from gateway.core.log.deferred_write import expire, next_expiry
 from gateway.core.log.scan import schedule_read
 from gateway.core.model.broker_state import PACED, SEGMENT_EXPIRED, SESSION_END, WILL, Core, Reading
@@ -22,7 +22,7 @@ from gateway.mqtt.reasons import KEEP_ALIVE_TIMEOUT
 from gateway.status.drop_reasons import EXPIRED
 
 CHECK_MS: Final = 1000
-ALARM_MS: Final = 60_000  # between two alarms on one subject
+ALARM_MS: Final = 60_000  # minimum time between two alarms on one subject
 
 
 def tick(core: Core, now: i64) -> i64:
@@ -86,7 +86,7 @@ def check(core: Core, now: i64) -> None:
     write_errors.check_hang(core, now)
     prune(core, now)
     retention.trim(core, now)
-    replay_retention.trim(core, now)
+    retained_log.trim(core, now)
     drain_stats.measure(core, now)
     if core.dead_letters.new:
         core.commit.hurry()  # the disk had no room for them

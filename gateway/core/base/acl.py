@@ -72,8 +72,9 @@ class Rights:
         self.readable: list[str] = []
         self.unreadable: list[str] = []
         self.revoked: bool = False  # the user was removed
-        self.wide: bool = False  # it may subscribe to more than it may read
-        self.decoded_prefix: str = ""  # below it, a reader must also be allowed to read the Sparkplug source
+        self.wide: bool = False  # the client may subscribe to more than it may read
+        # To read below this prefix, a client must also be allowed to read the Sparkplug source.
+        self.decoded_prefix: str = ""
         self._whole: dict[str, bool] = {}
         for rule in rules:
             filters = filters_of(rule, username, client_id)

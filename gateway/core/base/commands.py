@@ -7,7 +7,7 @@ STATES: Final = ("spBv1.0/STATE/#", "STATE/#")
 
 
 def is_command(topic: bytes) -> bool:
-    """Tell whether this is the topic of an NCMD or DCMD. Code that imports or replays messages must drop these."""
+    """Tell whether this is the topic of an NCMD or DCMD. Code that imports or repeats messages must drop these."""
     if not topic.startswith(b"spBv1.0/"):
         return False
     levels = topic.split(b"/", 3)

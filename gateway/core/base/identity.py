@@ -4,12 +4,12 @@ from typing import Final, NamedTuple, final
 
 # How a user name was verified. These numbers are stored.
 UNRECORDED: Final = 0  # stored by a version that did not record it
-UNVERIFIED: Final = 1  # no name, or one that the client only stated
+UNVERIFIED: Final = 1  # no user name, or one without a password or certificate
 PASSWORD: Final = 2
 CERTIFICATE: Final = 3
 
 VOUCHED: Final = "management API"  # the peer of a connection whose user the web process has authenticated
-MONITOR_PREFIX: Final = "forebay-browser-"  # of the topic browser's client id, on such a connection
+MONITOR_PREFIX: Final = "forebay-browser-"  # client id prefix of the topic browser
 
 LOGGED_CHARS_MAX: Final = 200
 

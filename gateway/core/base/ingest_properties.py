@@ -32,25 +32,25 @@ _ID: Final = b"\x26\x00\x0aforebay-id\x00"
 _RECEIVED: Final = b"\x26\x00\x10forebay-received\x00"
 
 
-def tail_of(qos: i64, late: i64, exact: bool) -> i64:
+def ingest_flags(qos: i64, late: i64, exact: bool) -> i64:
     """Return the index into ``_TAILS``; ``exact`` means that the clock is synchronised."""
     return qos * 4 + late * 2 + (1 if exact else 0)
 
 
-def with_clock(tail: i64, exact: bool) -> i64:
-    return tail | 1 if exact else tail & ~1
+def with_clock(flags: i64, exact: bool) -> i64:
+    return flags | 1 if exact else flags & ~1
 
 
-def as_late(tail: i64) -> i64:
-    return tail | 2
+def as_late(flags: i64) -> i64:
+    return flags | 2
 
 
-def is_late(tail: i64) -> bool:
-    return tail & 2 != 0
+def is_late(flags: i64) -> bool:
+    return flags & 2 != 0
 
 
-def envelope(id: i64, received: i64, tail: i64) -> bytes:
-    """Return the encoded properties. ``received`` is in UTC ms, and ``tail`` comes from tail_of()."""
+def encode_ingest_properties(id: i64, received: i64, flags: i64) -> bytes:
+    """Return the encoded properties. ``received`` is in UTC ms, and ``flags`` comes from ingest_flags()."""
     first = str(id).encode()
     second = str(received).encode()
-    return b"%b%c%b%b%c%b%b" % (_ID, len(first), first, _RECEIVED, len(second), second, _TAILS[tail])
+    return b"%b%c%b%b%c%b%b" % (_ID, len(first), first, _RECEIVED, len(second), second, _TAILS[flags])

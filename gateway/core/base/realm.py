@@ -7,7 +7,7 @@ from gateway.core.base.identity import Users
 
 # Realm ids are stored. All others are derived from the realm's name.
 DEFAULT_REALM: Final = 0
-UNKNOWN_REALM: Final = 1  # of an imported session whose login was not recorded
+UNKNOWN_REALM: Final = 1  # marks an imported session whose login was not recorded
 REALM_COUNTER: Final = "session.realm"  # the counter row that stores a session's realm
 
 

@@ -30,11 +30,11 @@ class Batch:
         self.targets: bytes = b""  # message counts per queue; read at start-up without the records
         self.records: bytes = b""
         self.more_rows: list[tuple[int, int, bytes, bytes]] = []  # (id, last, targets, records) of a large segment
-        self.dead_segments: list[int] = []  # settled by all: delete
+        self.dead_segments: list[int] = []  # ids of the rows to delete
         self.compacted: list[tuple[int, int, bytes, bytes]] = []  # (id, last, targets, records): delete, then insert
         self.freed: int = 0  # bytes that the dead and compacted segments give up, roughly
         self.measure: bool = False  # the store's size must be up to date when this commit is reported
-        self.outage: bool = False  # it has messages for a subscriber that is offline
+        self.outage: bool = False  # the batch has messages for an offline subscriber
         self.awaited: bool = False  # an acknowledgement waits for it
         self.sessions: list[SessionRow] = []  # insert or replace
         self.gone: list[int] = []  # sids: delete session, cursor and subscriptions (before the inserts of this batch)
@@ -67,12 +67,12 @@ class Snapshot:
         self.subscriptions: list[SubscriptionRow] = []
         self.retained: list[tuple[str, bytes]] = []
         self.wills: list[tuple[str, bytes]] = []
-        self.bridge: Iterable[tuple[str, bytes]] = []  # may be large: the store reads them one by one
+        self.bridge: Iterable[tuple[str, bytes]] = []  # these rows may be large, so the store reads them one by one
         self.delayed: list[tuple[int, bytes]] = []
         self.counters: list[tuple[int, str, int]] = []
         self.meta: dict[str, int | str] = {}
-        self.segments: Sequence[SegmentRow] = []  # in order
+        self.segments: Sequence[SegmentRow] = []  # oldest first
         self.stored: Sequence[int] = []  # the bytes of each on disk; empty = unknown
-        # for those that stand for several rows: id -> (id of the last row, time of the first)
+        # Entries of ``segments`` that stand for several rows: id -> (id of the last row, time of the first)
         self.spans: dict[int, tuple[int, int]] = {}
         self.damage: list[str] = []  # one line for each thing set aside or lost

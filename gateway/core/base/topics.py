@@ -29,7 +29,8 @@ class Subscription:
         self.retain_as_published = retain_as_published
         self.retain_handling = retain_handling
         self.identifier = identifier
-        self.flagged: bool = False  # it was stored with retained messages still to come (retained_delivery.py)
+        # The stored row says that retained messages are still to come (retained_delivery.py).
+        self.flagged: bool = False
 
     @property
     def options(self) -> int:

@@ -9,11 +9,11 @@ from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.topics import matches, overlap
 
 SESSION_PREFIX: Final = "$uplink/"  # client id prefix of uplink sessions; refused for clients
-STREAM_PREFIX: Final = "$sparkplug/"  # likewise, of the sessions that Sparkplug services read
-HOST_STREAM_ID: Final = STREAM_PREFIX + "host"  # of the Sparkplug replay of the local primary host
+STREAM_PREFIX: Final = "$sparkplug/"  # client id prefix of the sessions that Sparkplug services read
+HOST_STREAM_ID: Final = STREAM_PREFIX + "host"  # the queue of the local primary host's replay
 DECODED_ID: Final = STREAM_PREFIX + "decoded"
 MAPPING_ID: Final = STREAM_PREFIX + "mapping"  # the stream of plain messages that become Sparkplug
-REPLAY_PREFIX: Final = STREAM_PREFIX + "uplink/"  # of the Sparkplug replay of an uplink
+REPLAY_PREFIX: Final = STREAM_PREFIX + "uplink/"  # client id prefix of an uplink's Sparkplug replay queue
 DEAD_PREFIX: Final = "$dead/"  # client id prefix of dead-letter sessions
 
 # directions of a rule
@@ -27,7 +27,7 @@ HEARTBEAT: Final = "heartbeat"
 
 # kinds of events
 CONNECTED: Final = "connected"  # ``present`` is the remote's Session Present flag
-REFUSED: Final = "refused"  # by CONNACK, with ``code``: its reason code (3.1.1: return code 1 to 5)
+REFUSED: Final = "refused"  # a failing CONNACK; ``code`` is its reason code (3.1.1: return code 1 to 5)
 LOST: Final = "lost"  # a connection or attempt ended; ``code`` is from the remote's DISCONNECT, or 0
 BEAT: Final = "beat"  # a heartbeat came back: ``data``
 FORGOTTEN: Final = "forgotten"  # the remote has acknowledged all UNSUBSCRIBEs
@@ -96,20 +96,20 @@ class Uplink:
     def __init__(self, name: str, rules: list[Rule]) -> None:
         self.name = name
         self.rules = rules
-        self.max_bytes: int = 0  # of the queue; the oldest messages are dropped above it
+        self.max_bytes: int = 0  # queue size above which the oldest messages are dropped
         self.drop_newest: bool = False  # drop new messages instead
-        self.max_age_s: int = 0  # of queued messages
+        self.max_age_s: int = 0  # age above which queued messages are dropped
         self.max_rate: int = 0  # messages/s from the queue
         self.max_bytes_s: int = 0  # bytes/s from the queue
-        self.window: int = 0  # in flight at most, within the remote's Receive Maximum; 0 = as for clients
+        self.window: int = 0  # inflight limit, capped by the remote's Receive Maximum; 0 = as for clients
         self.paces_live: bool = False  # the rates also limit messages that find the queue empty
-        self.max_qos: int = 2  # of the remote, like the next two; for limits that its CONNACK does not announce
+        self.max_qos: int = 2  # this and the next two are remote limits that the CONNACK does not announce
         self.max_payload: int = 0
         self.topic_limits: TopicLimits | None = None
         self.ack_timeout_ms: int = 0
         self.retain: bool = True  # forward the RETAIN flag
         self.dead_topic: str = ""  # topic prefix for dead letters, which subscribers can read; "" = none
-        self.dead_queue: bool = True  # without that prefix: keep them in a private queue; False = drop them
+        self.dead_queue: bool = True  # without a topic, keep dead letters in a private queue; False = drop them
         self.stamp: Stamp = NO_STAMP  # how the remote gets arrival times
         self.trusts_time: bool = False  # keep the arrival times that the remote sends
 
@@ -139,9 +139,9 @@ class Login:
     def __init__(self, uplink: str, remote: str, client_id: str) -> None:
         self.uplink = uplink  # name
         self.remote = remote
-        self.ip: str = ""  # that the connection leads to, "" = unknown
+        self.ip: str = ""  # the address that the connection reached, "" = unknown
         self.client_id = client_id
-        self.version: int = 5  # or 4 = 3.1.1
+        self.version: int = 5  # 5 = MQTT 5, 4 = 3.1.1
         self.username: str | None = None
         self.password: bytes | None = None
         self.keep_alive_s: int = 60  # 0 = none
@@ -151,7 +151,7 @@ class Login:
         self.records_first: bool = False  # with QoS 2 rules, the CONNECT is sent once the attempt is on disk
         self.replaces: bool = False  # the current connection stays until this one has its CONNACK
         self.ends_filters: list[str] = []  # subscriptions that the current connection then removes
-        self.visits: bool = False  # it only collects what the remote session has queued
+        self.visits: bool = False  # the connection only collects what the remote session has queued
         self.contested: bool = False  # another client may use the session, so QoS 2 is sent as QoS 1
         self.id_offset: int = 0  # packet ids to skip, to differ from those of such a client
         self.announces: bool = True  # 5.0: send the gateway's id as a user property of CONNECT
@@ -187,7 +187,7 @@ class Activity(NamedTuple):
     dead_lettered: int = 0
     waiting: bool = False  # messages are queued or inflight
     received: int = 0  # messages, including heartbeats
-    pongs: int = 0  # on this connection
+    pongs: int = 0  # PINGRESPs on this connection
     heard: int = 0  # time of its last packet
     self_limited: bool = False  # only this gateway's own rate limit or backpressure holds it up
 

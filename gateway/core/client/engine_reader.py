@@ -23,7 +23,7 @@ from gateway.core.outbound.permissions import of_session
 from gateway.core.outbound.scheduler import pump
 from gateway.core.routing.route_cache import CACHED_TOPIC_BYTES_MAX, target
 
-CACHED_TOPICS_MAX: Final = 1024  # for each connected reader: about 0.5 MB at most
+CACHED_TOPICS_MAX: Final = 1024  # per connected reader: about 0.5 MB at most
 
 
 @final

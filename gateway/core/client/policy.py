@@ -14,7 +14,7 @@ from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.client import engine_reader
 from gateway.core.client.engine_reader import EngineReader
 from gateway.core.inbound.loops import drops_loop
-from gateway.core.log import replay, retention
+from gateway.core.log import history, retention
 from gateway.core.model.backlog import Delivery, placeholder
 from gateway.core.model.broker_state import Core, Kind
 from gateway.core.model.connection import Connection
@@ -94,7 +94,7 @@ class ClientPolicy(Policy):
             core.engine.tell(OPENED, s.client_id, engine_reader.filters_of(core, s), p.clean_start)
         elif b is not None:
             if not present and of_session(core, s) is not None and engine_reader.earliest(core, s):
-                replay.prepare(core, b, 0, [], None)
+                history.prepare(core, b, 0, [], None)
         elif core.engine.on and p.clean_start:
             rule = rule_of(core.limits, s.client_id, s.user or None)
             if rule is not None and rule.application:

@@ -182,5 +182,5 @@ def reserved_topic(core: Core, c: Channel, s: Session, route: Route, p: Publish,
         raise PacketError(QUOTA_EXCEEDED, "the limit for delayed messages is reached")
     if c.version == V5:
         acknowledge(core, c, s, p, False, reason)
-    else:  # it looks like a success
+    else:  # MQTT 3.1.1 has no failing acknowledgement
         acknowledge(core, c, s, p, drops.is_unrecorded(core), 0)

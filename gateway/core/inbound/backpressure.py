@@ -21,12 +21,12 @@ from gateway.mqtt.packets import Packet, Publish
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
 from gateway.status.drop_reasons import BACKPRESSURE
 
-PACKET_BYTES: Final = 256  # of RAM that a PUBLISH takes beyond its frame
+PACKET_BYTES: Final = 256  # RAM overhead of a buffered PUBLISH
 SMALL_BYTES: Final = 16_384  # the buffer that every connection gets
 LARGE_BYTES: Final = 4_194_304  # the most that one gets
 SLICE: Final = 256  # deliveries after which a publisher yields to the event loop, under pressure
 BRIEF_MS: Final = 1000  # a wait for a commit this short needs no buffer
-STARVED_MS: Final = 3000  # without progress, while acknowledgements are due
+STARVED_MS: Final = 3000  # a connection with pending acknowledgements is starved after this time without progress
 
 
 def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None:
@@ -110,7 +110,7 @@ def retry(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> Packe
         c.read_at = 0
         if paused.cause:
             if paused.moved_at == now:
-                core.paused_clients[c] = core.paused_clients.pop(c)  # it has had its turn
+                core.paused_clients[c] = core.paused_clients.pop(c)  # move it to the end of the round
             _gate(core, c, s, paused, now)
             return None
         paused.packets.popleft()

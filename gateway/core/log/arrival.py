@@ -17,7 +17,7 @@ from gateway.core.model.message import PROVISIONAL, SYNCHRONISED, UNDATED, UNSYN
 from gateway.mqtt.user_properties import find_value
 
 SENT_COUNTER: Final = "arrival.sent"  # a queue's counter row: the last offset that it has sent with a provisional time
-SENDING: Final = -1  # in that row: any offset
+SENDING: Final = -1  # value of that row while the queue is sending: any offset may have been sent
 
 
 @final
@@ -48,7 +48,7 @@ def reveal(core: Core, b: Backlog | None, m: Message) -> tuple[i64, i64]:
             core.arrivals.sending[b.sid] = True
             core.commit.put_counter(b.sid, SENT_COUNTER, SENDING)
             if m.segment is not None:  # otherwise the row reaches the disk no later than the message
-                core.commit.schedule(core.started)  # at once
+                core.commit.schedule(core.started)  # a time in the past: commit at once
     return utc_ms, clock
 
 
@@ -118,7 +118,7 @@ def save(core: Core) -> None:
     log = core.log
     end: int = log.next_seq
     unwritten = [int(m.seq) for m in (*log.deferred, *core.commit.messages)]
-    oldest = min([end, *unwritten, *[one.first for one in (*log.segments.values(), *log.replayable.values())]])
+    oldest = min([end, *unwritten, *[one.first for one in (*log.segments.values(), *log.kept.values())]])
     arrivals.corrections = [one for one in arrivals.corrections if one.end > oldest]
     if len(arrivals.corrections) > ENTRIES_MAX:
         _forget_smallest(arrivals.corrections)

@@ -12,7 +12,7 @@ from gateway.core.model.commit import Commit
 from gateway.core.model.session import Session
 
 PREFIX: Final = "session.awaiting."
-NAMES: Final = [f"{PREFIX}{at:02}" for at in range(20)]  # for the oldest ids of a session
+NAMES: Final = [f"{PREFIX}{at:02}" for at in range(20)]  # only a session's oldest packet ids get a row
 
 
 def save(open: Commit, s: Session) -> None:

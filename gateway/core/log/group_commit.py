@@ -10,6 +10,7 @@ from gateway.core.log.outage import in_outage
 from gateway.core.model.backlog import LANE, RELEASING, SENT, Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import Commit
+from gateway.core.model.history_filter import History
 from gateway.core.model.message import Message, Segment
 from gateway.core.model.outcomes import LATE_MS
 from gateway.core.model.record_format import (
@@ -22,11 +23,10 @@ from gateway.core.model.record_format import (
     pack_state,
     pack_target,
 )
-from gateway.core.model.replay_filter import History
 from gateway.core.model.session import Session, Target, channel, targets_in, targets_of
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 
-BATCH_BYTES: Final = 262_144  # of QoS 0 messages; waiting for more would save no writes
+BATCH_BYTES: Final = 262_144  # QoS 0 bytes that trigger a commit; waiting for more would save no writes
 
 
 def sid_of(t: Target) -> int:
@@ -158,7 +158,8 @@ def state_of(core: Core, s: Session) -> bytes:
         fill_history(core, b, b.history, row)
     for d in s.inflight.by_id.values():
         if d.qos == 2:
-            if d.state >= RELEASING or (d.state == SENT and d.backlog is not None and d.backlog.sid == 0):  # or evicted
+            # Sid 0: the message was evicted.
+            if d.state >= RELEASING or (d.state == SENT and d.backlog is not None and d.backlog.sid == 0):
                 row.released.append(d.packet_id)
                 if not d.held:  # an uplink keeps the message until PUBCOMP, and lists the id as sent too
                     continue
@@ -170,7 +171,7 @@ def state_of(core: Core, s: Session) -> bytes:
 
 
 def fill_history(core: Core, b: Backlog, h: History, row: SessionState) -> None:
-    """Record the replay state, or end the replay once the cursor reaches the log offset at which the session
+    """Record the history's state, or end it once the cursor reaches the log offset at which the session
     subscribed.
     """
     if h.end and not h.counting and b.cursor + 1 >= h.end:
@@ -203,7 +204,7 @@ def prune_ahead(core: Core, b: Backlog) -> None:
     ):
         for m in messages:
             newest = min(newest, m.seq)
-    spans = sorted([(one.first, one.last) for one in [*core.log.segments.values(), *core.log.replayable.values()]])
+    spans = sorted([(one.first, one.last) for one in [*core.log.segments.values(), *core.log.kept.values()]])
     kept: set[int] = set()
     at = 0
     reach = 0  # deferred writes make spans overlap
@@ -253,7 +254,7 @@ def close(core: Core, open: Commit, now: i64) -> None:
         came: int = now + core.arrivals.offset_ms
         open.meta[ALIVE_KEY] = came
     messages: list[Message] = []
-    whole = core.limits.log_keep_bytes != 0  # replay needs settled messages too
+    whole = core.limits.log_keep_bytes != 0  # the retained log needs settled messages too
     for m in open.messages:
         if m.missing or whole:
             messages.append(m)

@@ -18,7 +18,7 @@ def in_outage(core: Core, t: Target, now: i64) -> bool:
 
 def is_expected(core: Core, s: Session, now: i64) -> bool:
     """Tell whether an offline subscriber is expected to reconnect."""
-    if s.left_at == 0:  # before the start: its oldest message tells when
+    if s.left_at == 0:  # offline since before the start: estimate the time from the oldest message
         s.left_at = now
         for b in s.backlogs():
             segment = core.log.segments.get(next(iter(b.owed), 0))

@@ -91,7 +91,7 @@ def expose(core: Core, sid: int) -> None:
         outcomes.exposed[sid] = True
         outcomes.exposed_commit = core.commit.number
         outcomes.urgent = True
-        core.commit.schedule(core.started)  # at once
+        core.commit.schedule(core.started)  # a time in the past: commit at once
 
 
 def expose_targets(core: Core, targets: list[Target]) -> None:

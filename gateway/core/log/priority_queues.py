@@ -172,7 +172,7 @@ def barrier(core: Core, s: Session) -> i64:
     """Return the offset below which messages go first regardless of priority; 0 = none.
 
     After a priority change, a topic has messages in two queues, and the older ones must not be overtaken. The same
-    applies to replayed messages, which are in the session's first queue.
+    applies to a new session's history, which is in the session's first queue.
     """
     base = s.backlog
     if base is not None and base.history is not None and has_messages(core, base, base.history.end):

@@ -13,7 +13,7 @@ from gateway.core.model.record_format import pack_will
 from gateway.mqtt.packets import Connect
 from gateway.status.store import Share
 
-SESSION_BYTES: Final = 128  # its cursor, counters and checksums
+SESSION_BYTES: Final = 128  # disk space of a session's cursor, counters and checksums
 
 
 def limit(core: Core, parts: i64) -> i64:

@@ -34,7 +34,7 @@ from gateway.status.drop_reasons import EXPIRED
 SLICE: Final = 200  # messages that one call takes into the window at most
 RETRY_MS_MIN: Final = 50
 RETRY_MS_MAX: Final = 1000
-GAP_ROWS_MAX: Final = 4096  # of one queue; beyond it the queue waits for the disk
+GAP_ROWS_MAX: Final = 4096  # unreadable rows that one queue may skip; beyond that it waits for the disk
 NONE: Final[set[int]] = set()
 
 
@@ -166,7 +166,7 @@ def target_of(targets: list[StoredTarget], sid: int) -> StoredTarget | None:
 
 
 def owed_target(b: Backlog, e: Entry) -> StoredTarget | None:
-    """Return a record's delivery options for this queue, from its targets or the replay filters."""
+    """Return a record's delivery options for this queue, from its targets or the history's filters."""
     t = target_of(e.targets, b.sid)
     h = b.history
     return t if t is not None or h is None else h.target(e.message, b.sid)

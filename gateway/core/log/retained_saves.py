@@ -9,7 +9,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_message
 
-COMMIT_BYTES: Final = 131_072  # of values in one commit, which bounds the pause of the event loop
+COMMIT_BYTES: Final = 131_072  # retained bytes per commit, which bounds the pause of the event loop
 
 
 def retain_unsaved(core: Core, topic: str, m: Message, now: i64) -> None:

@@ -12,7 +12,7 @@ from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Segment
 
-READ_BYTES: Final = 262_144  # of segments read at once
+READ_BYTES: Final = 262_144  # size of one batch
 
 
 def schedule_read(core: Core, reading: Reading) -> int:
@@ -54,7 +54,7 @@ def next_batch(segments: Iterable[Segment], most: i64 = READ_BYTES) -> list[Segm
 def pin(core: Core, after: int, before: int) -> list[Segment]:
     """Return the committed segments with offsets between the two, oldest first. Each stays in the log until unpin()."""
     log = core.log
-    known = {**log.segments, **log.replayable}
+    known = {**log.segments, **log.kept}
     found = [one for _, one in sorted(known.items()) if one.committed and one.last > after and one.first < before]
     for segment in found:
         segment.pending += 1

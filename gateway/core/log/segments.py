@@ -17,8 +17,8 @@ from gateway.core.model.record_format import pack_segment_records
 from gateway.core.model.session import targets_in
 
 NO_RECORDS: Final = pack_segment_records([], 0, [])
-RECORD_BYTES: Final = 6  # that a record adds to its message, at least
-ROW_BYTES: Final = 40  # that a row adds to its records, at least
+RECORD_BYTES: Final = 6  # minimum overhead of a record
+ROW_BYTES: Final = 40  # minimum overhead of a row
 JOIN_BYTES: Final = 65_536  # largest merged segment; it is deleted as a whole
 JOIN_MS: Final = 10_000  # longest time span of a merged segment, and thus the error of its age
 # Both limits grow with the log, so that the index of a long backlog stays small.
@@ -113,13 +113,13 @@ def unread(after: int, segment: Segment) -> range:
 
 
 def retire(core: Core, segment: Segment, now: i64) -> None:
-    """Delete a committed segment that no queue needs, or retain it for replay."""
+    """Delete a committed segment that no queue needs, or move it to the retained log."""
     if not segment.committed or segment.id not in core.log.segments:
         return
     core.log.remove(segment)
     core.quota.sparse.pop(segment.id, None)
     if core.limits.log_keep_bytes and not segment.damaged:
-        core.log.keep_for_replay(segment)
+        core.log.keep(segment)
     else:
         delete(core, segment, now)
 

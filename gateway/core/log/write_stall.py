@@ -12,7 +12,7 @@ from gateway.core.log.group_commit import close, offset_of, pack, prune, schedul
 from gateway.core.log.retained_saves import save_due
 from gateway.core.model.backlog import LANE, STAGED
 from gateway.core.model.broker_state import Core
-from gateway.core.model.commit import HISTORY, REPLAYED, STAGED_SEND, Commit, Waiter
+from gateway.core.model.commit import HISTORY, RETAINED_QUEUED, STAGED_SEND, Commit, Waiter
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_state, unpack_state
 from gateway.core.model.session import Session, targets_in, targets_of
@@ -159,7 +159,8 @@ def recount_targets(core: Core, m: Message) -> None:
             gone.append(sid_of(t))
     m.gone = gone
     m.missing = len(targets_of(m)) - len(gone)
-    m.dropped = m.dropped or (len(gone) > 0 and core.ledger.has_drops())  # perhaps with its whole queue
+    # It may have been dropped when its queue was deleted.
+    m.dropped = m.dropped or (len(gone) > 0 and core.ledger.has_drops())
     if m.missing == 0:
         schedule_puback(core, m)
 
@@ -183,7 +184,7 @@ def move_messages(core: Core, open: Commit, fresh: Commit) -> None:
     open.delayed = {}
     if (fresh.retained or fresh.bridge or fresh.delayed) and not fresh.lazy_at:
         fresh.lazy_at = core.health.stall_at
-    if heavy:  # likewise for a will
+    if heavy:  # publishing a will and deleting its row are one transaction too
         for client_id, will in list(open.wills.items()):
             if will is None:
                 del open.wills[client_id]
@@ -214,10 +215,10 @@ def move_rows(held: dict[str, bytes | None], fresh: dict[str, bytes | None]) -> 
 
 def needs_message(w: Waiter) -> bool:
     """Tell whether an action that waits for the commit depends on postponed messages: a staged QoS 2
-    send, or a replay.
+    send, or a new session's history.
     """
     s = w.session
-    if w.kind == HISTORY or w.kind == REPLAYED:
+    if w.kind == HISTORY or w.kind == RETAINED_QUEUED:
         return True
     if w.kind != STAGED_SEND or s is None:
         return False

@@ -55,7 +55,7 @@ class Correction:
 class ArrivalClock:
     def __init__(self) -> None:
         self.offset_ms: i64 = 0  # UTC minus monotonic time
-        self.state: i64 = SYNCHRONISED  # of the messages that arrive now
+        self.state: i64 = SYNCHRONISED  # the clock state that new messages get
         self.era: str = ""  # identifies the system boot and the database file
         self.first: int = 0  # the log offset from which the unsynchronised clock has dated messages
         self.corrections: list[Correction] = []

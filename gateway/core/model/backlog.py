@@ -9,9 +9,9 @@ from typing import Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.core.base.fifo import Fifo
+from gateway.core.model.history_filter import History
 from gateway.core.model.log_row import Part
 from gateway.core.model.message import Message, Segment
-from gateway.core.model.replay_filter import History
 
 # states of an outgoing QoS 1/2 delivery
 WAITING: Final = 0
@@ -51,7 +51,7 @@ class Delivery:
         self.state: i64 = WAITING
         self.packet_id: i64 = 0
         self.sent_at: i64 = 0  # time of the last PUBLISH or PUBREL
-        self.held: bool = False  # is in ``Backlog.held``
+        self.held: bool = False  # listed in ``Backlog.held``
         self.counted: bool = False  # holds a slot of the window of this connection
 
     def is_unsettled(self) -> bool:
@@ -141,10 +141,10 @@ class Gap:
     def __init__(self, after: int, last: int, settled: set[int], count: int) -> None:
         self.rows: dict[int, Segment] = {}  # by stored id; each pins its segment
         self.after = after  # the queue needs their messages above this offset
-        self.last = last  # up to this one
-        self.settled = settled  # except these
-        self.count = count  # how many that is
-        self.corrupt: bool = False  # a row turned out to be
+        self.last = last  # and up to this offset
+        self.settled = settled  # offsets in that range that the queue does not need
+        self.count = count  # number of messages that the queue needs from these rows
+        self.corrupt: bool = False  # at least one row is corrupt
         self.recovered: list[int] = []  # rows that stay until their ``copies`` are on disk
         self.copies: list[Message] = []
 
@@ -173,13 +173,13 @@ class Backlog:
         self.live: bool = True
         self.ordered: bool = True  # ``held`` is in log order and before all else
         self.reading: int = 0  # token of the pending read
-        self.parts: dict[int, Part] = {}  # that were read and are not in the window yet
-        self.fetched_bytes: i64 = 0  # their serialized size
+        self.parts: dict[int, Part] = {}  # rows that were read but are not in the window yet
+        self.fetched_bytes: i64 = 0  # serialized size of ``parts``
         self.fetched: int = 0  # id of the last of them
         self.gaps: dict[int, Gap] = {}  # by stored id; their messages are not in ``count``
         self.part: Part | None = None  # the one that is being taken in
         self.part_at: i64 = 0  # index of its next record
-        self.history: History | None = None  # its unfinished replay
+        self.history: History | None = None  # set until the session has read the history that preceded it
         self.revealed: i64 = 0  # the last offset that it may have sent with a provisional time
         self.ended: bool = False
         self.count: i64 = 0

@@ -101,7 +101,7 @@ class RowCache:
 
     def __init__(self) -> None:
         self.found: dict[int, Part] = {}
-        self.bytes: i64 = 0  # serialized
+        self.bytes: i64 = 0  # serialized size of the cached rows
 
     def add(self, id: int, part: Part, most: i64) -> None:
         self.found[id] = part
@@ -123,7 +123,7 @@ class Drain:
         self.settled = settled
         self.count = count
         self.rate: float = -1.0  # consumed; negative = not measured yet
-        self.shrinks: float = 0.0  # consumed minus arrived
+        self.shrinks: float = 0.0  # messages consumed minus messages that arrived
 
 
 @final
@@ -131,13 +131,13 @@ class Applications:
     """The sessions that need periodic work."""
 
     def __init__(self) -> None:
-        self.bounded: dict[Session, bool] = {}  # with a retention limit
+        self.bounded: dict[Session, bool] = {}  # sessions with a size or age limit
         self.paced: dict[Session, int] = {}  # throttled by their drain rate until this time
         self.drains: dict[Session, Drain] = {}  # connected, with messages waiting
         self.lagging: dict[
             Session, int
         ] = {}  # acknowledgement counts of the sessions that lagged at the last memory audit
-        self.histories: dict[Backlog, bool] = {}  # with an unfinished replay
+        self.histories: dict[Backlog, bool] = {}  # queues that still read their history
 
 
 @final
@@ -145,7 +145,7 @@ class RouteCache:
     def __init__(self) -> None:
         self.by_topic: dict[bytes, Route] = {}
         self.by_match: dict[tuple[int, ...], Route] = {}  # the first route with these targets
-        self.generation: int = -1  # of the subscriptions behind ``by_match``
+        self.generation: int = -1  # the trie generation for which ``by_match`` is valid
         self.bytes: i64 = 0  # estimated, with the connections' own caches
 
 
@@ -154,9 +154,9 @@ class Delayed:
     """The in-memory copy of the stored delayed messages."""
 
     def __init__(self) -> None:
-        self.rows: dict[int, bytes] = {}  # serialized, by id
+        self.rows: dict[int, bytes] = {}  # serialized messages, by id
         self.order: list[tuple[int, int]] = []  # heap of (monotonic ms, id)
-        self.bytes: i64 = 0  # serialized
+        self.bytes: i64 = 0  # total size of ``rows``
         self.next_id: int = 1
         self.since: dict[int, int] = {}  # by id: monotonic arrival times of those with a provisional time
 
@@ -169,7 +169,7 @@ class Admission:
         self.pending: list[Channel] = []  # waiting for authentication
         self.asked: i64 = 0  # total number of requests
         self.meter: Meter | None = None
-        self.sessions_max: int = 0  # since the start
+        self.sessions_max: int = 0  # highest number of sessions since the start
         self.sessions_expired: int = 0
 
 
@@ -180,7 +180,7 @@ class DeadLetter:
     def __init__(self, session: Session, delivery: Delivery, reason: str, why: str) -> None:
         self.session = session
         self.delivery = delivery
-        self.reason = reason  # of the drop
+        self.reason = reason  # the drop reason
         self.why = why  # stored with the copy, such as "0x87" or "closed"
         self.copy: Message | None = None
 
@@ -188,7 +188,7 @@ class DeadLetter:
 @final
 class DeadLetters:
     def __init__(self) -> None:
-        self.new: list[DeadLetter] = []  # no copy yet
+        self.new: list[DeadLetter] = []  # messages without a copy yet
         self.copying: list[DeadLetter] = []  # the copy awaits its commit
 
 
@@ -243,7 +243,7 @@ class Core:
         self.flush: FlushCache | None = None  # set while writes are coalesced
         self.admission = Admission()
         self.resumed: list[Channel] = []
-        self.paused_clients: dict[Channel, bool] = {}  # whose PUBLISHes are paused
+        self.paused_clients: dict[Channel, bool] = {}  # connections under backpressure
         self.reads: list[tuple[int, list[int]]] = []
         self.log_lines: list[str] = []
         self.alarms: list[str] = []
@@ -254,7 +254,7 @@ class Core:
         self.commit = Commit(1)
         self.committing: Commit | None = None  # the commit in progress
         self.moved: dict[Session, bool] = {}  # cursors that advanced since their last checkpoint
-        self.moved_at: i64 = 0  # when the first of them did
+        self.moved_at: i64 = 0  # time of the first such advance
         self.unpacked = RowCache()
         self.read_errors = ReadErrors()
         self.readings: dict[int, Reading] = {}
@@ -267,7 +267,7 @@ class Core:
         self.dead_letters = DeadLetters()
         self.delayed = Delayed()
         self.engine = EngineState()
-        self.feeding: dict[Session, bool] = {}  # that have retained messages to come
+        self.feeding: dict[Session, bool] = {}  # sessions with retained messages to come
         self.quota = Quota()
         self.memory = Memory()
         self.alarmed: dict[str, int] = {}  # subject -> monotonic ms of its last alarm
@@ -289,7 +289,7 @@ class Core:
         self.stopping: bool = False
         self.retry: bool = False  # paused publishers may be able to continue
         self.watches: list[Watch] = []  # active device probes
-        self.answering: list[Channel] = []  # have acknowledgements to send in this loop iteration
+        self.answering: list[Channel] = []  # connections with acknowledgements to send in this loop iteration
 
     def kind_of(self, client_id: str) -> Kind:
         for kind in self.kinds:
@@ -312,7 +312,7 @@ class Core:
 
     def send(self, c: Channel, data: bytes) -> None:
         c.out.write(data)
-        if not PUBLISH <= data[0] >> 4 <= PUBCOMP:  # those are counted by type
+        if not PUBLISH <= data[0] >> 4 <= PUBCOMP:  # PUBLISH to PUBCOMP have counters of their own
             self.ledger.control_sent += 1
         if not c.in_sends:
             c.in_sends = True

@@ -12,11 +12,11 @@ from gateway.mqtt.packets import V5, Connect, Publish
 CLIENTS_MAX: Final = 4096  # the least recently connected are evicted
 # limits on recorded topics and filters, which clients can invent freely
 NAMES_MAX: Final = 200  # per client
-NAMES_MIN: Final = 5  # per client, however many there are
+NAMES_MIN: Final = 5  # each client may record this many, however many clients there are
 NAMES_ALL: Final = 20_000  # shared by all; names already recorded stay
 NAME_CHARS_MAX: Final = 256
 TAKEOVER_MS: Final = 60_000
-REJECTION_MS: Final = 300_000  # for so long a rejected packet is remembered
+REJECTION_MS: Final = 300_000  # how long a rejected packet is remembered
 
 # bits of a topic: the QoS at which it was published
 AT_QOS: Final = (1, 2, 4)
@@ -54,7 +54,7 @@ class ClientHistory:
         self.topics: dict[str, int] | None = None  # published, with the bits of their QoS
         self.topics_more: bool = False  # ``topics`` is truncated
         self.message_expiry_s: int = -1  # the shortest seen
-        self.expiries: dict[str, int] | None = None  # likewise, of each topic that had one
+        self.expiries: dict[str, int] | None = None  # the shortest expiry of each topic that had one
         self.largest: int = 0  # frame size in bytes
 
     def came(self, p: Connect, peer: str, assigned: bool, matched: i64, now: i64) -> None:

@@ -17,8 +17,8 @@ STAGED_SEND: Final = 2  # first transmission of a QoS 2 delivery
 RELEASE: Final = 3  # PUBREL of a QoS 2 delivery
 IDS: Final = 4  # packet ids up to ``value`` may be used
 RETAINED: Final = 5  # retained messages for the new subscriptions of a session
-HISTORY: Final = 6  # start counting a replay
-REPLAYED: Final = 7  # the retained messages for the filter in ``data`` are in the session's queue
+HISTORY: Final = 6  # start counting a new session's history
+RETAINED_QUEUED: Final = 7  # the retained messages for the filter in ``data`` are in the session's queue
 
 
 @final
@@ -45,7 +45,7 @@ class Commit:
         self.bytes: i64 = 0
         self.acks: list[PendingAck] = []
         self.waiters: list[Waiter] = []
-        self.staged: list[Message] = []  # may be sent only after this commit
+        self.staged: list[Message] = []  # messages that may be sent only after this commit
         self.ids_end: int = 0  # reserves the ingest ids below it
         self.sessions: dict[int, tuple[int, str, int, int, int]] = {}
         self.gone: list[int] = []
@@ -68,7 +68,7 @@ class Commit:
         self.meta: dict[str, int | str] = {}
         self.waits_since: i64 = 0  # when acknowledgements began to wait for a failing store
         self.retry_at: i64 = 0
-        self.submitted: bool = False  # to the store
+        self.submitted: bool = False  # the store is writing it
         self.since: i64 = 0  # time of the last submission
         self.hangs: bool = False  # submitted long ago, without a result
         self.whole: bool = True  # False if its messages were postponed

@@ -38,7 +38,7 @@ class Paused:
         self.due: i64 = 0  # monotonic ms at which the rate limit has room
         self.reads_on: bool = False  # the connection is read meanwhile
         self.shedding: bool = False  # the buffer is full, and further ones are discarded
-        self.broken: bool = False  # one of QoS 1 or 2 was: only a new connection makes the client send it again
+        self.broken: bool = False  # a QoS 1 or 2 PUBLISH was discarded; only a reconnect makes the client resend it
         self.duplicates: bool = False  # a QoS 2 retransmission is among them
         self.goodbye: Packet | None = None  # a DISCONNECT that waits behind them
 

@@ -10,8 +10,8 @@ from gateway.core.model.session import Channel, Session
 ENGINE_ID: Final = "$engine"  # client id of the session that writes to the engine; refused for clients
 
 # kinds of events
-KNOWN: Final = "known"  # at the start: an APPLICATION with these filters, not connected
-OPENED: Final = "opened"  # it connected; ``fresh``: with Clean Start
+KNOWN: Final = "known"  # an offline APPLICATION session exists at start-up, with these filters
+OPENED: Final = "opened"  # the client connected; ``fresh``: with Clean Start
 FILTERS: Final = "filters"  # its filters changed
 CLOSED: Final = "closed"  # its connection has ended
 ENDED: Final = "ended"  # its session ended; ``fresh``: on all gateways
@@ -48,7 +48,7 @@ class EngineState:
         self.on: bool = False
         self.capture: list[str] = []
         self.writer: Session | None = None
-        self.client: Channel | None = None  # of the writer, while the engine takes messages
+        self.client: Channel | None = None  # the writer's connection, while the engine takes messages
         self.news: bool = False  # the writer's cursor was stored
         self.events: list[EngineEvent] = []
         self.settled: list[tuple[str, int]] = []  # client id, position

@@ -15,7 +15,7 @@ class Part:
 
     def __init__(self, segment: Segment, data: bytes | None) -> None:
         """Wrap ``data``, the store's read result for the row; see ``ReadRow``."""
-        self.unreadable: bool = data is None  # for now
+        self.unreadable: bool = data is None  # a read error, which may be temporary
         self.segment = segment
         self.size: int = 0 if data is None else len(data)
         self.damaged: bool = False

@@ -4,19 +4,19 @@ from typing import Final, final
 
 from mypy_extensions import i64, mypyc_attr
 
-from gateway.core.base.ingest_properties import envelope, with_clock
+from gateway.core.base.ingest_properties import encode_ingest_properties, with_clock
 from gateway.core.model.connection import PendingAck
 from gateway.core.model.outcomes import Backdated
 from gateway.mqtt.encode import publish_properties
 from gateway.mqtt.packets import PUBACK
 
 # What ``Message.arrived`` holds. These numbers are stored.
-NO_TIME: Final = 0  # nothing yet
+NO_TIME: Final = 0  # not dated yet
 SYNCHRONISED: Final = 1
-PROVISIONAL: Final = 2  # from this gateway's unsynchronised clock, so that a later step of it may apply
+PROVISIONAL: Final = 2  # dated by this gateway's unsynchronised clock; a later clock step corrects it
 UNSYNCHRONISED: Final = 3
 ESTIMATED: Final = 4
-UNDATED: Final = 5  # nothing, and no estimate is possible
+UNDATED: Final = 5  # no time is known, and none can be estimated
 ROW_TIME: Final = 6  # the monotonic time of a stored row that has no arrival times
 
 
@@ -34,17 +34,18 @@ class Segment:
         self.first: int = 0
         self.last: int = 0
         self.time: int = 0  # monotonic ms of its last commit
-        self.since: int = 0  # of its first one
+        self.since: int = 0  # monotonic ms of its first commit
         self.committed: bool = False
         self.pending: int = 0  # deliveries not settled yet
-        self.bytes: int = 0  # uncompressed
+        self.bytes: int = 0  # uncompressed size
         self.stored: int = 0  # bytes on disk, once it is committed
         self.messages: int = 0
         self.holes: int = 0  # bit n: compaction has deleted the row ``id + n``
         self.damaged: bool = False
         self.faulty: bool = False  # a row was unreadable or corrupt, so it is read whole
         self.expires: int = 0  # monotonic ms by which all of it has expired; 0 = never
-        self.backdated: dict[int, Backdated] | None = None  # by the sid of a stream that has read it
+        # Messages with an earlier arrival time, by the sid of the stream that read them.
+        self.backdated: dict[int, Backdated] | None = None
 
 
 NOBODY: Final[list[object]] = []  # shared empty list; never mutated
@@ -83,22 +84,22 @@ class Message(PendingAck):
         self.segment: Segment | None = None  # set when it goes to the store
         self.arrived: i64 = 0  # UTC ms; read it with ArrivalClock.time_of()
         self.clock: i64 = NO_TIME
-        self.since: i64 = 0  # the same in monotonic ms; 0 if it was read from disk
+        self.since: i64 = 0  # arrival time in monotonic ms; 0 if the message was read from disk
         # state until it is written
         self.targets: object = NOBODY  # the durable targets; read them with targets_of()
         self.key: bytes = b""  # ``targets``, serialized
         self.missing: i64 = 0  # targets that have neither acknowledged nor ended
-        self.gone: list[int] | None = None  # sids of the others
+        self.gone: list[int] | None = None  # sids of the targets that have acknowledged or ended
         self.answers: bool = False  # its publisher, ``client``, waits for the PUBACK
-        self.dropped: bool = False  # by a queue, so its PUBACK waits until that count is on disk
+        self.dropped: bool = False  # a queue dropped it, so the PUBACK waits until that count is on disk
         self.abandoned: bool = False  # its publisher was refused after write errors: it never enters the log
         self.until: i64 = 0  # deadline of its deferred write
         self.due: i64 = 0  # published at QoS 0: its commit may wait until then; 0 = it is urgent
         self.waits: bool = False  # must not be sent before its commit
         self.promised: bool = False  # has no publisher that could be refused (will, delayed message)
-        # of an ingested Sparkplug message
+        # set by the Sparkplug ingest
         self.received: i64 = 0  # UTC ms, 0 = not ingested
-        self.tail: i64 = 0  # see ingest_properties.py
+        self.tail: i64 = 0  # the ingest flags (ingest_properties.py)
         self._middle: bytes = b""
 
     def middle(self) -> bytes:
@@ -121,5 +122,5 @@ class Message(PendingAck):
         """Return the publisher's properties and the ingest properties."""
         if self.received:
             tail = with_clock(self.tail, self.clock == SYNCHRONISED) if self.arrived else self.tail
-            return self.props + envelope(self.seq, self.arrived or self.received, tail)
+            return self.props + encode_ingest_properties(self.seq, self.arrived or self.received, tail)
         return self.props

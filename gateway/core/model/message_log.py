@@ -17,15 +17,15 @@ class MessageLog:
         self.era_start: i64 = 0  # messages below this offset are from another boot or database, and of unknown age
         self.stores_times: bool = False  # the store's format has room for arrival times
         self.durable_commit: int = 0  # number of the last commit on disk
-        self.segments: dict[int, Segment] = {}  # that a queue still needs
+        self.segments: dict[int, Segment] = {}  # segments that a queue still needs
         self.newest: Segment | None = None  # the next commit may be merged into it
-        self.replayable: dict[int, Segment] = {}  # that are retained only for replay
-        self.replayable_bytes: i64 = 0
+        self.kept: dict[int, Segment] = {}  # the retained log: segments that no queue needs any more
+        self.kept_bytes: i64 = 0
         self.deferred: Fifo[Message] = Fifo()  # delivered but not written, ordered by deadline
         self.deferred_bytes: i64 = 0
-        self.deferrals: i64 = 0  # since the last tick
-        self.deferred_ms: i64 = 0  # for how long the last write was deferred
-        self.spans: list[tuple[int, int]] = []  # for the next batch
+        self.deferrals: i64 = 0  # deferred writes since the last tick
+        self.deferred_ms: i64 = 0  # delay of the last deferred write
+        self.spans: list[tuple[int, int]] = []  # row ranges that the next batch summarizes
 
     def summarize(self, segment: Segment) -> None:
         """Ask the store to summarize the segment's rows for the next start."""
@@ -83,17 +83,17 @@ class MessageLog:
             self.newest = None
             self.summarize(segment)
 
-    def keep_for_replay(self, segment: Segment) -> None:
-        self.replayable[segment.id] = segment
-        self.replayable_bytes += segment.bytes
+    def keep(self, segment: Segment) -> None:
+        self.kept[segment.id] = segment
+        self.kept_bytes += segment.bytes
 
     def release(self, segment: Segment) -> None:
-        del self.replayable[segment.id]
-        self.replayable_bytes -= segment.bytes
+        del self.kept[segment.id]
+        self.kept_bytes -= segment.bytes
 
     def reactivate(self, segment: Segment) -> bool:
-        """Move a replayable segment back to ``segments``; return False if it is not replayable."""
-        if segment.id not in self.replayable:
+        """Move a segment of the retained log back to ``segments``; return False if it is not there."""
+        if segment.id not in self.kept:
             return False
         self.release(segment)
         self.segments[segment.id] = segment

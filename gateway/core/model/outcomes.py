@@ -9,16 +9,16 @@ MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 3_600_000
 JOIN_MS: Final = 60_000  # losses this close together are one interval
 LATE_MS: Final = 30_000  # a message that is committed later than this after its arrival is backdated
-LOSSES_MAX: Final = 20_000  # between two collections; further ones are joined, however far apart
+LOSSES_MAX: Final = 20_000  # intervals between two collections; further losses are joined, however far apart
 SOURCES_MAX: Final = 4000  # pairs of destination and topic between two saves, and as many with prefixes
-TOPIC_BYTES_MAX: Final = 1024  # of a source; the records keep less
+TOPIC_BYTES_MAX: Final = 1024  # longer topics are truncated
 CUT_OFF_MAX: Final = 1000
 EXPOSED_MAX: Final = 200  # with more exposed destinations, all count as exposed
-NOW: Final = -1  # in place of a time: since the last collection
+NOW: Final = -1  # a time that stands for the period since the last collection
 
 # the totals of an hour, by index
 ACKNOWLEDGED: Final = 0
-SENT: Final = 1  # at QoS 0
+SENT: Final = 1  # sent at QoS 0, without an acknowledgement
 DROPPED: Final = 2
 DEAD_LETTERED: Final = 3
 
@@ -70,7 +70,7 @@ class Backdated:
         self.committed = committed  # the segment's UTC time when it was read; a step of the clock changes it
         self.first = offset  # the range of their offsets
         self.last = offset
-        self.minutes: dict[int, int] = {}  # their number by minute of arrival, before such a step
+        self.minutes: dict[int, int] = {}  # message count by minute of arrival, before any clock step
 
 
 @final
@@ -112,24 +112,25 @@ class Outcomes:
 
     def __init__(self) -> None:
         self.on: bool = False
-        self.urgent: bool = False  # there is something that must be in the next commit
-        self.before_commit: Callable[[], None] | None = None  # called for that
+        self.urgent: bool = False  # the next commit must include these notes
+        self.before_commit: Callable[[], None] | None = None  # the recorder's callback that adds them
         # Gets the sid, topic, offset, arrival time and drop reason of a stream's message, and returns the kind of loss.
         self.judge: Callable[[int, bytes, int, int, str], int] | None = None
         self.tallies: dict[int, Tally] = {}
         self.losses: list[Loss] = []
         self._latest: dict[tuple[int, str, int, bytes], Loss] = {}
-        self.sources: set[tuple[int, bytes]] = set()  # of the losses since the last save, with their sids
-        self.changed: dict[int, bool] = {}  # that have subscribed
+        self.sources: set[tuple[int, bytes]] = set()  # sid and topic of each loss since the last save
+        self.changed: dict[int, bool] = {}  # sids whose subscriptions have changed
         self.withdrawn: list[tuple[int, str]] = []  # subscriptions that the ACL has ended
         self.ended: list[Ended] = []
-        self.exposed: dict[int, bool] = {}  # for which a crash can lose messages, or the record of their loss
+        self.exposed: dict[int, bool] = {}  # sids for which a crash can lose messages, or the record of their loss
         self.exposed_commit: int = 0  # the number of the commit that stores the last of them
         self.exposed_targets: object = None  # the last list of targets that was added to those
         self.backdated: dict[int, tuple[int, int]] = {}  # the range of such arrival times in a queue
         self.read_to: dict[int, int] = {}  # the offset up to which a stream's service has handled its messages
         self.cut_off: dict[str, tuple[list[str], int]] = {}  # by client id: a publisher's topics, and since when
-        self.returned: list[tuple[list[str], int, int]] = []  # the same, with the end
+        # Like ``cut_off``, with the time at which the publisher returned.
+        self.returned: list[tuple[list[str], int, int]] = []
 
     def tally(self, sid: int) -> Tally:
         found = self.tallies.get(sid)

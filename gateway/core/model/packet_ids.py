@@ -9,7 +9,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 ID_BLOCK: Final = 2048  # thirty crashes in a row must not wrap around to ids that the client still knows
-ID_BLOCK_MAX: Final = 16_384  # likewise for three
+ID_BLOCK_MAX: Final = 16_384  # nor may three crashes at this block size
 GROW_MS: Final = 3000  # a block costs a commit, so the size doubles when half a block lasts less than this
 RESET_MS: Final = 60_000
 UNLIMITED: Final = 0x7FFFFFFFFFFF

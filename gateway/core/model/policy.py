@@ -12,7 +12,7 @@ from gateway.status.drop_reasons import TOO_LARGE
 
 OUTAGE_MS: Final = 259_200_000  # a long weekend; a client that is offline for longer may have been forgotten
 FOREVER_MS: Final = 1 << 62
-BY_TOPIC: Final = -1  # in place of a priority: the one that the settings give the topic
+BY_TOPIC: Final = -1  # a result of priority(): use the priority that the settings give the topic
 
 
 class Policy:
@@ -27,7 +27,7 @@ class Policy:
         self.internal: bool = True  # the settings own the session, and no client can use it
         self.declared: bool = True  # a full store evicts from undeclared sessions first
         self.has_client_type: bool = False  # the [[client_type]] rules apply
-        self.outage_ms: i64 = OUTAGE_MS  # for so long offline, writes may use the flash allowance for outages
+        self.outage_ms: i64 = OUTAGE_MS  # how long an offline session may use the flash allowance for outages
         # what is queued
         self.max_qos: int = 2  # granted to subscriptions
         self.queues_qos0: bool = False  # while offline, QoS 0 joins the queue in order with QoS 1
@@ -42,7 +42,7 @@ class Policy:
         self.keeps_until_pubcomp: bool = False  # a QoS 2 message stays queued after its PUBREC
         self.checkpoint_acks: i64 = 0  # store the cursor after so many acknowledgements; 0 = once a second
         self.dead_topic: str = ""  # topic prefix on which dead letters are published, "" = none
-        self.keeps_dead_letters: bool = True  # without that prefix: keep them in a private queue
+        self.keeps_dead_letters: bool = True  # without a topic, keep dead letters in a private queue
 
     # limits and permissions
 

@@ -7,7 +7,7 @@ from mypy_extensions import i64
 from gateway.core.model.session import Channel
 from gateway.mqtt.packets import PUBLISH, Connect, Packet, Publish
 
-BYTES_MAX: Final = 16_777_216  # of buffered frames
+BYTES_MAX: Final = 16_777_216  # size limit of the buffered frames
 
 # kinds of Seen
 CONNECTED: Final = 0
@@ -43,7 +43,7 @@ class Watch:
         self.refuse: bool = False
         self.seen: list[Seen] = []
         self.bytes: i64 = 0
-        self.missed: int = 0  # not captured because the buffer was full
+        self.missed: int = 0  # packets that were not captured because the buffer was full
 
     def fits(self, client_id: str, p: Connect) -> bool:
         if self.client_id and client_id == self.client_id:

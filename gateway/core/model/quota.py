@@ -9,7 +9,7 @@ from gateway.core.model.message import Segment
 # shares of the quota, in 32nds
 RETAINED: Final = 20
 DELAYED: Final = 4
-SESSIONS: Final = 2  # with their subscriptions
+SESSIONS: Final = 2  # includes their subscriptions
 BIRTHS: Final = 2
 WILLS: Final = 1
 LOG_MIN: Final = 4  # the log gets this much even where existing data exceeds its share
@@ -59,23 +59,23 @@ class Quota:
     """The state of the disk quota. Times are in monotonic ms."""
 
     def __init__(self) -> None:
-        self.used_bytes: i64 = 0  # as the store measured it
-        self.log_bytes: i64 = 0  # on disk
-        self.entered_bytes: i64 = 0  # of all messages that got a log offset, written or not
+        self.used_bytes: i64 = 0  # size of the store, as the store last measured it
+        self.log_bytes: i64 = 0  # disk space of the log
+        self.entered_bytes: i64 = 0  # total size of all messages that got a log offset, written or not
         # recent commits: the bytes of their messages, and what those take on disk
         self.recent_bytes: i64 = 0
         self.recent_stored: i64 = 0
         self.sessions = Usage()  # an upper bound between two counts
-        self.sessions_counted: bool = False  # within the last second
+        self.sessions_counted: bool = False  # ``sessions`` was recounted within the last second
         self.births = Usage()
         self.wills = Usage()
         # full_store.py
         self.full: bool = False
         self.paused_ms: i64 = 0  # backpressure applied since the store last had room to spare
-        self.evicting: bool = False  # that has lasted store.push_back_s
+        self.evicting: bool = False  # the store has been full for store.push_back_s
         self.tight_at: i64 = 0  # when it was last nearly full
         self.samples: list[tuple[int, int]] = []  # (time, fill) of the last minute
-        self.entered: list[tuple[int, int]] = []  # (time, entered_bytes) likewise
+        self.entered: list[tuple[int, int]] = []  # (time, entered_bytes) of the last minute
         self.warned: i64 = 0  # warnings given on the way to full
         # reclaim.py
         self.sparse: dict[int, Segment] = {}  # a queue is done with them, and another is not

@@ -209,7 +209,7 @@ def read_message(r: Reader) -> Message:
         received = r.u64()
         tail = r.u8()
         if tail >= TAILS + 2:
-            raise Corrupt("unknown envelope")
+            raise Corrupt("unknown ingest flags")
         if tail >= TAILS:
             tail -= 4  # version 0.1.0 stored a repeated QoS 2 will with a late flag of 2
         clock = _clock_of(tail)
@@ -413,8 +413,9 @@ class SessionState:
         self.awaiting: list[int] = []
         self.user: str = ""
         self.proof: int = UNRECORDED
-        self.history: int = -1  # offset at which its replay ends; 0 = not subscribed yet, -1 = no replay
-        self.filters: list[tuple[str, int, int]] = []  # of that SUBSCRIBE: filter, options, identifier
+        self.history: int = -1  # offset at which the history ends; 0 = not subscribed yet, -1 = no history
+        # Filter, options and identifier of each subscription that reads the history.
+        self.filters: list[tuple[str, int, int]] = []
 
 
 def pack_user(user: str, proof: int) -> bytes:

@@ -10,7 +10,7 @@ from gateway.core.base.topics import Subscription, matches
 from gateway.core.model.message import Message
 from gateway.core.model.quota import Usage, row_cost
 
-ENTRY_BYTES: Final = 550  # of RAM, beyond topic and message
+ENTRY_BYTES: Final = 550  # RAM overhead of a retained message
 LEVEL_BYTES: Final = 300
 LISTED_MAX: Final = 512  # matches that a scan remembers; with more it walks all topics
 
@@ -30,7 +30,7 @@ class _Entry:
         self.topic = topic
         self.order = order
         self.message = message
-        self.version = order  # of the last change
+        self.version = order  # number of the last change
         self.disk: i64 = 0  # bytes; 0 = it is in RAM only
 
 
@@ -71,7 +71,7 @@ class Retained:
         self.unsaved_since: int = 0
         self.saving: list[str] = []
         self._order: int = 0
-        self._ordered: list[_Entry] = []  # with some that were removed
+        self._ordered: list[_Entry] = []  # may include removed entries
         self._entries: dict[str, _Entry] = {}
         self._root: _Level = _Level()
         # heap of (deadline, topic); stale entries are skipped

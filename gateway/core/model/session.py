@@ -73,7 +73,7 @@ class Route:
         self.durable: list[Target] = []  # the targets and groups with a durable queue
         self.key: bytes = b""  # the packed target set of ``durable``
         self.no_local: bool = False  # some target must not get its own messages back
-        self.source: Source | None = None  # of a Sparkplug topic, when the bridge is on
+        self.source: Source | None = None  # set for a Sparkplug topic when the bridge is on
         self.upgrades: bool = False  # durable queues get QoS 0 messages at QoS 1
         self.is_command: bool = False  # a Sparkplug command, which is not data
         self.closed: bool = False  # not routed: reserved, delayed, or denied by the ACL
@@ -128,7 +128,7 @@ class Session(Owner):
         # identity and permissions (permissions.py)
         self.user: str = ""  # from the last CONNECT; rules also use it while offline
         self.proof: int = UNRECORDED  # how ``user`` was verified
-        self.realm: int = 0  # of its last connection
+        self.realm: int = 0  # authentication realm of the last connection
         self.rights: Rights | None = None  # None = unrestricted
         self.limits = QueueLimits()
         self.trimming: bool = False  # a retention read is pending

@@ -27,8 +27,8 @@ TYPES: Final = ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "NDEATH", "DDEATH", "NCMD"
 ALIVE_KEY: Final = "bridge.alive"  # meta key: UTC ms up to which received messages are on disk
 SOURCES_MAX: Final = 100_000  # topics; further ones are routed normally but not tracked
 NODES_MAX: Final = 10_000
-EARLIER_BIRTHS: Final = 4  # of a source, that stay stored for a backlog that arrives late
-REQUESTS_MAX: Final = 4096  # of the primary host, waiting for the replay
+EARLIER_BIRTHS: Final = 4  # superseded births per source that stay stored for a backlog that arrives late
+REQUESTS_MAX: Final = 4096  # commands of the primary host that may wait for the replay
 REQUEST_BYTES_MAX: Final = 1024
 
 # kinds of node events
@@ -56,8 +56,8 @@ class Tap:
     """A node's latest messages, numbered from 1 and buffered while its values are being viewed."""
 
     def __init__(self) -> None:
-        self.number: int = 0  # of the last one
-        self.messages: list[tuple[int, str, bytes]] = []  # type, device, payload
+        self.number: int = 0  # number of the last message
+        self.messages: list[tuple[int, str, bytes]] = []  # (type, device, payload)
         self.bytes: i64 = 0
 
     def note(self, kind: int, device: str, payload: bytes) -> None:
@@ -88,12 +88,12 @@ class EarlierSequence:
 
     def __init__(self) -> None:
         self.seq: i64 = -1  # the next one, -1 = unknown
-        self.next_seq: i64 = -1  # with which it may go on in a later session
-        self.time: i64 = -1  # of its last message
+        self.next_seq: i64 = -1  # seq with which the backlog may continue in a later session
+        self.time: i64 = -1  # timestamp of the last late message
         self.origin: i64 = UNSURE
         self.since: i64 = 0  # the log offset at which the node last had no backlog
         self.stored: i64 = -1  # ``since`` as it is on disk, -1 = no row
-        self.running: bool = False  # some of it has arrived since the birth
+        self.running: bool = False  # late messages have arrived since the birth
         self.shadows: bool = False  # it began with the birth's next seq, so it may be live
         self.contested: bool = False  # it has a birth that may be the current one
         self._skew: i64 = 0
@@ -127,27 +127,27 @@ class Node:
         self.epoch: i64 = 0  # number of accepted births
         self.expected: i64 = -1  # the next sequence number, -1 = any
         self.bd_seq: i64 = -1
-        self.dead_bd_seq: i64 = -1  # of the last death
-        self.will_bd_seq: i64 = -1  # of the birth's connection
-        self.wills_match: bool = False  # its first birth had that bdSeq
+        self.dead_bd_seq: i64 = -1  # bdSeq of the last death
+        self.will_bd_seq: i64 = -1  # bdSeq in the will of the birth's connection
+        self.wills_match: bool = False  # that connection's first birth had the will's bdSeq
         self.born_at: i64 = 0  # monotonic ms
         self.reconnected: bool = False  # the birth was the first on a connection that followed another
         self.born_dup: bool = False  # the birth was itself a retransmission
         self.birth_time: i64 = -1  # lowered when the node's clock is set back
-        self.newest: i64 = -1  # of the last live message
-        self.left_time: i64 = -1  # the same, of the previous connection
+        self.newest: i64 = -1  # timestamp of the last live message
+        self.left_time: i64 = -1  # ``newest`` at the end of the previous connection
         self.peak_time: i64 = -1  # the highest of these since a connection had live data
-        self.skew: i64 = 0  # its clock minus monotonic time
+        self.skew: i64 = 0  # the node's clock minus monotonic time
         self.in_sequence: bool = False  # its last data continued the birth
         self.backlog = EarlierSequence()
         self.in_doubt: bool = False
-        self.asked: bool = False  # for a rebirth, since its birth
+        self.asked: bool = False  # a rebirth was requested since the last birth
         self.late_id: i64 = -1  # ingest id of the last message that may need earlier births
         self.gap_id: i64 = 0  # the last offset before the open gap
         self.heard: i64 = 0  # UTC ms of the last message that was in order
         self.early: bool = False
         self.missing: set[int] = set()  # sequence numbers that a gap left out
-        self.hashes: list[int] | None = None  # of QoS 1 and 2 payloads, by sequence number
+        self.hashes: list[int] | None = None  # hashes of QoS 1 and 2 payloads, by sequence number
         self.epochs: list[int] = []
         self.sources: list[Source] = []
         self.birth_sources: dict[str, Source] = {}  # by device; "" is the node's own
@@ -203,7 +203,7 @@ class Source:
         self.topic = topic
         self.device = device  # "" for the node's own
         self.salt: int = hash(topic)
-        self.births: list[Birth] = []  # of a birth topic: those still needed, the newest last
+        self.births: list[Birth] = []  # the births on this topic that are still needed, the newest last
         self.qos0: i64 = 0
         self.qos1: i64 = 0
         self.qos2: i64 = 0
@@ -212,7 +212,7 @@ class Source:
         self.resent: i64 = 0  # duplicates on a later connection
         self.historical: i64 = 0
         self.unreadable: i64 = 0
-        self.rebirth: bool = False  # of an NBIRTH: it has Node Control/Rebirth
+        self.rebirth: bool = False  # the NBIRTH has the metric Node Control/Rebirth
 
     def birth_at(self, offset: int) -> "Birth | None":
         """Return the birth that was current at a log offset."""
@@ -259,7 +259,7 @@ class Event:
         self.a = a
         self.b = b
         self.client: Connection | None = node.client
-        self.heard: int = node.heard  # before this event
+        self.heard: int = node.heard  # ``Node.heard`` before this event
 
 
 def parse(topic: str) -> tuple[int, str, str, str] | None:
@@ -296,22 +296,23 @@ class Nodes:
         self._told: bool = False
         self._refused: int = PATIENCE
         self.superseded: list[Source] = []  # birth topics that still have earlier births
-        self.superseded_bytes: int = 0  # of their payloads in RAM; an upper bound
+        self.superseded_bytes: int = 0  # upper bound of the superseded births' payloads in RAM
         self.events: list[Event] = []
         self.scan = Scan()
         self.will_scan = Scan()
-        self.origin: i64 = UNKNOWN  # of the message that was just classified, and the offset that it refers to
+        # Origin of the message that was just classified; ``since`` is the offset that it refers to.
+        self.origin: i64 = UNKNOWN
         self.since: i64 = 0
         # the primary host that is connected to this gateway
         self.host: Connection | None = None
-        self.host_bypass: bool = False  # it gets the nodes' messages as they are published
+        self.host_bypass: bool = False  # the host gets the nodes' messages as they are published
         self.host_commands_dropped: int = 0
         self.host_states: dict[str, bytes] = {}
         self.stray_state: bytes = b""  # the last STATE, if no host was connected then
         self.host_requests: list[tuple[str, bytes]] = []
         # ingest ids, which are log offsets
         self.ids_wanted: i64 = 0
-        self.ingested: bool = False  # since ALIVE_KEY was last set
+        self.ingested: bool = False  # a message was ingested since ALIVE_KEY was last set
         self.utc_exact: bool = False  # the wall clock is synchronised
 
     def take_full(self) -> bool:

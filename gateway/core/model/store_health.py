@@ -8,7 +8,7 @@ from mypy_extensions import i64
 @final
 class StoreHealth:
     def __init__(self) -> None:
-        self.error: str = ""  # the latest
+        self.error: str = ""  # text of the latest error
         self.error_since: i64 = 0  # monotonic ms, 0 = the store works
         self.stall_at: i64 = 0  # monotonic ms until which commits leave out messages, 0 = no stall
 

@@ -36,7 +36,7 @@ class FlushCache:
         self.run_at: i64 = 0  # time of the next idle check, 0 = none
         self._entries: dict[Channel, Entry] = {}  # least recently written first
         self._last: Channel | None = None  # most recently written
-        self._waiting: dict[Channel, bool] = {}  # with pending output; may be stale
+        self._waiting: dict[Channel, bool] = {}  # connections with pending output; may be stale
 
     def __len__(self) -> int:
         return len(self._entries)

@@ -9,7 +9,7 @@ from gateway.core.model.broker_state import Core
 
 def has_expired(core: Core, d: Delivery, now: i64) -> bool:
     """Tell whether a message has expired; call it only for messages with a deadline. A command also expires if it is
-    replayed or of unknown age.
+    from before the session, or of unknown age.
     """
     m = d.message
     if m.deadline < now:

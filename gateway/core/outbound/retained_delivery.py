@@ -17,7 +17,7 @@ from gateway.core.log.durable_queue import delivery
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.write_stall import no_room
 from gateway.core.model.broker_state import Core
-from gateway.core.model.commit import REPLAYED
+from gateway.core.model.commit import RETAINED_QUEUED
 from gateway.core.model.message import Message
 from gateway.core.model.retained import RetainedCursor
 from gateway.core.model.session import Session, Target
@@ -25,7 +25,7 @@ from gateway.core.outbound.memory_queue import deliver0, offer, queue_full, wait
 from gateway.core.outbound.permissions import withholds
 from gateway.core.outbound.scheduler import pump
 
-PENDING: Final = 0x40  # that flag, in a reserved bit of the options
+PENDING: Final = 0x40  # the flag in a subscription's row, in a reserved bit of the options
 BATCH_MESSAGES: Final = 256
 BATCH_BYTES: Final = 65_536
 QUEUE_MESSAGES: Final = 500  # limit for an in-memory queue of unlimited length
@@ -136,12 +136,12 @@ def finish(core: Core, s: Session, f: RetainedCursor, now: i64) -> bool:
         store_row(core, s, f.subscription.filter, 0)
         core.commit_lazily(now)
     elif f.subscription.flagged:
-        core.wait(REPLAYED, None, s, 0, f.subscription.filter.encode())
+        core.wait(RETAINED_QUEUED, None, s, 0, f.subscription.filter.encode())
     s.retained.cursors.popleft()
     return True
 
 
-def replayed(core: Core, s: Session, filter: str, now: i64) -> None:
+def on_queued(core: Core, s: Session, filter: str, now: i64) -> None:
     """Clear a subscription's pending flag once its retained messages, which fit into one batch, are on disk."""
     if s.sid in core.by_sid and not any(sub.filter == filter and sub.flagged for sub in s.retained.fresh):
         store_row(core, s, filter, pending_flag(s, filter))

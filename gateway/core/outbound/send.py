@@ -22,9 +22,9 @@ from gateway.mqtt.outgoing import SHARED_MIN
 from gateway.mqtt.packets import V5
 from gateway.status.drop_reasons import EXPIRED, TOO_LARGE
 
-ALIASES_MAX: Final = 1024  # of one connection, whatever its client offers
-ALIAS_BYTES_MAX: Final = 256  # of a topic that gets one
-INFLIGHT_BYTES_MIN: Final = 131_072  # that a client may have inflight when memory is tight
+ALIASES_MAX: Final = 1024  # outgoing topic aliases per connection, whatever the client offers
+ALIAS_BYTES_MAX: Final = 256  # longer topics get no alias
+INFLIGHT_BYTES_MIN: Final = 131_072  # a client may have this much inflight even when memory is tight
 ROOM: Final = 512  # upper bound of the PUBLISH overhead without subscription identifiers
 
 

@@ -3,7 +3,7 @@
 from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
-from gateway.core.base.ingest_properties import envelope, with_clock
+from gateway.core.base.ingest_properties import encode_ingest_properties, with_clock
 from gateway.core.base.stamp import CLOCK_KEY, PAYLOAD, PROPERTY, RECEIVED_KEY, is_sparkplug, time_properties, with_time
 from gateway.core.log.arrival import reveal
 from gateway.core.model.arrival_clock import CLOCK_NAMES
@@ -24,7 +24,7 @@ def versions(core: Core, c: Channel, d: Delivery, now: i64) -> list[Delivery | N
         core.arrivals.date(m, now)  # a message of the gateway itself
     utc_ms, clock = reveal(core, d.backlog, m)
     if m.received:
-        props = m.props + envelope(m.seq, utc_ms, with_clock(m.tail, clock == SYNCHRONISED))
+        props = m.props + encode_ingest_properties(m.seq, utc_ms, with_clock(m.tail, clock == SYNCHRONISED))
         return [_changed(d, m.payload, props)]
     stamp = c.times.stamp
     in_payload = stamp.place == PAYLOAD and clock != UNDATED and not is_sparkplug(m.topic)

@@ -25,7 +25,7 @@ from gateway.core.model.record_format import (
     pack_target,
 )
 
-WASTE: Final = 8  # a row is rewritten when one part in so many is settled
+WASTE: Final = 8  # a row is rewritten when at least 1/WASTE of it is settled
 LONGEST: Final = 4  # queues that are asked whether they need a whole segment
 
 
@@ -101,12 +101,12 @@ def undo(core: Core, commit: Commit) -> None:
 
 
 def _needed(entries: list[Entry], readers: dict[int, Backlog]) -> list[Entry]:
-    replays = [b for b in readers.values() if b.history is not None]
+    with_history = [b for b in readers.values() if b.history is not None]
     needed: list[Entry] = []
     for e in entries:
         seq: int = e.message.seq
         targets = [t for t in e.targets if t.sid in readers and _unsettled(readers[t.sid], seq)]
-        if targets or any(_unsettled(b, seq) and _replays(b, e) for b in replays):
+        if targets or any(_unsettled(b, seq) and _in_history(b, e) for b in with_history):
             needed.append(Entry(e.message, targets))
     return needed
 
@@ -115,7 +115,7 @@ def _unsettled(b: Backlog, seq: int) -> bool:
     return seq > b.cursor and seq not in b.ahead
 
 
-def _replays(b: Backlog, e: Entry) -> bool:
+def _in_history(b: Backlog, e: Entry) -> bool:
     return b.history is not None and b.history.target(e.message, b.sid) is not None
 
 

@@ -21,11 +21,11 @@ from gateway.core.model.session import Group, Session
 from gateway.core.outbound.permissions import of_session
 from gateway.status.drop_reasons import EVICTED
 
-MESSAGE_BYTES: Final = 32  # that a queued message takes on disk beyond its size, roughly
+MESSAGE_BYTES: Final = 32  # approximate disk overhead of a queued message
 TINY: Final = 16  # a queue below one part in so many of an equal share claims no share
 SAMPLE: Final = 16  # segments at each end of a queue, from which its compression ratio is taken
 SAMPLED_MAX: Final = 250  # holders that get such a sample; of more, only the largest do
-ACK_MS: Final = 1000  # for so long an inflight message is left to be acknowledged
+ACK_MS: Final = 1000  # an inflight message is not evicted within this time of being sent
 
 
 @final
@@ -40,7 +40,7 @@ class Holder:
         self._backlog = backlog
         self._session = s
         self._group = g
-        self.bytes: i64 = 0  # on disk
+        self.bytes: i64 = 0  # disk space of the queued messages
         if s is None or s.ranks is None:
             self.bytes = _bytes(core, backlog, 0)
         else:

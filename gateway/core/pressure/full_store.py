@@ -11,9 +11,9 @@ from gateway.core.pressure import eviction, reclaim
 from gateway.status.store import QuotaStatus
 
 BLOCK: Final = "block"
-META_KEY: Final = "store.evicting"  # so that a restart does not apply backpressure again
+META_KEY: Final = "store.evicting"  # stores the eviction state, so that a restart does not apply backpressure again
 TIGHT_PERCENT: Final = 90
-CALM_MS: Final = 60_000  # below that for so long, and the next full store gets its backpressure period anew
+CALM_MS: Final = 60_000  # after so long below that level, a full store gets a new backpressure period
 TREND_MS: Final = 60_000  # over which the growth is measured
 RECENT_SAMPLES: Final = 6
 WARN_PERCENT: Final = (50, 75, 90)
@@ -162,7 +162,8 @@ def status(core: Core, brief: bool = False) -> QuotaStatus:
         "evicting": _evicts(core),
         "full_in_s": _full_in_s(core),
         "lasts_s": _lasts_s(core),
-        "stored_share": int(q.recent_stored) / int(q.recent_bytes) if q.recent_bytes else None,  # of recent commits
+        # Compression ratio of recent commits.
+        "stored_share": int(q.recent_stored) / int(q.recent_bytes) if q.recent_bytes else None,
         "evict_in_s": _evict_in_s(core),
         "evict_from": [] if brief else _at_risk(core),
         "shares": {} if brief else quota_shares.status(core),

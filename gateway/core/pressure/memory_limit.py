@@ -21,7 +21,7 @@ from gateway.mqtt.reasons import QUOTA_EXCEEDED
 DELIVERY_BYTES: Final = 400  # the objects around a message
 SPARED_BYTES: Final = 262_144  # a client that holds no more is never disconnected
 SILENT_MS: Final = 2000
-TIGHT_MS: Final = 10_000  # for so long after the pressure, buffers stay small
+TIGHT_MS: Final = 10_000  # buffers stay small for this long after the pressure ends
 
 
 @final

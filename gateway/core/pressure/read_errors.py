@@ -9,7 +9,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.log import drops, gaps, replay
+from gateway.core.log import drops, gaps, history
 from gateway.core.log.deferred_write import append_copy
 from gateway.core.log.durable_queue import online, owner_name, skip
 from gateway.core.log.readahead import RETRY_MS_MAX, owed_target
@@ -22,8 +22,8 @@ from gateway.core.model.session import Target, group_of, session_of
 from gateway.core.outbound.shared_subscriptions import pump_owner
 from gateway.status.drop_reasons import DAMAGED
 
-LASTING_MS: Final = 5000  # after which a queue may pass over what it cannot read
-QUIET_MS: Final = 3 * RETRY_MS_MAX  # without an error, after which a fault is over
+LASTING_MS: Final = 5000  # after errors for this long, a queue may skip what it cannot read
+QUIET_MS: Final = 3 * RETRY_MS_MAX  # a fault is over after this time without an error
 
 
 def failed(core: Core, id: int, now: i64) -> None:
@@ -42,7 +42,7 @@ def run(core: Core, due: i64, now: i64) -> i64:
             if now - retry.since >= LASTING_MS:
                 _probe(core, b)
             if b.history is not None and b.history.counting:
-                replay.read_next_segments(core, b)
+                history.read_next_segments(core, b)
             pump_owner(core, b, now)
         elif now - retry.failed_at > QUIET_MS and not b.reading:
             del core.read_errors.retries[b]

@@ -8,7 +8,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.log import replay_retention
+from gateway.core.log import retained_log
 from gateway.core.log.durable_queue import owner_name
 from gateway.core.log.retention import drop_oldest, oldest_segments
 from gateway.core.log.scan import has_unreadable, rows_by_segment, schedule_read
@@ -20,26 +20,26 @@ from gateway.core.pressure import compaction, eviction
 from gateway.core.pressure.eviction import Holder
 from gateway.status.drop_reasons import EVICTED
 
-ROUND_BYTES: Final = 1_048_576  # read in one round
-ROUND_DROPS: Final = 20_000  # after so many, a round takes no further segment
-COMPACT_PERCENT: Final = 50  # of the quota; below it rewriting is not worth the flash wear
+ROUND_BYTES: Final = 1_048_576  # bytes read in one round
+ROUND_DROPS: Final = 20_000  # a round takes no further segment after this many drops
+COMPACT_PERCENT: Final = 50  # below this share of the quota, rewriting is not worth the flash wear
 MARGIN: Final = 50  # eviction aims at one part in so many below the quota
-NAMES_MAX: Final = 5  # in one alarm
-RETRY_MS: Final = 500  # after a round that could not make progress
+NAMES_MAX: Final = 5  # queues named in one alarm
+RETRY_MS: Final = 500  # wait after a round that made no progress
 
 
 def run(core: Core, now: i64) -> None:
     """Start the next round, if one is needed."""
     q = core.quota
     quota: i64 = core.limits.store_bytes_max
-    percent: i64 = replay_retention.SHARE if core.limits.log_keep_bytes else COMPACT_PERCENT
+    percent: i64 = retained_log.SHARE if core.limits.log_keep_bytes else COMPACT_PERCENT
     if quota == 0 or q.used_bytes < quota // 100 * percent or core.stopping:
         return
     if q.reading or core.log.durable_commit < q.awaited_commit or now < q.retry_at:
         return
     full = q.fill(quota) >= quota
     if full:
-        replay_retention.trim(core, now)
+        retained_log.trim(core, now)
         if core.commit.freed:
             core.commit.schedule(now)
     evict = full and q.evicting and _excess(core) >= 0

@@ -20,9 +20,9 @@ from gateway.mqtt.fields import check_topic_name
 from gateway.mqtt.reasons import TOPIC_NAME_INVALID
 from sparkplug.aware import may_publish
 
-CACHE_BYTES_MIN: Final = 4_194_304  # between these, the caches get a quarter of the memory limit
+CACHE_BYTES_MIN: Final = 4_194_304  # the caches get a quarter of the memory limit, within these bounds
 CACHE_BYTES_MAX: Final = 67_108_864
-ROUTE_BYTES: Final = 320  # of RAM, beyond its topic
+ROUTE_BYTES: Final = 320  # RAM overhead of a route
 ENTRY_BYTES: Final = 100  # a target, or a topic in a connection's cache
 DELAYED: Final = "$delayed/"  # SECONDS/TOPIC, as EMQX has it
 DELAY_S_MAX: Final = 4_294_967

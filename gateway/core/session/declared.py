@@ -42,7 +42,8 @@ def ensure(core: Core, now: i64) -> None:
 
 
 def serves(s: Session, collector: Collector) -> bool:
-    mine = s.user == collector.user or (s.durable and not s.user and not s.policy.internal)  # or it can adopt it
+    # A collector can adopt a session without a user.
+    mine = s.user == collector.user or (s.durable and not s.user and not s.policy.internal)
     return mine and matches(s.client_id, collector.client_id)
 
 

@@ -8,8 +8,8 @@ from gateway.core.base.acl import Rights
 from gateway.core.base.topics import SHARE, Subscription, check_filter, split_share
 from gateway.core.log import outcomes
 from gateway.core.log.durable_queue import end
+from gateway.core.log.history import begin
 from gateway.core.log.quota_shares import admits_subscription
-from gateway.core.log.replay import begin
 from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each

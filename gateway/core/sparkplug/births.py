@@ -25,7 +25,7 @@ from gateway.status.drop_reasons import RETAINED_FULL
 from sparkplug.aware import certificate
 
 KEY: Final = "birth "  # a row is "birth ID TOPIC"
-SUPERSEDED_BYTES_MAX: Final = 4_194_304  # of payloads in RAM
+SUPERSEDED_BYTES_MAX: Final = 4_194_304  # RAM for the payloads of superseded births
 BACKLOG_KEY: Final = "backlog "  # a row is "backlog GROUP/NODE", with the offset ``since``
 
 
@@ -127,9 +127,9 @@ def prune(core: Core, now: i64) -> None:
     low: i64 = core.log.next_seq
     for b in all_backlogs(core):
         low = min(low, b.lowest(core.log.next_seq))
-    for segment in core.log.replayable.values():  # a replay may still need these
+    for segment in core.log.kept.values():  # a resend or a new session may still need these
         low = min(low, segment.first)
-    if core.limits.log_keep_bytes:  # and these, which a resend may have pinned
+    if core.limits.log_keep_bytes:  # a resend may have pinned these
         for segment in core.log.segments.values():
             if segment.committed:
                 low = min(low, segment.first)
@@ -137,7 +137,7 @@ def prune(core: Core, now: i64) -> None:
     for source in core.nodes.superseded:
         births = source.births
         node = source.node
-        backlog = node.late_id >= low or is_resuming(node, now)  # it may need the last few
+        backlog = node.late_id >= low or is_resuming(node, now)  # a late backlog may need the last few births
         while len(births) > 1 and births[1].id <= low:
             if backlog and len(births) <= EARLIER_BIRTHS + 1 and births[1].id > node.backlog.since:
                 break

@@ -8,7 +8,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
-from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, UNSEEN, tail_of
+from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, UNSEEN, ingest_flags
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.session import Channel, Route
@@ -31,7 +31,7 @@ from gateway.core.sparkplug.order import LATE, LIVE, SEQ, emit, end_sequence, on
 from gateway.mqtt.user_properties import without_prefix
 from gateway.status.drop_reasons import EXPIRED
 
-REPEATED: Final = 2  # beside LIVE and LATE
+REPEATED: Final = 2  # a third result of classify(), beside LIVE and LATE
 
 IDS_KEY: Final = "ingest.ids"  # meta key: ids below it may have been used
 MAPPED_KEY: Final = "mapping node "  # a row is "mapping node GROUP/NODE", with the last bdSeq
@@ -61,7 +61,7 @@ def for_collectors(core: Core, m: Message, late: i64, now: i64) -> Message:
     made.since = m.since
     if m.clock == NO_TIME:
         core.arrivals.date(made, now)
-    made.tail = tail_of(m.qos, late, core.nodes.utc_exact)
+    made.tail = ingest_flags(m.qos, late, core.nodes.utc_exact)
     made.waits = True
     return made
 

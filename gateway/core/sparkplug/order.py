@@ -35,10 +35,10 @@ LIVE: Final = 0
 LATE: Final = 1
 
 SEQ: Final = 256
-JITTER_MS: Final = 1000  # between a node's clock and the arrival of its live messages
+JITTER_MS: Final = 1000  # tolerated variation between a node's clock and the arrival of its live messages
 STEP_MS: Final = 5000  # a clock that went back by less explains nothing by itself
 PACE_MS: Final = 5000  # messages that keep pace with real time for this long are no backlog
-RESUME_MS: Final = 60_000  # after a birth, within which a backlog begins
+RESUME_MS: Final = 60_000  # a backlog begins within this time after a birth
 
 
 def emit(core: Core, kind: int, node: Node, source: Source | None, now: i64, a: i64, b: i64) -> None:

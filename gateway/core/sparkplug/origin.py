@@ -13,7 +13,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.record_format import StoredTarget
 from gateway.core.model.session import Route, Target
 
-_IDENTIFIERS: Final = 268_435_456  # one holds 28 bits, so an offset needs two
+_IDENTIFIERS: Final = 268_435_456  # a subscription identifier holds 28 bits, so an offset needs two
 
 
 def with_origin(core: Core, route: Route) -> Route:

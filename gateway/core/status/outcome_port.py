@@ -19,9 +19,9 @@ from gateway.core.model.session import Session
 from gateway.core.outbound.permissions import of_session
 
 LIVE_MS: Final = 2000  # a message that has waited longer is backlog
-BATCH_LIVE_MS: Final = 15_000  # likewise, for a collector that acknowledges in batches
+BATCH_LIVE_MS: Final = 15_000  # LIVE_MS for a collector that acknowledges in batches
 BATCH_WINDOW: Final = 1000  # the inflight window of such a collector
-ENGINE_READ_MS: Final = 1000  # that a read from an idle engine takes
+ENGINE_READ_MS: Final = 1000  # duration of a read from an idle engine
 REVOKED: Final = "revoked"
 
 

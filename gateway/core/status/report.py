@@ -56,7 +56,7 @@ def status(core: Core, now: i64, brief: bool = False) -> CoreStatus:
         "store": {
             **full_store.status(core, brief),
             "segments": len(core.log.segments),
-            "kept_bytes": core.log.replayable_bytes,
+            "kept_bytes": core.log.kept_bytes,
             "error": core.health.error or None,
             "read_errors": core.read_errors.failed_at != 0,
             "unreadable_messages": sum([b.unreadable() for b in core.read_errors.gapped]),

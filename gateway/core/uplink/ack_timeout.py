@@ -15,8 +15,8 @@ from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.uplink.isolation import blocked_text
 
-STUCK_MS: Final = 2000  # of failures without an acceptance, before the uplink counts as stalled
-SLOWEST_BYTES_PER_MS: Final = 1  # of a link on which an isolated message outlasts the keep alive
+STUCK_MS: Final = 2000  # an uplink counts as stalled after failing this long without an acceptance
+SLOWEST_BYTES_PER_MS: Final = 1  # assumed worst link speed, by which an isolated message extends the keep alive
 
 
 def ping(core: Core, c: Channel, remote: Remote, now: i64) -> None:

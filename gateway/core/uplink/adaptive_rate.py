@@ -9,7 +9,7 @@ from gateway.core.model.uplink.progress import AdaptiveRate
 
 FIRST_MIN: Final = 20  # messages/s after the first sign of throttling; a quiet uplink has measured too little
 LIFTED: Final = 20_000  # messages/s above which the limit ends
-DOUBLING_S: Final = 10  # of the step
+DOUBLING_S: Final = 10  # the step doubles at this interval
 
 
 def lower(s: Session, rate: AdaptiveRate, now: i64) -> None:

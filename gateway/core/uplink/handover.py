@@ -15,7 +15,7 @@ from gateway.core.model.uplink.peer import Leaving, Remote
 from gateway.core.uplink import ack_timeout, subscriptions
 from gateway.mqtt.packets import PINGRESP, Packet
 
-SILENCE_MS: Final = 2000  # after which the old connection is given up
+SILENCE_MS: Final = 2000  # the old connection is closed after this time without a packet
 LONGEST_MS: Final = 10_000
 EARLY_MAX: Final = 32  # packets, which prove as much as the PINGRESP
 

@@ -80,7 +80,7 @@ RETURN_CODES: Final = [
     "server unavailable",
     "bad user name or password",
     "not authorized",
-]  # of a CONNACK of 3.1.1
+]  # CONNACK return codes of MQTT 3.1.1
 REPLACED: Final = "replaced by a new connection"
 PING_SHARE: Final = 500  # PINGREQ interval in thousandths of the keep alive
 # 3.1.1 has no Receive Maximum. Above 20 open QoS 2 messages, a default mosquitto acknowledges and discards them.
@@ -347,7 +347,8 @@ def closed(core: Core, c: Channel, remote: Remote, now: i64) -> Channel | None:
         side_traffic.connection_ended(core, remote)
         event = Event(remote.login, LOST, remote.code, text)
         event.blamed = remote.blamed
-        event.unprovoked = remote.unprovoked and not remote.is_gateway  # which names a takeover
+        # Another Forebay reports a takeover by its reason code.
+        event.unprovoked = remote.unprovoked and not remote.is_gateway
         event.replaced = successor is not None
         heir = successor.remote if successor is not None else None
         shared = heir is not None and heir.login.client_id == remote.login.client_id

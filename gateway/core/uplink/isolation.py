@@ -37,12 +37,12 @@ from gateway.status.drop_reasons import EXPIRED, REFUSED, TOO_LARGE
 
 PAUSE_MS: Final = 1000  # initial backoff; doubles until a message is accepted
 PAUSE_MS_MAX: Final = 30_000
-SUSPECTS_MAX: Final = 1000  # they are held in RAM
+SUSPECTS_MAX: Final = 1000  # suspects are held in RAM
 SUSPECT_BYTES_MAX: Final = 4_194_304
-SUSPECTS_MIN: Final = 16  # whatever their size
-SUBACK_MS: Final = 5000  # for so long an unanswered SUBSCRIBE could be what ends the connection
+SUSPECTS_MIN: Final = 16  # this many suspects are allowed whatever their size
+SUBACK_MS: Final = 5000  # within this time, an unanswered SUBSCRIBE could be what ends the connection
 RETRY_AFTER: Final = 32  # accepted messages between two retries of a temporary refusal, or the next tick
-DOUBT_FADES: Final = 200  # by one, after so many accepted messages
+DOUBT_FADES: Final = 200  # ``doubt`` falls by one after this many accepted messages
 
 
 def suspect(p: Progress, d: Delivery) -> Suspect:

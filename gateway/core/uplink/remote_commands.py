@@ -14,7 +14,7 @@ from gateway.core.model.session import Channel
 from gateway.core.model.uplink.peer import Remote
 from gateway.mqtt.packets import Publish
 
-QUIET_MS: Final = 200  # without messages, before a PINGREQ tests for the end of the backlog
+QUIET_MS: Final = 200  # after this time without a message, a PINGREQ tests for the end of the backlog
 PROOF_MS_MIN: Final = 2500  # PINGREQs are sent by a timer of one second
 AHEAD_MS: Final = 2000  # tolerated skew of the host's clock
 

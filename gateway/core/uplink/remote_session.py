@@ -48,7 +48,7 @@ def connecting(core: Core, s: Session, remote: Remote, now: i64) -> bool:
     login = remote.login
     address = address_of(login)
     moved = address == sessions.last and sessions.last_ip not in ("", login.ip) and login.ip != ""
-    crashed = address in sessions.unanswered  # so any session may have been used, without a record
+    crashed = address in sessions.unanswered  # if so, any session may have been used without a record
     news = not login.clean and address not in sessions.ambiguous
     if news and (moved or crashed):
         sessions.suspect(address)
@@ -133,7 +133,7 @@ def resume(core: Core, s: Session, remote: Remote, present: bool, now: i64) -> N
     sessions.duplicates += sum(is_downgraded(remote, d) for d in s.inflight.by_id.values())
     if present and remote.trusted:
         if holds_released(s):
-            core.commit_by(now)  # or a crash would repeat them
+            core.commit_by(now)  # otherwise a crash would repeat them
     else:
         sessions.duplicates += len(s.awaiting) if present else 0  # incoming ones, which the remote may repeat
         abandoned = requeue_inflight(core, s, remote.progress, sessions)

@@ -15,9 +15,9 @@ from gateway.core.uplink import ack_timeout, remote_session, side_traffic
 from gateway.mqtt.packets import PINGRESP, PUBLISH, PUBREL, Connack
 
 PAYLOAD: Final = b"probe"
-FAILURES_MAX: Final = 3  # in a row; the remote may disconnect for the heartbeat
+FAILURES_MAX: Final = 3  # probing stops after this many failures in a row; the remote may disconnect for the heartbeat
 ROUTING_MS: Final = 500  # some brokers answer a PINGREQ before they have routed the message ahead of it
-PINGS: Final = 2  # that are answered without a message, for an empty session
+PINGS: Final = 2  # the session is empty if this many pings are answered without a message
 
 
 def is_needed(core: Core, s: Session, remote: Remote) -> bool:

@@ -16,9 +16,9 @@ from gateway.core.uplink import subscriptions
 from gateway.mqtt.encode import encode_publish
 
 EARLY_MS: Final = 5000
-EARLY_ENDS: Final = 2  # before the trials begin
+EARLY_ENDS: Final = 2  # trials begin after this many early disconnects
 TRIAL_MS: Final = 1500
-TRIAL_ENDS: Final = 3  # in a row, for a verdict; one less if the remote gives a reason code
+TRIAL_ENDS: Final = 3  # consecutive disconnects that prove the cause; one less if the remote gives a reason code
 
 
 def begin(core: Core, c: Channel, s: Session, remote: Remote, now: i64) -> None:

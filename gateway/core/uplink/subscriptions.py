@@ -10,7 +10,7 @@ from gateway.mqtt.encode import encode
 from gateway.mqtt.packets import V5, Filter, Subscribe, Unsubscribe
 from gateway.mqtt.reasons import PACKET_TOO_LARGE
 
-FILTERS_MAX: Final = 8  # in one packet; the lowest limit of the presets, which no CONNACK announces
+FILTERS_MAX: Final = 8  # filters per packet: the lowest limit of the presets, which no CONNACK announces
 
 
 def filters_of(uplink: Uplink, version: int, present: bool) -> list[Filter]:

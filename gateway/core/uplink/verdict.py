@@ -32,9 +32,11 @@ WHY_CLOSED: Final = "closed"
 WHY_SILENT: Final = "no_ack"
 
 # by kind of failure
-TRIES: Final = {PERMANENT: 1, TEMPORARY: 2, THROTTLED: 3, CLOSED: 3, SILENT: 1}  # before a later message may pass
+# Attempts before a later message may pass.
+TRIES: Final = {PERMANENT: 1, TEMPORARY: 2, THROTTLED: 3, CLOSED: 3, SILENT: 1}
 PROOFS: Final = {PERMANENT: 1, TEMPORARY: 12, THROTTLED: 8, CLOSED: 5, SILENT: 2}
-LAST_TRIES: Final = {PERMANENT: 3, TEMPORARY: 5, THROTTLED: 8, CLOSED: 6, SILENT: 2}  # if the queue has no more proof
+# Attempts before the verdict, if the queue offers no more proof.
+LAST_TRIES: Final = {PERMANENT: 3, TEMPORARY: 5, THROTTLED: 8, CLOSED: 6, SILENT: 2}
 PROBES: Final = {PERMANENT: 32, TEMPORARY: 4, THROTTLED: 2, CLOSED: 8, SILENT: 2}  # later messages tried per round
 CHEAP_PROBES: Final = 32  # instead, when a failure costs no connection
 DOUBT_MAX: Final = 12

@@ -45,7 +45,7 @@ class Remote:
         self.present: bool = False  # Session Present, at the address of the last connection
         self.trusted: bool = False  # Session Present 1 will mean the session of the last connection
         self.doubted_before: bool = False  # ``RemoteSessions.doubted`` before the CONNECT
-        self.probed: Connack | None = None  # it waits for the result of session_probe.py
+        self.probed: Connack | None = None  # the CONNACK that waits for the result of session_probe.py
         self.knows_qos2: bool = True
         self.is_gateway: bool = False  # another Forebay: its silence and its 0x97 are backpressure
         self.accepted_last: i64 = 0  # send number of the last accepted message
@@ -61,7 +61,7 @@ class Remote:
         self.topic_limits: TopicLimits | None = None
         # the age of incoming commands
         self.takes_commands: bool = False
-        self.received_at: i64 = 0  # of the last message
+        self.received_at: i64 = 0  # time of the last message
         self.fresh_at: i64 = 0  # what arrives now was published after this time; 0 = it may be backlog
         self.proof_ping: int = 0  # number of the pending PINGREQ that will advance it
         self.proof_at: i64 = 0
@@ -76,19 +76,19 @@ class Remote:
         self.withheld_beat: bytes = b""
         self.on_trial: str = ""
         self.sent_own_at: i64 = 0
-        self.unconfirmed: bool = False  # they were sent lately, and no heartbeat has returned
+        self.unconfirmed: bool = False  # both were sent lately, and no heartbeat has returned
         # replacing one connection by another
-        self.connack: Connack | None = None  # it waits for the end of the old connection
-        self.early: list[Packet] = []  # what has followed it meanwhile
+        self.connack: Connack | None = None  # the CONNACK that waits for the end of the old connection
+        self.early: list[Packet] = []  # packets that arrived after that CONNACK
         self.connack_at: i64 = 0
         self.leaving: Leaving | None = None
         # how the connection ended
         self.unprovoked: bool = False
-        self.failure: int = 0  # its kind; 0 = this gateway closed it for reasons of its own
+        self.failure: int = 0  # kind of failure; 0 = this gateway closed the connection for reasons of its own
         self.blamed: bool = False
         self.close_reason: str = ""
-        self.code: int = 0  # of the remote's DISCONNECT
-        self.refused: bool = False  # by CONNACK
+        self.code: int = 0  # reason code of the remote's DISCONNECT
+        self.refused: bool = False  # the CONNACK was a refusal
         self._names: dict[bytes, bytes] = {}
 
     def name(self, topic: bytes) -> bytes:

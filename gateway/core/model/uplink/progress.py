@@ -22,12 +22,12 @@ class Suspect:
 
     def __init__(self, delivery: Delivery) -> None:
         self.delivery = delivery
-        self.kind: int = 0  # of its last failure
+        self.kind: int = 0  # kind of the message's last failure
         self.why: str = ""
         self.failures: int = 0
         self.proofs: int = 0  # times that another message was accepted in its place
         self.unproven: bool = False  # nothing was accepted since its last failure
-        self.due: bool = False  # to be sent before the next queued message
+        self.due: bool = False  # retry it before the next queued message
         self.resent_after: i64 = 0  # send number of the newest message at its last retransmission
         self.answered: bool = False  # its last failure was an acknowledgement with a reason code
 
@@ -41,10 +41,10 @@ class AdaptiveRate:
     def __init__(self) -> None:
         self.limit: int = 0  # 0 = none
         self.step: int = 0  # added each second
-        self.calm_s: int = 0  # since it was lowered
+        self.calm_s: int = 0  # seconds since the limit was lowered
         self.lowered_at: i64 = 0
         self.count: int = 0  # acknowledgements in this second
-        self.measured: int = 0  # in the last second that had any
+        self.measured: int = 0  # acknowledgements in the last second that had any
 
 
 @final
@@ -64,9 +64,9 @@ class Progress:
         self.starved: bool = False  # it pauses only for lack of another message to try
         self.rejecting: bool = False  # no message is accepted; the alarm was raised
         self.stuck_since: i64 = 0  # first failure since the last acceptance, 0 = none
-        self.why: str = ""  # of the last failure
+        self.why: str = ""  # reason of the last failure
         self.doubt: int = 0  # extra evidence required, since suspects have turned out to be good
-        self.accepted: int = 0  # messages
+        self.accepted: int = 0  # messages that the remote broker has accepted
         self.delivered: int = 0  # messages whose handshake has ended
         self.received: int = 0  # incoming messages, including heartbeats
         self.dead_lettered: int = 0
@@ -75,6 +75,7 @@ class Progress:
         self.condemned: int = 0  # messages dead-lettered since the last acceptance
         self.rate = AdaptiveRate()
         self.early_ends: int = 0  # connections in a row that ended right after the status message or heartbeat
-        self.trial_ends: dict[str, int] = {}  # the same for each of them, when it was sent alone
+        # Like ``early_ends``, for the status message and the heartbeat when each was sent alone.
+        self.trial_ends: dict[str, int] = {}
         self.resend_retained: bool = False  # the remote has lost its state
         self.rejected_retained: set[bytes] = set()  # topics that are left out then

@@ -12,12 +12,12 @@ class RemoteSessions:
 
     def __init__(self) -> None:
         self.last: str = ""  # the address of the last CONNACK
-        self.last_ip: str = ""  # its IP address, "" = unknown
+        self.last_ip: str = ""  # IP address of the last CONNACK, "" = unknown
         self.doubted: bool = False  # since then there was a takeover, or a CONNECT without an answer
         self.unanswered: list[str] = []  # addresses whose last CONNECT has no outcome on record
         self.unseen: list[str] = []  # addresses at which an unanswered CONNECT may have created an empty session
         self.failed_probes: int = 0  # connections in a row that ended during the probe for it; not stored
-        self.open_ids: dict[str, list[int]] = {}  # by each address used: QoS 2 packet ids that it may still hold
+        self.open_ids: dict[str, list[int]] = {}  # by address: QoS 2 packet ids that the remote broker may still hold
         self.ambiguous: list[str] = []  # addresses that may have several sessions, as a load balancer's may
         self.duplicates: int = 0  # QoS 2 messages that were repeated although they may have arrived
 

@@ -13,7 +13,7 @@ class Uplinks:
     def __init__(self) -> None:
         self.configured: dict[int, Uplink] = {}  # by sid; the queue of a removed uplink has no entry
         self.calls: dict[str, Channel] = {}  # by uplink name, including handshakes in progress
-        self.standby: dict[str, Channel] = {}  # their replacements
+        self.standby: dict[str, Channel] = {}  # connections that are to replace those in ``calls``
         self.events: list[Event] = []
         self.refused: dict[str, dict[int, int]] = {}  # by client id of the session: reason code -> how often
 

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from gateway.core.base.ingest_properties import TAILS, envelope, tail_of
+from gateway.core.base.ingest_properties import TAILS, encode_ingest_properties, ingest_flags
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import INGESTED, Corrupt, Reader, pack_message, read_message
 from gateway.mqtt.packets import PUBLISH
@@ -13,9 +13,9 @@ from gateway.mqtt.properties import decode_properties
 
 @pytest.mark.parametrize(("qos", "late", "exact"), list(itertools.product((0, 1, 2), (0, 1), (False, True))))
 def test_ingest_user_properties_include_every_ingest_field(qos: int, late: int, exact: bool) -> None:
-    tail = tail_of(qos, late, exact)
+    tail = ingest_flags(qos, late, exact)
     assert 0 <= tail < TAILS
-    made = envelope(2**40 + 7, 1_700_000_000_123, tail)
+    made = encode_ingest_properties(2**40 + 7, 1_700_000_000_123, tail)
     assert decode_properties(made, 0, len(made), PUBLISH).user_properties == [
         ("forebay-id", str(2**40 + 7)),
         ("forebay-received", "1700000000123"),
@@ -26,7 +26,7 @@ def test_ingest_user_properties_include_every_ingest_field(qos: int, late: int, 
 
 
 def test_every_combination_of_ingest_flags_has_a_distinct_precomputed_suffix() -> None:
-    assert len({tail_of(*one) for one in itertools.product((0, 1, 2), (0, 1), (False, True))}) == TAILS
+    assert len({ingest_flags(*one) for one in itertools.product((0, 1, 2), (0, 1), (False, True))}) == TAILS
 
 
 def test_record_keeps_the_ingest_fields() -> None:

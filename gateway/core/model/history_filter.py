@@ -1,4 +1,4 @@
-"""Select the messages for a session that replays the log.
+"""Select the messages for a session that starts at the earliest message of the log.
 
 They were written for other queues, so they are matched against the filters of the session's first SUBSCRIBE. They have
 ordinary log offsets, so the cursor and ordering need no special handling.
@@ -16,17 +16,17 @@ from gateway.core.model.record_format import StoredTarget
 
 @final
 class History:
-    """A session's replay state. ``end`` is the log offset at which the session subscribed, 0 = not yet."""
+    """The part of the log that precedes a session. ``end`` is the offset at which it subscribed, 0 = not yet."""
 
     def __init__(self, end: i64, filters: list[Subscription]) -> None:
         self.end = end
         self.filters = filters
-        self.left: list[Segment] = []  # not counted yet, and pinned until then
+        self.left: list[Segment] = []  # segments that are not counted yet, and pinned until then
         self.counting: bool = False
         self.rights: Rights | None = None  # a snapshot, so that reading agrees with counting
 
     def target(self, m: Message, sid: int) -> StoredTarget | None:
-        """Return the delivery options for a replayed message, or None to skip it."""
+        """Return the delivery options for a message of the history, or None to skip it."""
         if m.seq >= self.end or m.single or m.qos == 0:
             return None
         topic = m.topic.decode()

@@ -1,8 +1,8 @@
 """The selection of earlier messages for a session that replays the log."""
 
 from gateway.core.base.topics import Subscription
+from gateway.core.model.history_filter import History
 from gateway.core.model.message import Message
-from gateway.core.model.replay_filter import History
 
 
 def message(topic: str, seq: int) -> Message:

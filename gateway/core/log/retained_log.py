@@ -1,4 +1,4 @@
-"""Size, age and quota limits for the settled segments that are retained for replay."""
+"""Size, age and quota limits for the retained log: the segments that no queue needs."""
 
 from typing import Final
 
@@ -13,7 +13,7 @@ SHARE: Final = 90  # percent of the quota above which they are deleted, so that 
 def trim(core: Core, now: i64) -> None:
     """Delete the oldest segments beyond the limits."""
     log = core.log
-    if not log.replayable:
+    if not log.kept:
         return
     limits = core.limits
     most: i64 = limits.log_keep_bytes
@@ -21,9 +21,9 @@ def trim(core: Core, now: i64) -> None:
     over: i64 = 0
     if limits.store_bytes_max:
         over = core.quota.used_bytes - core.commit.freed - limits.store_bytes_max * SHARE // 100
-    for id in sorted(log.replayable):
-        segment = log.replayable[id]
-        if log.replayable_bytes <= most and over <= 0 and not (age_ms and now - segment.time > age_ms):
+    for id in sorted(log.kept):
+        segment = log.kept[id]
+        if log.kept_bytes <= most and over <= 0 and not (age_ms and now - segment.time > age_ms):
             break
         log.release(segment)
         over -= segment.stored

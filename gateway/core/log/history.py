@@ -1,4 +1,4 @@
-"""Replay: a new session of an APPLICATION-type client starts at the earliest matching message in the log.
+"""A new session of an APPLICATION-type client can read its history: the matching messages that are in the log.
 
 After its first SUBSCRIBE is committed, the log is scanned once to count its messages. It then drains like any resumed
 session. After a crash, counting restarts at its cursor.
@@ -16,13 +16,13 @@ from gateway.core.log.segments import unpin
 from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.commit import HISTORY
+from gateway.core.model.history_filter import History
 from gateway.core.model.log_row import Part
-from gateway.core.model.replay_filter import History
 from gateway.core.model.session import Session, session_of
 
 
 def prepare(core: Core, b: Backlog, end: int, filters: list[Subscription], rights: Rights | None) -> None:
-    """Set up a queue's replay up to the offset ``end``. If ``end`` is 0, the replay waits for begin()."""
+    """Set up a queue's history up to the offset ``end``. If ``end`` is 0, it waits for begin()."""
     b.history = History(end, filters)
     b.history.rights = rights
     if end:
@@ -30,7 +30,7 @@ def prepare(core: Core, b: Backlog, end: int, filters: list[Subscription], right
 
 
 def begin(core: Core, s: Session, b: Backlog, filters: list[Subscription]) -> None:
-    """Start the replay at the session's first SUBSCRIBE, while its queue is empty."""
+    """Start reading the history at the session's first SUBSCRIBE, while its queue is empty."""
     h = b.history
     assert h is not None
     if not filters:
@@ -56,7 +56,7 @@ def rewind_to_cursor(b: Backlog) -> None:
 
 
 def resume(core: Core, now: i64) -> None:
-    """Restart unfinished replays at start-up."""
+    """Resume unfinished histories at start-up."""
     for b in list(core.apps.histories):
         h = b.history
         assert h is not None
@@ -66,7 +66,7 @@ def resume(core: Core, now: i64) -> None:
 
 
 def count(core: Core, b: Backlog, now: i64) -> None:
-    """Start counting the messages to replay, once all earlier messages are on disk."""
+    """Start counting the history's messages, once all earlier messages are on disk."""
     h = b.history
     if h is None or b.ended:
         return
