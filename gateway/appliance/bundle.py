@@ -1,5 +1,6 @@
 """Read a signed RAUC bundle (verity format), and check its integrity and its compatibility with this machine."""
 
+import hashlib
 import re
 import subprocess
 from collections.abc import Sequence
@@ -8,13 +9,14 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance.update_history import Version
-from gateway.appliance.verity import root_hash
 
 _LINE: Final = re.compile(
     r"^\s*(Compatible|Version|Build|Verity Salt|Verity Hash|Verity Size):\s+'?(.*?)'?$", re.MULTILINE
 )
 _BUILD: Final = re.compile(r"schema=(\d+) min_reader=(\d+)")
 _TAIL_BYTES: Final = 8  # the size of the preceding signature
+_BLOCK: Final = 4096
+_READ: Final = 256 * _BLOCK
 
 
 class BundleError(Exception):
@@ -88,3 +90,29 @@ def _reason(said: str) -> str:
     lines = [line for line in said.splitlines() if line.strip()]
     last = re.sub(r"^.*?\d\d:\d\d:\d\d\.\d+:\s*", "", lines[-1]) if lines else "rauc failed"
     return " ".join(last.split())
+
+
+def root_hash(path: Path, count: int, salt: bytes) -> bytes:
+    """Return the dm-verity root hash (version 1, SHA-256) of the first ``count`` bytes. Raises OSError and ValueError.
+
+    RAUC verifies each block only when it reads it, so it would find a modified payload while it writes a slot.
+    """
+    hashes: list[bytes] = []
+    salted = hashlib.sha256(salt)
+    with path.open("rb") as source:
+        while count > 0:
+            chunk = source.read(min(_READ, count))
+            if not chunk or len(chunk) % _BLOCK:
+                raise ValueError(f"{path}: the payload is truncated")
+            count -= len(chunk)
+            hashes += [_digest(salted, chunk[at : at + _BLOCK]) for at in range(0, len(chunk), _BLOCK)]
+    while len(hashes) > 1:
+        level = b"".join(hashes)
+        hashes = [_digest(salted, level[at : at + _BLOCK].ljust(_BLOCK, b"\0")) for at in range(0, len(level), _BLOCK)]
+    return hashes[0] if hashes else b""
+
+
+def _digest(salted: "hashlib._Hash", block: bytes) -> bytes:
+    total = salted.copy()
+    total.update(block)
+    return total.digest()

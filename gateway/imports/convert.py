@@ -1,16 +1,25 @@
 """Convert another broker's settings to Forebay's, with remarks on those that cannot be converted."""
 
 import dataclasses
+import re
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, final
+from typing import Any, Final, final
 
+from gateway.core.base.acl import ANONYMOUS
 from gateway.imports.table import FileSetting, ImportFileError, Mapped, SourceBroker, Text, Unmapped, plain
-from gateway.imports.unsafe_keys import restrictions
 from gateway.settings.kinds import EntryError, quoted
 from gateway.settings.table import TABLE
 
 _LONGEST = 120
+_OFF: Final = ("false", "[]", "verify_none", "")
+_BRIDGE: Final = re.compile(r"((?:bridges|connectors)\.[^.]+\.[^.]+)\.(?:servers?|url|bootstrap_hosts)")
+_AUTHENTICATES: Final = re.compile(
+    r"(?:listeners\.[^.]+\.[^.]+\.)?authentication(?:\..*)?|listeners\..*\.(?:verify|fail_if_no_peer_cert)"
+    r"|security[._]mqtt[._].*enabled|listener[._](?:ssl|wss)[._]enabled",
+    re.IGNORECASE,
+)
+_AUTHORIZES: Final = re.compile(r"authorization\.(?:sources.*|no_match)|security[._]mqtt[._].*enabled", re.IGNORECASE)
 
 
 @final
@@ -77,7 +86,7 @@ def convert(origin: SourceBroker, given: Sequence[FileSetting]) -> Imported:
                 result.remarks.append(f"{where}: not imported: its value is not in this file")
             else:
                 _take(result, row, item.text, where)
-    for item, target, value, effect in restrictions(last):
+    for item, target, value, effect in _restrictions(last):
         result.taken[target] = ConvertedSetting(
             TABLE[target].kind.parse(value), f"{plain(item.name)} (line {item.line})"
         )
@@ -121,3 +130,29 @@ def _take(result: Imported, row: Mapped, text: Text, where: str) -> None:
 def _number(value: object) -> int:
     assert isinstance(value, int)
     return value
+
+
+def _restrictions(given: Mapping[str, FileSetting]) -> Iterator[tuple[FileSetting, str, object, str]]:
+    """Yield (cause, setting, value, remark) for each restriction that the original needs.
+
+    Users, ACLs and listeners of EMQX and TBMQ are not converted, and an import must not grant more access.
+    Raises ImportFileError for a bridge, whose messages would no longer be forwarded.
+    """
+    for item in given.values():
+        bridge = _BRIDGE.fullmatch(item.name)
+        if bridge and _is_on(given.get(f"{bridge[1]}.enable")):
+            raise ImportFileError(
+                f"line {item.line}: {plain(item.name)}: cannot be imported safely: bridges are not converted; remove "
+                "this one to import the rest, then use forebay uplink add"
+            )
+    active = [item for item in given.values() if _is_on(item)]
+    for item in [item for item in active if _AUTHENTICATES.fullmatch(item.name)][:1]:
+        yield item, "allow_anonymous", "false", "all clients are refused until you add users with forebay user add"
+    for item in [item for item in active if _AUTHORIZES.fullmatch(item.name) and item.text != "allow"][:1]:
+        rule = {"deny": "readwrite", "topic": "#", "role": ANONYMOUS}  # any rule makes deny the default
+        yield item, "acl", [rule], "all topics are denied until you give users a role or rules with forebay acl allow"
+
+
+def _is_on(item: FileSetting | None) -> bool:
+    """Tell whether a flag is on. A value that is not in the file counts as on."""
+    return item is None or item.text is None or "".join(str(item.text).lower().split()) not in _OFF

@@ -1,16 +1,14 @@
 """One request to the root service, and the system that it acts on."""
 
 import dataclasses
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final, TypeVar, final
 
 from gateway.appliance.privileged import PrivilegedError, UnavailableError
 from gateway.appliance.slots import BOOT_ENV
 from gateway.provisioning.effects import Places
-from gateway.settings.table import Settings, Sources, load
-from gateway.system.impersonate import as_owner_of
 
 GRACE_S: Final = 2.0  # for the caller to answer its own client before it is cut off
 T = TypeVar("T")
@@ -46,12 +44,6 @@ class System:
     def require_appliance(self) -> None:
         if not self.is_appliance:
             raise UnavailableError("this needs a flashed gateway: on other systems, use the host's own tools")
-
-    @contextmanager
-    def as_gateway(self) -> Iterator[Settings]:
-        """Act as the gateway's user, who controls the settings and every path in them."""
-        with as_owner_of(self.data_dir):
-            yield load(Sources(self.config), {})
 
 
 @final

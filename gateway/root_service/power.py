@@ -3,6 +3,7 @@
 import contextlib
 import fcntl
 import os
+import socket
 import struct
 import time
 from functools import partial
@@ -16,7 +17,6 @@ from gateway.provisioning.boot_steps import HELD, writable
 from gateway.provisioning.effects import hold_listeners
 from gateway.root_service.call import Call, System
 from gateway.settings.table import SettingsError
-from gateway.system import supervisor_socket
 from gateway.system.clock import SET_MARK
 
 _EARLIEST_MS: Final = 1_767_225_600_000  # 2026
@@ -42,14 +42,17 @@ def stop_gateway(system: System, held: contextlib.ExitStack) -> None:
     if system.supervisor is None:
         systemd.run("systemctl", "stop", SOCKET, SERVICE)  # the socket too, or a client would start the service
     else:
-        held.enter_context(supervisor_socket.stopped(system.supervisor))
+        sock = held.enter_context(socket.socket(socket.AF_UNIX))  # the supervisor waits until it is closed
+        sock.connect(str(system.supervisor))
+        if not sock.recv(1):
+            raise OSError("the container is stopping")
 
 
 def restart_gateway(system: System) -> None:
     """Restart the service. On a flashed gateway, also update systemd's socket unit if the listeners have changed."""
     if system.supervisor is not None:
-        with supervisor_socket.stopped(system.supervisor):
-            return
+        with contextlib.ExitStack() as stopped:
+            return stop_gateway(system, stopped)
     held = system.root / HELD.relative_to("/")
     try:
         with contextlib.suppress(SettingsError):  # the broker reports them

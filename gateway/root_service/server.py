@@ -14,9 +14,10 @@ from contextlib import ExitStack
 from typing import Any, Final
 
 from gateway.appliance.privileged import REQUEST_BYTES_MAX, PrivilegedError, UnavailableError
-from gateway.appliance.updater import UpdateError
+from gateway.appliance.update_sources import is_web
+from gateway.appliance.updater import Source, UpdateError, Updater
 from gateway.provisioning.network import CardError
-from gateway.root_service import journal, network, power, restoring, updates
+from gateway.root_service import journal, network, power, restoring
 from gateway.root_service.call import Call, System
 from gateway.settings.table import SettingsError
 from gateway.store.admin.backup import BackupError
@@ -28,10 +29,12 @@ VERBS: Final[Mapping[str, Callable[[Call], dict[str, Any]]]] = {
     "note_start_error": power.note_start_error,
     "set_time": power.set_time,
     "logs": journal.logs,
-    "update_check": updates.check,
-    "update_install": updates.install,
-    "update_status": updates.status,
-    "update_rollback": updates.rollback,
+    "update_check": lambda call: _updater(call).check(_bundle(call), call.progress),
+    "update_install": lambda call: _updater(call).install(
+        _bundle(call), call.value("no_rollback", bool), call.progress
+    ),
+    "update_status": lambda call: _updater(call).status(),
+    "update_rollback": lambda call: _updater(call).rollback(),
     "machine_backup": network.backup,
     "restore": restoring.restore,
     "restore_status": restoring.status,
@@ -127,3 +130,18 @@ def _receive(connection: socket.socket) -> tuple[str, dict[str, Any], int | None
     except (ValueError, TypeError, KeyError, RecursionError):
         raise PrivilegedError("expected one line of JSON with a verb and its arguments") from None
     return verb, arguments, descriptors[0] if descriptors else None
+
+
+def _updater(call: Call) -> Updater:
+    call.system.require_appliance()
+    return Updater(call.system.root, call.system.config)
+
+
+def _bundle(call: Call) -> Source:
+    """Return the open file or the URL that the caller passed. A path is never accepted."""
+    if call.descriptor is not None:
+        return call.descriptor
+    url = call.value("url", str)
+    if url and not is_web(url):
+        raise PrivilegedError(f"{url[:200]}: expected an uploaded bundle, an HTTP or HTTPS URL, or a USB stick")
+    return url

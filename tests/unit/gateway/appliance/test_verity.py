@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.appliance.verity import root_hash
+from gateway.appliance.bundle import root_hash
 
 SALT = bytes(range(32))
 BLOCK = 4096
