@@ -3,7 +3,7 @@
 import json
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 CARD_ERRORS: Final = "card-errors.txt"  # in the data folder: what provisioning could not apply, one error per line
 PATH: Final = Path("/run/forebay-boot.env")
@@ -63,7 +63,7 @@ def volatile_reason(path: Path = PATH) -> str:
     return "" if found is None or found.is_writable else f"data partition {found.data}: {found.data_reason}"
 
 
-def about(path: Path = ABOUT) -> dict[str, Any]:
+def about(path: Path = ABOUT) -> dict[str, str]:
     """Return the image's metadata; empty if this is not an appliance."""
     try:
         found = json.loads(path.read_text())

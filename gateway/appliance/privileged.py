@@ -9,7 +9,9 @@ import os
 import socket
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Final, TypedDict
+from typing import Any, Final, TypedDict, cast
+
+from gateway.status.appliance import NetworkChange, NetworkStatus, NextBoot, RestoreStatus, UpdateCheck, UpdateStatus
 
 SOCKET: Final = "/run/forebay-root.sock"
 SOCKET_VARIABLE: Final = "FOREBAY_ROOT_SOCKET"
@@ -78,60 +80,57 @@ def logs(
     return found
 
 
-def update_check(source: int | str = "") -> dict[str, Any]:
+def update_check(source: int | str = "") -> UpdateCheck:
     """Describe a bundle without installing it. ``source`` is as for ``update_install``."""
-    return _with_source("update_check", source, None)
+    return cast(UpdateCheck, _call("update_check", source))
 
 
-def update_install(
-    source: int | str = "", *, no_rollback: bool = False, progress: Progress | None = None
-) -> dict[str, Any]:
+def update_install(source: int | str = "", *, no_rollback: bool = False, progress: Progress | None = None) -> NextBoot:
     """Install a bundle from a file descriptor (a file or a pipe), a URL, or a USB stick ("")."""
-    return _with_source("update_install", source, progress, no_rollback=no_rollback)
+    return cast(NextBoot, _call("update_install", source, progress, no_rollback=no_rollback))
 
 
-def update_status() -> dict[str, Any]:
-    return _call("update_status")
+def update_status() -> UpdateStatus:
+    return cast(UpdateStatus, _call("update_status"))
 
 
-def update_rollback() -> dict[str, Any]:
-    return _call("update_rollback")
+def update_rollback() -> NextBoot:
+    return cast(NextBoot, _call("update_rollback"))
 
 
 def machine_backup() -> dict[str, Any] | None:
     """Return the host name, network and Wi-Fi (with its password); None if this is not a flashed gateway."""
     try:
-        return _call("machine_backup")
+        return dict(_call("machine_backup"))
     except UnavailableError:
         return None
 
 
-def restore(descriptor: int, *, data_only: bool = False) -> dict[str, Any]:
+def restore(descriptor: int, *, data_only: bool = False) -> RestoreStatus:
     """Verify the backup in an open regular file, and return ``restore_status`` as the restore begins.
 
     The root service then stops the gateway, restores and starts it. It keeps its own descriptor, so the caller may
     close and delete the file.
     """
-    return _call("restore", descriptor, data_only=data_only)
+    return cast(RestoreStatus, _call("restore", descriptor, data_only=data_only))
 
 
-def restore_status() -> dict[str, Any]:
-    """Return the last restore: ``id``, ``state`` (none, running, done or failed), ``at``, ``error`` and ``actions``."""
-    return _call("restore_status")
+def restore_status() -> RestoreStatus:
+    return cast(RestoreStatus, _call("restore_status"))
 
 
-def network_get() -> dict[str, Any]:
-    """Return ``hostname``, ``network``, ``wifi`` (no password), ``addresses``, and ``trial`` if one is unconfirmed."""
-    return _call("network_get")
+def network_get() -> NetworkStatus:
+    """Return the network settings and state, without the Wi-Fi password."""
+    return cast(NetworkStatus, _call("network_get"))
 
 
-def network_set(changes: Mapping[str, Any], *, revert_after_s: int = 120) -> dict[str, Any]:
+def network_set(changes: Mapping[str, Any], *, revert_after_s: int = 120) -> NetworkChange:
     """Change ``hostname``, ``network`` or ``wifi``, given as in the SD card's provisioning file; None removes a table.
 
-    The change takes effect two seconds after returning ``{"id", "revert_after_s"}``. It is reverted after that time
+    The change takes effect two seconds after returning. It is reverted after ``revert_after_s``
     or at the next boot, unless ``network_confirm`` is called.
     """
-    return _call("network_set", changes=dict(changes), revert_after_s=revert_after_s)
+    return cast(NetworkChange, _call("network_set", changes=dict(changes), revert_after_s=revert_after_s))
 
 
 def network_confirm(trial: str = "") -> None:
@@ -139,15 +138,10 @@ def network_confirm(trial: str = "") -> None:
     _call("network_confirm", trial=trial)
 
 
-def _with_source(verb: str, source: int | str, progress: Progress | None, **arguments: object) -> dict[str, Any]:
-    if isinstance(source, int):
-        return _call(verb, source, progress, url="", **arguments)
-    return _call(verb, None, progress, url=source, **arguments)
-
-
-def _call(
-    verb: str, descriptor: int | None = None, progress: Progress | None = None, /, **arguments: object
-) -> dict[str, Any]:
+def _call(verb: str, source: int | str | None = None, progress: Progress | None = None, /, **arguments: object) -> Any:
+    """Send a request, with a file descriptor or a URL as its ``source``, and return the decoded result."""
+    if source is not None:
+        arguments["url"] = source if isinstance(source, str) else ""
     request = json.dumps({"verb": verb, "arguments": arguments}).encode() + b"\n"
     if len(request) > REQUEST_BYTES_MAX:
         raise PrivilegedError(f"the request is longer than {REQUEST_BYTES_MAX} bytes")
@@ -155,7 +149,7 @@ def _call(
         sock.settimeout(_SILENCE_S)
         _connect(sock)
         try:
-            sent = socket.send_fds(sock, [request], [] if descriptor is None else [descriptor])
+            sent = socket.send_fds(sock, [request], [source] if isinstance(source, int) else [])
             if sent < len(request):
                 sock.sendall(request[sent:])
             with sock.makefile("rb") as lines:

@@ -4,8 +4,9 @@ import dataclasses
 import json
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
+from gateway.status.appliance import StoredHistory
 from gateway.util.files import locked, replace
 
 FILE: Final = "state.json"
@@ -90,6 +91,6 @@ def read_history(folder: Path) -> UpdateHistory:
         return UpdateHistory(folder)
 
 
-def plain(journal: UpdateHistory) -> dict[str, Any]:
-    """Convert to JSON values."""
-    return {name: value for name, value in dataclasses.asdict(journal).items() if name != "folder"}
+def plain(journal: UpdateHistory) -> StoredHistory:
+    values = dataclasses.asdict(journal)
+    return {"slots": values["slots"], "pending": values["pending"], "ended": values["ended"]}

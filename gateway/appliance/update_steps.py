@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.appliance import rauc
 from gateway.appliance.bootfiles import KERNEL, remove, require_kernel
@@ -23,8 +23,10 @@ from gateway.appliance.update_history import (
     Pending,
     UpdateHistory,
     Version,
+    plain,
     read_history,
 )
+from gateway.status.appliance import UpdateStatus
 
 DONE: Final = "done"
 NOTHING: Final = "nothing to confirm"
@@ -145,7 +147,7 @@ class Updates:
         """Fail the trial boot because the system reports that it cannot run the gateway."""
         return self.confirm(lambda: reason)
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> UpdateStatus:
         """Return the report for ``forebay update status``."""
         where, slots = self.where, self.journal.slots
         return {
@@ -160,6 +162,7 @@ class Updates:
                 "version": slots[other(where.slot)].version if other(where.slot) in slots else None,
                 "can_boot": self.loader.is_good(other(where.slot)),
             },
+            **plain(self.journal),
         }
 
     def place(self, slot: str) -> None:

@@ -6,17 +6,18 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.appliance import network_check, rauc, systemd, update_sources
 from gateway.appliance.bundle import Bundle, BundleError, read_bundle
 from gateway.appliance.health import wait_for_health
 from gateway.appliance.slots import SWITCHING, TRIAL, NoApplianceError, appliance
 from gateway.appliance.systemd_boot import LoaderError
-from gateway.appliance.update_history import Version, plain
+from gateway.appliance.update_history import Version
 from gateway.appliance.update_sources import SourceError
 from gateway.appliance.update_steps import LEAVE, Updates, Verdict, download_path, forget_download
 from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.status.appliance import NextBoot, UpdateCheck, UpdateStatus
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA, min_reader_of
 from gateway.store.space import Room, room_of
@@ -57,7 +58,7 @@ class Updater:
         self._config = config
         self._data_dir = data_dir
 
-    def check(self, source: Source, progress: Progress) -> dict[str, Any]:
+    def check(self, source: Source, progress: Progress) -> UpdateCheck:
         """Describe the available update; ``refused`` says why it cannot be installed."""
         with self._exclusive() as updates:
             reason = ""
@@ -75,7 +76,7 @@ class Updater:
         running = updates.where.version
         return {"source": name, "version": version, "running": running, "same": version == running, "refused": reason}
 
-    def install(self, source: Source, no_rollback: bool, progress: Progress) -> dict[str, Any]:
+    def install(self, source: Source, no_rollback: bool, progress: Progress) -> NextBoot:
         """Verify a bundle and write it to the inactive slot, which is tried at the next boot."""
         with self._exclusive() as updates:
             updates.require_ready()
@@ -85,12 +86,11 @@ class Updater:
                 updates.install(bundle, no_rollback, progress)
         return {"boots_next": bundle.holds.version}
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> UpdateStatus:
         with _translated():
-            updates = self._updates()
-            return {**updates.status(), **plain(updates.journal)}
+            return self._updates().status()
 
-    def rollback(self) -> dict[str, Any]:
+    def rollback(self) -> NextBoot:
         with self._exclusive() as updates, self._switching():
             return {"boots_next": updates.roll_back(self._data_min_reader())}
 

@@ -11,7 +11,7 @@ import tomlkit.exceptions
 
 from gateway.auth.passwords import is_name
 from gateway.provisioning import setup_code
-from gateway.provisioning.network import CardError, Network, Wifi, parse_hostname, parse_wifi, table_of
+from gateway.provisioning.network import CardError, Network, Section, Wifi, parse_hostname, parse_wifi, table_of
 from gateway.provisioning.ssh import parse_keys
 from gateway.provisioning.topology import parse_networks
 from gateway.settings.entry import RowError
@@ -48,7 +48,7 @@ class Preset:
     password: str | None = field(repr=False)
     topics: tuple[str, ...]
     client_id: str
-    options: Mapping[str, Any] = field(default_factory=dict)  # the optional keys that the card sets
+    options: Mapping[str, str] = field(default_factory=dict)  # the optional keys that the card sets
 
 
 @final
@@ -116,7 +116,7 @@ def parse(data: bytes) -> Card:
     card.hostname = read("hostname", table.get("hostname"), parse_hostname) or ""
     card.ssh_keys = read("ssh_keys", table.get("ssh_keys"), parse_keys) or ()
     card.networks = read("network", table.get("network"), parse_networks) or ()
-    card.wifi = read("wifi", table.get("wifi"), lambda value: parse_wifi(table_of("wifi", value)))
+    card.wifi = read("wifi", table.get("wifi"), parse_wifi)
     card.users = rows("user", _user)
     card.uplinks = rows("uplink", _uplink)
     card.collectors = rows("collector", _collector)
@@ -171,22 +171,21 @@ def _require_plain(where: str, value: object, doubts: Mapping[str, str]) -> None
 
 
 def _user(where: str, row: object) -> User:
-    table = table_of(where, row)
-    _known(where, table, ("name", SECRET, "role"))
-    name, role = table.get("name", ""), table.get("role", "")
+    section = Section(where, row, ("name", SECRET, "role"))
+    name, role = section.values.get("name", ""), section.values.get("role", "")
     if not _is_user(name):
         raise CardError(
             f"{where}.name = {name!r}: expected printable characters without a colon, not {setup_code.USER}"
         )
     if not isinstance(role, str):
         raise CardError(f'{where}.role = {role!r}: expected a role in quotes, such as "device"')
-    return User(name, _password(where, table) or "", role)
+    return User(name, _password(section) or "", role)
 
 
-def _password(where: str, table: Mapping[str, Any]) -> str | None:
-    password = table.get(SECRET)
+def _password(section: Section) -> str | None:
+    password = section.values.get(SECRET)
     if password is not None and (not isinstance(password, str) or 0 < len(password) < PASSWORD_CHARS_MIN):
-        raise CardError(f"{where}.password: expected at least {PASSWORD_CHARS_MIN} characters in quotes")
+        raise CardError(f"{section.where}.password: expected at least {PASSWORD_CHARS_MIN} characters in quotes")
     return password
 
 
@@ -202,14 +201,14 @@ def _uplink(where: str, row: object) -> dict[str, Any]:
 
 
 def _collector(where: str, row: object) -> Preset:
-    table = table_of(where, row)
-    _known(where, table, ("product", "name", SECRET, "topics", "client_id", *OPTIONAL_KEYS))
+    section = Section(where, row, ("product", "name", SECRET, "topics", "client_id", *OPTIONAL_KEYS))
+    table = section.values
     product, name = table.get("product", "other"), table.get("name", "")
     if not isinstance(product, str) or product.lower() not in PRODUCTS:
         raise CardError(f"{where}.product = {product!r}: expected one of {', '.join(PRODUCTS)}")
     if not _is_user(name):
         raise CardError(f"{where}.name = {name!r}: expected a name in quotes, not {setup_code.USER}")
-    password, topics = _password(where, table), table.get("topics", [])
+    password, topics = _password(section), table.get("topics", [])
     if not isinstance(topics, list) or not topics or not all(isinstance(topic, str) and topic for topic in topics):
         raise CardError(f'{where}.topics = {topics!r}: expected topic filters such as ["line/#"]')
     client_id = table.get("client_id", name)
@@ -224,12 +223,6 @@ def _collector(where: str, row: object) -> Preset:
         except RowError:
             raise CardError(f"{where}.{key} = {value!r}: expected {OPTIONAL_KEYS[key]}") from None
     return Preset(product.lower(), name, password, tuple(topics), client_id, options)
-
-
-def _known(where: str, table: Mapping[str, Any], keys: tuple[str, ...]) -> None:
-    for key in table:
-        if key not in keys:
-            raise CardError(f"{where}.{key}: unknown key; expected {', '.join(keys)}")
 
 
 def flat(table: Mapping[str, Any], above: str = "") -> dict[str, object]:

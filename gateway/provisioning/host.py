@@ -19,11 +19,11 @@ from gateway.provisioning.network import (
     network_from_file,
     parse_hostname,
     parse_wifi,
-    table_of,
     wifi_file,
     wifi_from_file,
     with_stored_password,
 )
+from gateway.status.appliance import HostTables
 from gateway.util.files import replace_durably, sync_folder
 
 HOSTNAME: Final = "hostname"
@@ -43,7 +43,7 @@ class Host:
     networks: tuple[Network, ...] = ()
     wifi: Wifi | None = None
 
-    def as_tables(self, secrets: bool) -> dict[str, Any]:
+    def as_tables(self, secrets: bool) -> HostTables:
         """Return the form that ``changed`` accepts."""
         wifi = None if self.wifi is None else dataclasses.asdict(self.wifi)
         if wifi is not None and not secrets:
@@ -59,7 +59,7 @@ class Host:
             elif key == "network":
                 host = dataclasses.replace(host, networks=() if value is None else topology.parse_networks(value))
             elif key == "wifi":
-                wifi = None if value is None else with_stored_password(parse_wifi(table_of(key, value)), self.wifi)
+                wifi = None if value is None else with_stored_password(parse_wifi(value), self.wifi)
                 host = dataclasses.replace(host, wifi=wifi)
             else:
                 raise CardError(f"{key}: unknown key; expected hostname, network, wifi")

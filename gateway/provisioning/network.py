@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, final
 
+from gateway.status.appliance import NetworkTable
+
 DHCP: Final = "dhcp"
 MQTT: Final = "mqtt"
 MANAGEMENT: Final = "management"
@@ -56,7 +58,7 @@ class Network:
         name = f"{self.interface}.{self.vlan}"
         return name if len(name) <= _NAME_MAX else f"vlan{self.vlan}"
 
-    def as_table(self) -> dict[str, Any]:
+    def as_table(self) -> NetworkTable:
         """Return the form that ``parse_network`` accepts."""
         unset = {"vlan": 0, "routes": (), "allow": None, "domains": ()}
         return {key: value for key, value in dataclasses.asdict(self).items() if (key, value) not in unset.items()}
@@ -87,6 +89,32 @@ def table_of(name: str, value: object) -> Mapping[str, Any]:
     return value
 
 
+@final
+class Section:
+    """A table from the card or the API, whose keys and values are checked. Raises CardError."""
+
+    def __init__(self, where: str, value: object, keys: tuple[str, ...]) -> None:
+        self.where, self.values = where, table_of(where, value)
+        for key in self.values:
+            if key not in keys:
+                raise CardError(f"{where}.{key}: unknown key; expected {', '.join(keys)}")
+
+    def text(self, key: str, default: str = "") -> str:
+        value = self.values.get(key, default)
+        if not isinstance(value, str):
+            shown = "" if key == "password" else f" = {value}"
+            raise CardError(f"{self.where}.{key}{shown}: expected a string in quotes")
+        return value
+
+    def texts(self, key: str) -> tuple[str, ...]:
+        value = self.values.get(key, [])
+        if isinstance(value, str):
+            value = re.split(" *, *", value)
+        if not isinstance(value, list | tuple) or not all(isinstance(item, str) for item in value):
+            raise CardError(f"{self.where}.{key} = {value}: expected a list of strings in quotes")
+        return tuple(item for item in value if item)
+
+
 def parse_hostname(value: object) -> str:
     """Validate a host name. Raises CardError."""
     if not isinstance(value, str) or not is_host(value) or len(value) > 63:
@@ -94,19 +122,19 @@ def parse_hostname(value: object) -> str:
     return value
 
 
-def parse_network(table: Mapping[str, Any]) -> Network:
+def parse_network(value: object) -> Network:
     """Parse a ``[network]`` table. Raises CardError."""
-    _known("network", table, ("address", "interface", "gateway", "dns", "ntp", "vlan", "routes", "allow", "domains"))
-    address = _address(_text("network", table, "address", DHCP))
-    interface = _text("network", table, "interface", "")
+    table = Section("network", value, tuple(field.name for field in dataclasses.fields(Network)))
+    address = _address(table.text("address", DHCP))
+    interface = table.text("interface")
     if interface and not _INTERFACE.fullmatch(interface):
         raise CardError(f'network.interface = "{interface}": expected a name such as "eth0"')
-    gateway = _text("network", table, "gateway", "")
+    gateway = table.text("gateway")
     if gateway and not _is_address(gateway):
         raise CardError(f'network.gateway = "{gateway}": expected an address such as "192.168.1.1"')
     if gateway and address == DHCP:
         raise CardError(f'network.gateway = "{gateway}": expected network.address as well')
-    dns, ntp = _texts(table, "dns"), _texts(table, "ntp")
+    dns, ntp = table.texts("dns"), table.texts("ntp")
     for name in dns:
         if not _is_address(name):
             raise CardError(f'network.dns = "{name}": expected addresses such as "192.168.1.1"')
@@ -115,16 +143,16 @@ def parse_network(table: Mapping[str, Any]) -> Network:
             raise CardError(f'network.ntp = "{name}": expected addresses or names of time servers')
     if gateway:
         _require_neighbour("gateway", gateway, address)
-    vlan = table.get("vlan", 0)
-    if "vlan" in table and (type(vlan) is not int or not 1 <= vlan <= 4094):
+    vlan = table.values.get("vlan", 0)
+    if "vlan" in table.values and (type(vlan) is not int or not 1 <= vlan <= 4094):
         raise CardError(f"network.vlan = {vlan!r}: expected a number from 1 to 4094, without quotes")
-    allow = None if "allow" not in table else _services(_texts(table, "allow"))
+    allow = None if "allow" not in table.values else _services(table.texts("allow"))
     if not interface and (vlan or allow is not None):
         raise CardError(f"network.{'vlan' if vlan else 'allow'}: expected network.interface as well")
-    routes = tuple(_route(text, address) for text in _texts(table, "routes"))
+    routes = tuple(_route(text, address) for text in table.texts("routes"))
     if len(routes) > _ROUTES_MAX:
         raise CardError(f"network.routes: expected {_ROUTES_MAX} at most")
-    return Network(address, interface, gateway, dns, ntp, vlan, routes, allow, _domains(_texts(table, "domains")))
+    return Network(address, interface, gateway, dns, ntp, vlan, routes, allow, _domains(table.texts("domains")))
 
 
 def _domains(texts: tuple[str, ...]) -> tuple[str, ...]:
@@ -185,18 +213,18 @@ def _address(text: str) -> str:
     return found.with_prefixlen
 
 
-def parse_wifi(table: Mapping[str, Any]) -> Wifi:
+def parse_wifi(value: object) -> Wifi:
     """Parse the Wi-Fi table. Raises CardError, which never shows the password."""
-    _known("wifi", table, ("ssid", "password", "country", "open"))
-    ssid, password = _text("wifi", table, "ssid", ""), _text("wifi", table, "password", "")
-    country = _text("wifi", table, "country", "").upper()
+    table = Section("wifi", value, ("ssid", "password", "country", "open"))
+    ssid, password = table.text("ssid"), table.text("password")
+    country = table.text("country").upper()
     if not 1 <= len(ssid.encode()) <= 32 or not ssid.isprintable():
         raise CardError(f'wifi.ssid = "{ssid}": expected the name of the network, 1 to 32 bytes')
     if password and not (8 <= len(password) <= 63 and password.isascii() and password.isprintable()):
         raise CardError("wifi.password: expected 8 to 63 printable ASCII characters")
     if country and not re.fullmatch("[A-Z]{2}", country):
         raise CardError(f'wifi.country = "{country}": expected two letters such as "DE"')
-    is_open = table.get("open", False)
+    is_open = table.values.get("open", False)
     if not isinstance(is_open, bool) or (is_open and password):
         raise CardError("wifi.open: expected true or false, and true only without a password")
     return Wifi(ssid, password, country, is_open)
@@ -289,29 +317,6 @@ def wifi_file(wifi: Wifi) -> str:
     else:
         lines.append("    key_mgmt=NONE")
     return "".join(line + "\n" for line in [*lines, "}"])
-
-
-def _known(where: str, table: Mapping[str, Any], keys: tuple[str, ...]) -> None:
-    for key in table:
-        if key not in keys:
-            raise CardError(f"{where}.{key}: unknown key; expected {', '.join(keys)}")
-
-
-def _text(where: str, table: Mapping[str, Any], key: str, default: str) -> str:
-    value = table.get(key, default)
-    if not isinstance(value, str):
-        shown = "" if key == "password" else f" = {value}"
-        raise CardError(f"{where}.{key}{shown}: expected a string in quotes")
-    return value
-
-
-def _texts(table: Mapping[str, Any], key: str) -> tuple[str, ...]:
-    value = table.get(key, [])
-    if isinstance(value, str):
-        value = re.split(" *, *", value)
-    if not isinstance(value, list | tuple) or not all(isinstance(item, str) for item in value):
-        raise CardError(f"network.{key} = {value}: expected a list of strings in quotes")
-    return tuple(item for item in value if item)
 
 
 def _is_address(text: str) -> bool:

@@ -8,13 +8,21 @@ import json
 import secrets
 import time
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, TypedDict, cast
 
 from gateway.provisioning.host import Host, Ports, read_files, restore_files, write_host
 from gateway.provisioning.network import CardError
+from gateway.status.appliance import NetworkTrial
 from gateway.util.files import locked, replace_durably
 
 FILE: Final = "network-trial.json"
+
+
+class _Stored(TypedDict):
+    id: str
+    previous: dict[str, str | None]
+    seconds: int
+    deadline: float | None  # monotonic time; None until the change is in effect
 
 
 def begin(folder: Path, host: Host, ports: Ports, seconds: int) -> str:
@@ -39,7 +47,7 @@ def mark_in_effect(folder: Path) -> None:
             _write(folder, {**trial, "deadline": time.monotonic() + trial["seconds"]})
 
 
-def pending(folder: Path) -> dict[str, Any] | None:
+def pending(folder: Path) -> NetworkTrial | None:
     """Describe the network change that awaits confirmation."""
     trial = _read(folder)
     if trial is None:
@@ -72,14 +80,14 @@ def revert(folder: Path, trial_id: str = "") -> bool:
     return True
 
 
-def _read(folder: Path) -> dict[str, Any] | None:
+def _read(folder: Path) -> _Stored | None:
     try:
-        return dict(json.loads((folder / FILE).read_bytes()))
+        return cast(_Stored, dict(json.loads((folder / FILE).read_bytes())))
     except FileNotFoundError:
         return None
     except (ValueError, TypeError):  # damaged on disk: there is nothing to go back to
         return None
 
 
-def _write(folder: Path, trial: dict[str, Any]) -> None:
+def _write(folder: Path, trial: _Stored) -> None:
     replace_durably(folder / FILE, json.dumps(trial).encode(), 0o600)

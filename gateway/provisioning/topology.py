@@ -4,7 +4,7 @@ import contextlib
 import ipaddress
 import itertools
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 from gateway.provisioning.network import (
     DHCP,
@@ -13,8 +13,8 @@ from gateway.provisioning.network import (
     network_file,
     network_from_file,
     parse_network,
-    table_of,
 )
+from gateway.status.appliance import NetworkTable
 from gateway.system.addresses import Address
 
 FIRST: Final = "network/10-forebay.network"
@@ -33,7 +33,7 @@ def parse_networks(value: object) -> tuple[Network, ...]:
     networks = []
     for number, row in enumerate(rows, 1):
         try:
-            networks.append(parse_network(table_of("network", row)))
+            networks.append(parse_network(row))
         except CardError as error:
             raise CardError(f"{error} (entry {number})" if len(rows) > 1 else str(error)) from None
     for one, other in itertools.combinations(networks, 2):
@@ -88,7 +88,7 @@ def require_free_subnets(networks: Sequence[Network], before: Sequence[Network],
                     )
 
 
-def as_tables(networks: Sequence[Network]) -> dict[str, Any] | list[dict[str, Any]] | None:
+def as_tables(networks: Sequence[Network]) -> NetworkTable | list[NetworkTable] | None:
     """Invert ``parse_networks``."""
     tables = [network.as_table() for network in networks]
     return tables if len(tables) > 1 else next(iter(tables), None)

@@ -27,7 +27,7 @@ _ON_ANY_HOST: Final = ("gateway", "backup")  # the rest of a shared host's journ
 _CURSOR: Final = re.compile(r"[a-z0-9=;]{1,300}")
 
 
-def logs(call: Call) -> dict[str, Any]:
+def logs(call: Call) -> dict[str, list[LogEntry]]:
     unit, after = call.value("unit", str), call.value("after", str)
     if unit not in _FILTERS:
         raise PrivilegedError(f"unit {unit[:40]!r}: expected one of {', '.join(_FILTERS)}")

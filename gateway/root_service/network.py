@@ -4,7 +4,6 @@ import contextlib
 import sys
 import time
 from functools import partial
-from typing import Any
 
 from gateway.appliance import systemd
 from gateway.appliance.network_check import FIREWALL_STATE
@@ -12,15 +11,16 @@ from gateway.provisioning import firewall, network_trial, topology
 from gateway.provisioning.host import Host, damaged_networks, read_files, read_host
 from gateway.provisioning.network import chosen_port
 from gateway.root_service.call import Call, System
+from gateway.status.appliance import HostTables, NetworkChange, NetworkStatus
 from gateway.system.addresses import addresses, interfaces, wired_ports
 
 
-def backup(call: Call) -> dict[str, Any]:
+def backup(call: Call) -> HostTables:
     call.system.require_appliance()
     return read_host(call.system.own).as_tables(secrets=True)
 
 
-def get(call: Call) -> dict[str, Any]:
+def get(call: Call) -> NetworkStatus:
     call.system.require_appliance()
     host = read_host(call.system.own)
     sides = firewall.sides(host.networks, bool(damaged_networks(call.system.own)))
@@ -34,7 +34,7 @@ def get(call: Call) -> dict[str, Any]:
     }
 
 
-def change(call: Call) -> dict[str, Any]:
+def change(call: Call) -> NetworkChange:
     system = call.system
     system.require_appliance()
     seconds = call.number("revert_after_s", 1, 3600)
@@ -58,10 +58,9 @@ def _ports(system: System) -> list[str]:
     return interfaces(system.root / "sys/class/net")
 
 
-def confirm(call: Call) -> dict[str, Any]:
+def confirm(call: Call) -> None:
     call.system.require_appliance()
     network_trial.confirm(call.system.own, call.value("trial", str))
-    return {}
 
 
 def revert(system: System, trial: str = "") -> None:

@@ -7,7 +7,7 @@ import socket
 import struct
 import time
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from gateway.appliance import systemd
 from gateway.appliance.privileged import PrivilegedError
@@ -26,15 +26,13 @@ _SAVED_CLOCK: Final = "var/lib/systemd/timesync/clock"  # at boot, systemd advan
 _WAS_SET: Final = (SET_MARK, "var/lib/forebay-root/time-set")  # the image's keep-time then serves NTP
 
 
-def reboot(call: Call) -> dict[str, Any]:
+def reboot(call: Call) -> None:
     call.system.require_appliance()
     call.afterwards = systemd.reboot
-    return {}
 
 
-def restart(call: Call) -> dict[str, Any]:
+def restart(call: Call) -> None:
     call.afterwards = partial(restart_gateway, call.system)
-    return {}
 
 
 def stop_gateway(system: System, held: contextlib.ExitStack) -> None:
@@ -63,14 +61,13 @@ def restart_gateway(system: System) -> None:
         systemd.run("systemctl", "restart", SERVICE)
 
 
-def note_start_error(call: Call) -> dict[str, Any]:
+def note_start_error(call: Call) -> None:
     call.system.require_appliance()
     card = call.system.places.fat
     applying.note_start_error(card, partial(writable, card), call.value("cause", str))
-    return {}
 
 
-def set_time(call: Call) -> dict[str, Any]:
+def set_time(call: Call) -> None:
     call.system.require_appliance()
     try:
         seconds = call.number("time_ms", _EARLIEST_MS, _LATEST_MS) / 1000
@@ -86,4 +83,3 @@ def set_time(call: Call) -> dict[str, Any]:
         fields = (now.tm_sec, now.tm_min, now.tm_hour, now.tm_mday, now.tm_mon - 1, now.tm_year - 1900, 0, 0, 0)
         fcntl.ioctl(rtc, _RTC_SET_TIME, struct.pack("9i", *fields))
     os.sync()
-    return {}

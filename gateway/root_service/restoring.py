@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from gateway.appliance import backups
 from gateway.appliance.privileged import PrivilegedError
@@ -29,6 +29,7 @@ from gateway.root_service.call import Call, System
 from gateway.root_service.power import restart_gateway, stop_gateway
 from gateway.settings.lock import settings_lock
 from gateway.settings.table import Settings, SettingsError, Sources, load
+from gateway.status.appliance import RestoreStatus
 from gateway.system.addresses import wired_ports
 from gateway.system.clock import read_clocks, utc_now
 from gateway.system.impersonate import as_owner_of
@@ -38,7 +39,7 @@ _RESULT: Final = "restore.json"
 _LOCK: Final = "restore.lock"
 
 
-def restore(call: Call) -> dict[str, Any]:
+def restore(call: Call) -> RestoreStatus:
     system, descriptor, data_only = call.system, call.descriptor, call.value("data_only", bool)
     if descriptor is None or not stat.S_ISREG(os.fstat(descriptor).st_mode):
         raise PrivilegedError("expected the backup as an open regular file")
@@ -69,10 +70,10 @@ def restore(call: Call) -> dict[str, Any]:
     return _record(system, job, "running")
 
 
-def status(call: Call) -> dict[str, Any]:
+def status(call: Call) -> RestoreStatus:
     with _lock(call.system, fcntl.LOCK_SH) as idle:
         try:
-            found = dict(json.loads((call.system.state_dir / _RESULT).read_bytes()))
+            found: RestoreStatus = json.loads((call.system.state_dir / _RESULT).read_bytes())
         except FileNotFoundError:
             return {"id": "", "state": "none", "at": "", "error": "", "actions": []}
     if idle and found["state"] == "running":
@@ -129,8 +130,8 @@ def _restore_host(system: System, host: Host) -> str:
     return result
 
 
-def _record(system: System, job: str, state: str, error: str = "", actions: list[str] | None = None) -> dict[str, Any]:
-    result = {"id": job, "state": state, "at": utc_now(), "error": error, "actions": actions or []}
+def _record(system: System, job: str, state: str, error: str = "", actions: list[str] | None = None) -> RestoreStatus:
+    result: RestoreStatus = {"id": job, "state": state, "at": utc_now(), "error": error, "actions": actions or []}
     replace_durably(system.state_dir / _RESULT, json.dumps(result).encode(), 0o600)
     return result
 

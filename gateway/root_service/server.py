@@ -23,7 +23,7 @@ from gateway.settings.table import SettingsError
 from gateway.store.admin.backup import BackupError
 from gateway.store.db.connection import StoreError
 
-VERBS: Final[Mapping[str, Callable[[Call], dict[str, Any]]]] = {
+VERBS: Final[Mapping[str, Callable[[Call], Mapping[str, object] | None]]] = {
     "reboot": power.reboot,
     "restart": power.restart,
     "note_start_error": power.note_start_error,
@@ -99,7 +99,7 @@ def _handle(connection: socket.socket, system: System) -> None:
             resources.close()
             send(error=str(error), unavailable=isinstance(error, UnavailableError))
             return
-        send(result=result)
+        send(result=result or {})
         connection.close()
         if call.afterwards is not None:
             time.sleep(system.grace_s)

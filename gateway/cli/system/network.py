@@ -1,6 +1,7 @@
 """``forebay network``: the host name and network of a flashed gateway."""
 
 import dataclasses
+from collections.abc import Mapping
 from typing import Annotated, Any
 
 import typer
@@ -94,7 +95,7 @@ def _set(values: dict[str, Any]) -> dict[str, Any]:
 
 
 def _entries(
-    now: dict[str, Any], interface: str, vlan: int | None, given: dict[str, Any] | None
+    now: Mapping[str, Any], interface: str, vlan: int | None, given: dict[str, Any] | None
 ) -> list[dict[str, Any]]:
     """Return the gateway's network entries with one entry changed or added, or removed if ``given`` is None."""
     stored = now["network"] or []

@@ -54,7 +54,7 @@ def check(
         found = _send(remote, source, updates.check, updates.check_upload)
     else:
         with _local(root, config, data_dir) as updater, bar("checking") as show:
-            found = updater.check(source, show)
+            found = dict(updater.check(source, show))
     if as_json:
         typer.echo(json.dumps(found))
     else:
@@ -220,7 +220,7 @@ def _roll(source: str, no_rollback: bool, wait_s: float, as_json: bool) -> NoRet
     rollout.roll_out(members, update, as_json)
 
 
-def _end_of_trial(remote: Remote) -> dict[str, Any]:
+def _end_of_trial(remote: Remote) -> dict[str, str]:
     """Wait until the pending update is confirmed or rolled back, and return its entry in the history."""
     end = time.monotonic() + TRIAL_S
     while time.monotonic() < end:

@@ -6,13 +6,14 @@ import socket
 import tempfile
 import threading
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from gateway.appliance import privileged
 from gateway.auth.tokens import ADMIN
 from gateway.manage.errors import NotStartedError, RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, chunks_of, operation
+from gateway.status.appliance import RestoreStatus
 
 BACKUP_BYTES_MAX: Final = 1 << 40  # the free disk space is the usual limit
 _creating: Final = threading.Lock()
@@ -39,7 +40,7 @@ def download(gateway: Gateway) -> Download:
 
 
 @operation("PUT", "/restore", ADMIN, slow=True, upload_bytes_max=BACKUP_BYTES_MAX)
-def restore(gateway: Gateway, upload: BinaryIO, data_only: bool = False, replace: bool = False) -> dict[str, Any]:
+def restore(gateway: Gateway, upload: BinaryIO, data_only: bool = False, replace: bool = False) -> RestoreStatus:
     """Verify a backup, then stop the gateway, restore it and start it again. Poll GET /restore for the result.
 
     Afterwards the gateway has the backup's CA, users and tokens. `replace` must allow the loss of queued messages.
@@ -56,6 +57,6 @@ def restore(gateway: Gateway, upload: BinaryIO, data_only: bool = False, replace
 
 
 @operation("GET", "/restore", ADMIN)
-def restore_status(gateway: Gateway) -> dict[str, Any]:
+def restore_status(gateway: Gateway) -> RestoreStatus:
     """Return the last restore; its `state` is none, running, done or failed."""
     return privileged.restore_status()

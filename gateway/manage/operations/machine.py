@@ -10,6 +10,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
 from gateway.settings.groups.board import defaults_of, found
 from gateway.settings.table import TABLE
+from gateway.status.appliance import NetworkChange, NetworkStatus
 from gateway.system import boards
 from gateway.system.clock import read_clocks, was_set
 from gateway.system.disk_info import disk_of, model, mount_of
@@ -68,7 +69,7 @@ def set_time(gateway: Gateway, time_ms: int) -> dict[str, Any]:
 
 
 @operation("GET", "/network", READ_ONLY)
-def network(gateway: Gateway) -> dict[str, Any]:
+def network(gateway: Gateway) -> NetworkStatus:
     """Return the host name, the network settings and the current addresses of a flashed gateway."""
     return privileged.network_get()
 
@@ -76,7 +77,7 @@ def network(gateway: Gateway) -> dict[str, Any]:
 @operation("POST", "/network", ADMIN)
 def set_network(
     gateway: Gateway, changes: dict[str, Any], revert_after_s: Annotated[int, Range(20, 3600)] = 120
-) -> dict[str, Any]:
+) -> NetworkChange:
     """Replace `hostname`, `network` or `wifi`, given as on the card. The change reverts unless it is confirmed.
 
     `network` is one table, or a list with one for each port or VLAN.
