@@ -4,8 +4,9 @@ import base64
 import hashlib
 import re
 from dataclasses import dataclass, field
-from typing import Any, Final, final
+from typing import Final, final
 
+from gateway.net.probes import ProbeEvent
 from gateway.services.nodes.compressed_payloads import inflated
 from sparkplug.datatypes import INTEGERS, type_name
 from sparkplug.model import Metric, Payload, PayloadError
@@ -83,7 +84,7 @@ class ProbeEventReader:
         self._names: dict[tuple[str, int], str] = {}
         self._types: dict[str, dict[int | str, int]] = {}
 
-    def see(self, event: dict[str, Any]) -> Sighting | None:
+    def see(self, event: ProbeEvent) -> Sighting | None:
         """Decode an event. Return None for a message that is invalid or not a Sparkplug message of this node."""
         kind, at = event["kind"], event["at"]
         if kind == "connected":
@@ -113,15 +114,15 @@ class ProbeEventReader:
             any(metric.is_historical for metric in payload.metrics), _made_at(payload), self._integers(device, payload),
         )  # fmt: skip
 
-    def _connected(self, event: dict[str, Any]) -> Connected:
+    def _connected(self, event: ProbeEvent) -> Connected:
         bdseq = None
         if event["will"]:
             try:
                 bdseq, _ = _bdseq(decode(base64.b64decode(event["will"])))
             except PayloadError:
                 pass
-        names = ("at", "connection", "client_id", "version", "clean", "keep_alive_s", "will_qos")
-        return Connected(**{name: event[name] for name in names}, will_bdseq=bdseq)
+        client = event["client_id"], event["version"], event["clean"], event["keep_alive_s"]
+        return Connected(event["at"], event["connection"], *client, event["will_qos"], bdseq)
 
     def _learn(self, device: str, payload: Payload) -> None:
         types = self._types.setdefault(device, {})

@@ -1,13 +1,14 @@
 """Turn a probe's findings into a verdict, its evidence, and a draft profile of the node."""
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, final
 
 from gateway.commission.outage_analysis import Outage
 from gateway.commission.probe import Findings
 
-KEPT: Final = 0.9  # of what was made in an outage: who keeps so much keeps it on purpose
+KEPT: Final = 0.9  # a device that delivers this share of its data after an outage has a buffer
 MAKE: Final = "properties/hardware make"
 MODEL: Final = "properties/hardware model"
 DATATYPES: Final = {4: "Int64", 8: "UInt64", 1: "Int8"}  # of bdSeq, as profiles name them
@@ -123,23 +124,24 @@ def draft(
     texts = {name.lower(): value for name, value in properties.items() if value}
     make, model = texts.get(MAKE), texts.get(MODEL)
     firmware = next((value for name, value in texts.items() if "firmware" in name or "/fw" in name), None)
-    evidence: dict[str, Any] = {
+    evidence = {
         "date": date, "method": "probe", "verdict": judged.verdict, "confidence": judged.confidence,
         "source": [f"probe of {node}", *judged.evidence], "expires_on_firmware_change": True,
         "fallback": "native" if judged.verdict == "qos0_native_sf" else "ingest",
     }  # fmt: skip
     if firmware:
         evidence["firmware_seen"] = firmware
-    sections = {
+    sections: dict[str, Mapping[str, object]] = {
         "transport": _transport(findings), "retry": _retry(findings), "native": _native(findings, judged),
         "session": _session(findings), "codec": {"aliases": aliases},
     }  # fmt: skip
+    known = {name: {key: one for key, one in values.items() if one is not None} for name, values in sections.items()}
     return {
         "name": name_of(node),
         "title": f"{node}, as probed",
         "identity": {"vendor": make or "not said", "model": model or "not said", "firmware": firmware or "any"},
         "match": {"topic": [_literal(node)]},
-        **{name: kept for name, values in sections.items() if (kept := _known(values))},
+        **{name: values for name, values in known.items() if values},
         "evidence": evidence,
         "upgrade": _upgrade(findings, qos_metric),
     }
@@ -155,25 +157,17 @@ def _literal(node: str) -> str:
     return node.replace("*", "?")
 
 
-def _known(values: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in values.items() if value is not None}
+def _transport(findings: Findings) -> dict[str, int | dict[str, int] | None]:
+    levels = {name: qos for name, qos in findings.qos.items() if name[1:] in ("BIRTH", "DATA", "DEATH")} or None
+    if (connect := findings.connect) is None:
+        return {"qos": levels}
+    return {
+        "qos": levels, "keep_alive_s": connect.keep_alive_s, "clean": connect.clean, "will_qos": connect.will_qos,
+        "client_id_stable": len(findings.client_ids) == 1,
+    }  # fmt: skip
 
 
-def _transport(findings: Findings) -> dict[str, Any]:
-    connect = findings.connect
-    values: dict[str, Any] = {"qos": {name: qos for name, qos in findings.qos.items() if name[1:] in _TYPES} or None}
-    if connect is not None:
-        values |= {
-            "keep_alive_s": connect.keep_alive_s, "clean": connect.clean, "will_qos": connect.will_qos,
-            "client_id_stable": len(findings.client_ids) == 1,
-        }  # fmt: skip
-    return values
-
-
-_TYPES: Final = ("BIRTH", "DATA", "DEATH")
-
-
-def _retry(findings: Findings) -> dict[str, Any]:
+def _retry(findings: Findings) -> dict[str, bool | str | None]:
     survived = _survived(findings)
     resends = None if findings.unacked is None else findings.resent == findings.unacked
     late = findings.outage is not None and findings.outage.late > 0
@@ -190,7 +184,7 @@ def _retry(findings: Findings) -> dict[str, Any]:
     }
 
 
-def _native(findings: Findings, judged: ProbeVerdict) -> dict[str, Any]:
+def _native(findings: Findings, judged: ProbeVerdict) -> dict[str, bool | str | list[str] | None]:
     outage = findings.outage
     if judged.verdict != "qos0_native_sf" or outage is None:
         return {}
@@ -202,7 +196,7 @@ def _native(findings: Findings, judged: ProbeVerdict) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def _session(findings: Findings) -> dict[str, Any]:
+def _session(findings: Findings) -> dict[str, bool | str | None]:
     outage = findings.outage
     return {
         "bdseq_matches": findings.bdseq_matches,
@@ -212,9 +206,9 @@ def _session(findings: Findings) -> dict[str, Any]:
     }
 
 
-def _upgrade(findings: Findings, qos_metric: tuple[str, str] | None) -> dict[str, Any]:
+def _upgrade(findings: Findings, qos_metric: tuple[str, str] | None) -> dict[str, bool | str | dict[str, str | int]]:
     if qos_metric is not None:
-        ncmd = {"metric": qos_metric[0], "datatype": qos_metric[1], "value": 1}
+        ncmd: dict[str, str | int] = {"metric": qos_metric[0], "datatype": qos_metric[1], "value": 1}
         return {"possible": True, "text": f"Write 1 to {qos_metric[0]} with forebay sparkplug upgrade.", "ncmd": ncmd}
     if findings.data_qos():
         return {"possible": True, "text": f"The device already publishes data at QoS {findings.data_qos()}."}

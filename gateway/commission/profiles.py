@@ -183,7 +183,7 @@ class Profile:
         )
 
 
-_SECTIONS: Final[dict[str, Any]] = {
+_SECTIONS: Final[dict[str, type]] = {
     "identity": Identity, "match": Rules, "transport": Transport, "retry": Retry, "native": Native,
     "session": Session, "codec": Codec, "evidence": Evidence, "upgrade": Upgrade,
 }  # fmt: skip
@@ -191,8 +191,7 @@ _SECTIONS: Final[dict[str, Any]] = {
 
 @functools.cache
 def schema() -> dict[str, Any]:
-    loaded: dict[str, Any] = json.loads((DEVICES / "schema.json").read_text(encoding="utf-8"))
-    return loaded
+    return dict(json.loads((DEVICES / "schema.json").read_text(encoding="utf-8")))
 
 
 def read(path: Path) -> Profile:
@@ -220,21 +219,13 @@ def read(path: Path) -> Profile:
 
 def parse(values: dict[str, Any], path: Path | None = None) -> Profile:
     """Build a profile from validated values."""
-    sections: dict[str, Any] = {
-        name: _section(kind, values[name]) if name != "upgrade" else _upgrade(values[name])
-        for name, kind in _SECTIONS.items()
-        if name in values
-    }
+    sections = {}
+    for name in _SECTIONS.keys() & values.keys():
+        fields = {key: tuple(value) if isinstance(value, list) else value for key, value in values[name].items()}
+        if "ncmd" in fields:
+            fields["ncmd"] = Ncmd(**values[name]["ncmd"])
+        sections[name] = _SECTIONS[name](**fields)
     return Profile(name=values["name"], title=values["title"], path=path, **sections)
-
-
-def _section(kind: Any, values: dict[str, Any]) -> Any:
-    return kind(**{name: tuple(value) if isinstance(value, list) else value for name, value in values.items()})
-
-
-def _upgrade(values: dict[str, Any]) -> Upgrade:
-    ncmd = values.get("ncmd")
-    return Upgrade(**{**values, "ncmd": Ncmd(**ncmd) if ncmd is not None else None})
 
 
 def load(own: Path | None = None) -> tuple[dict[str, Profile], list[str]]:

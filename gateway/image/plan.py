@@ -3,7 +3,7 @@
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 MIB: Final = 1 << 20
 SETTINGS_MIB: Final = 16
@@ -124,20 +124,13 @@ def read_plan(images: Path, board: str) -> Plan:
     for key in _SIZES:
         if type(table.get(key)) is not int or table[key] < 1:
             raise BuildError(f"{path}: {key} = {table.get(key)!r}: expected a number of MiB")
-    found: dict[str, Any] = {key: table[key] for key in (*_TEXTS, *_SIZES)}
-    found |= {key: _list(path, table, key) for key in _LISTS}
-    kept = {key: _list(path, modules, key) for key in ("early", "keep")}
-    return Plan(
-        board=board,
-        folder=path.parent,
-        modules_early=kept["early"],
-        modules_keep=kept["keep"],
-        **found,
-    )
+    found = {key: table[key] for key in (*_TEXTS, *_SIZES)}
+    found |= {key: _list(path, key, table.get(key, [])) for key in _LISTS}
+    early, keep = (_list(path, key, modules.get(key, [])) for key in ("early", "keep"))
+    return Plan(board=board, folder=path.parent, modules_early=early, modules_keep=keep, **found)
 
 
-def _list(path: Path, table: dict[str, Any], key: str) -> tuple[str, ...]:
-    value = table.get(key, [])
+def _list(path: Path, key: str, value: object) -> tuple[str, ...]:
     if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
         raise BuildError(f"{path}: {key} = {value!r}: expected a list of strings")
     return tuple(value)

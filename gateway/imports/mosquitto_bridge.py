@@ -57,9 +57,9 @@ class Bridge:
     def __init__(self, line: Line) -> None:
         self.line = line
         self.remarks: list[str] = []
-        self._row: dict[str, Any] = {}
+        self._row: dict[str, str | int | list[str]] = {}
         self._addresses: list[str] = []
-        self._rules: list[dict[str, Any]] = []
+        self._rules: list[dict[str, str | int]] = []
         self._version = ""
         self._tls = False
         self._if_tls: dict[str, object] = {}
@@ -162,7 +162,7 @@ class Bridge:
             if pattern != last or not pattern:
                 refuse(line, "a topic cannot be mapped to an unrelated remote name")
             local, remote = f"{start}/" if start else "", f"{there}/" if there else ""
-        rule: dict[str, Any] = {"direction": direction, "filter": pattern, "qos": int(qos)}
+        rule: dict[str, str | int] = {"direction": direction, "filter": pattern, "qos": int(qos)}
         if local:
             rule["local_prefix"] = local
         if remote:

@@ -4,7 +4,7 @@ authentication realms.
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, TypedDict, final
 
 from gateway.auth.passwords import is_hash, is_name
 from gateway.core.base.acl import ANONYMOUS
@@ -20,6 +20,15 @@ _TRUSTED: Final = (
 )
 
 Rules = list[dict[str, str]]
+
+
+class _Realm(TypedDict, total=False):
+    name: str
+    listeners: list[str]
+    password_file: str
+    check_passwords: bool
+    certificate_user: str
+    acl: list[dict[str, str]]
 
 
 @final
@@ -43,7 +52,7 @@ class UserConversion:
             self._set("password_file", str(self._password_file(main)), main.given["password_file"])
         if rules := self._rules(main):
             self._set("acl", rules, main.given["acl_file"])
-        realms: list[tuple[dict[str, Any], list[Listener]]] = []
+        realms: list[tuple[_Realm, list[Listener]]] = []
         for listener in self._listeners:
             if "acl_file" in listener.given:
                 self._set("acl_wide_subscriptions", True, listener.given["acl_file"])
@@ -55,9 +64,9 @@ class UserConversion:
             rows = [_row(options, members) for options, members in realms]
             self._set("realm", rows, Line("listeners", "listener", "with their own users or rules"))
 
-    def _differences(self, listener: Listener, main: Listener) -> dict[str, Any]:
+    def _differences(self, listener: Listener, main: Listener) -> _Realm:
         """Return the realm settings in which this listener differs from the main listener, if any."""
-        options: dict[str, Any] = {}
+        options: _Realm = {}
         path, rules = self._password_file(listener), self._rules(listener)
         if path is not None and path != self._password_file(main):
             options["password_file"] = str(path)
@@ -163,7 +172,7 @@ def _widest(rule: AclLine) -> str:
     return "/".join([*levels[: named[0]], "#"]) if named else rule.topic
 
 
-def _row(options: dict[str, Any], members: list[Listener]) -> dict[str, Any]:
+def _row(options: _Realm, members: list[Listener]) -> _Realm:
     addresses = [address for one in members for address in (["unix"] if one.port == "0" else one.addresses)]
     host = "".join(character for character in members[0].host if character.isascii() and character.isalnum())[:40]
     name = "unix" if members[0].port == "0" else "-".join(filter(None, ("port", members[0].port, host)))

@@ -6,7 +6,7 @@ dead link, on which nothing is read, written or closed.
 
 import asyncio
 import base64
-from typing import Any, Final, final
+from typing import Any, Final, TypedDict, final
 
 from gateway.core.model.probe_capture import CLOSED, CONNECTED, PUBLISHED, REFUSED, Seen, Watch
 from gateway.core.session.probe import withhold
@@ -16,6 +16,24 @@ from gateway.net.control import CommandError, ControlProtocol
 
 KINDS: Final = {CONNECTED: "connected", PUBLISHED: "published", CLOSED: "closed", REFUSED: "refused"}
 ACTIONS: Final = ("withhold", "release", "cut", "refuse", "admit", "deaden", "revive")
+
+
+class ProbeEvent(TypedDict, total=False):
+    """A probe's observation. All have the first three keys; a CONNECT adds the next six, a PUBLISH the last four."""
+
+    kind: str
+    at: int
+    connection: int
+    client_id: str
+    version: int
+    clean: bool
+    keep_alive_s: int
+    will_qos: int | None
+    will: str | None  # base64
+    topic: str
+    qos: int
+    dup: bool
+    payload: str  # base64
 
 
 @final
@@ -164,8 +182,8 @@ def _same(watch: Watch, other: Watch) -> bool:
     )
 
 
-def _event(seen: Seen) -> dict[str, Any]:
-    event: dict[str, Any] = {"kind": KINDS[seen.kind], "at": seen.at, "connection": seen.connection}
+def _event(seen: Seen) -> ProbeEvent:
+    event: ProbeEvent = {"kind": KINDS[seen.kind], "at": seen.at, "connection": seen.connection}
     if seen.connect is not None:
         event |= _connect(seen.connect)
     publish = seen.publish
@@ -177,7 +195,7 @@ def _event(seen: Seen) -> dict[str, Any]:
     return event
 
 
-def _connect(connect: Connect) -> dict[str, Any]:
+def _connect(connect: Connect) -> ProbeEvent:
     will, properties = connect.will, connect.properties
     expiry = 0 if properties is None else max(properties.session_expiry_interval, 0)
     return {

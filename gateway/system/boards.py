@@ -99,6 +99,7 @@ def on_storage(profile: Board, storage: str) -> Board:
 def parse(values: dict[str, Any]) -> Board:
     """Build a board from validated values."""
     hardware, storage, evidence, image = (values.get(key, {}) for key in ("hardware", "storage", "evidence", "image"))
+    lists = {key: tuple(image.get(key, ())) for key in ("firmware_packages", "dtb")}
     return Board(
         name=values["name"],
         title=values["title"],
@@ -115,13 +116,8 @@ def parse(values: dict[str, Any]) -> Board:
         zram_percent=values["system"]["zram_percent"],
         source=tuple(evidence["source"]),
         notes=evidence.get("notes", ""),
-        image=_image(image) if image else None,
+        image=Image(**image | lists) if image else None,
     )
-
-
-def _image(values: dict[str, Any]) -> Image:
-    packages, dtb = tuple(values.get("firmware_packages", ())), tuple(values["dtb"])
-    return Image(**{**values, "firmware_packages": packages, "dtb": dtb})
 
 
 def detect(compatible: Iterable[str], machine: str, storage: str) -> str:
@@ -132,14 +128,10 @@ def detect(compatible: Iterable[str], machine: str, storage: str) -> str:
     """
     said = set(compatible)
     for path in sorted(BOARDS.glob("*.toml")):
-        head = _head(path)
+        # Parse only the keys before the first table, because every start reads all profiles.
+        head = tomllib.loads(path.read_text(encoding="utf-8").partition("\n[")[0])
         if said.intersection(head["compatible"]):
             return path.stem
         if not said and head["arch"] == ARCHITECTURES.get(machine) and storage in head["storage_classes"]:
             return path.stem
     return ""
-
-
-def _head(path: Path) -> dict[str, Any]:
-    """Parse only the keys before the first table, because every start reads all profiles."""
-    return tomllib.loads(path.read_text(encoding="utf-8").partition("\n[")[0])
