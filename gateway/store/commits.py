@@ -107,7 +107,7 @@ class Commits:
         except sqlite3.Error as error:
             if not is_corrupt(error):
                 raise
-            self._db.reopen()  # corruption must show twice
+            self._db.reopen()  # a second read must confirm the corruption
             self._apply(batch, deletes=True)
         self._db.positioned = self._db.journal.position()
 
@@ -124,7 +124,7 @@ class Commits:
             if is_read_only(os.statvfs(self._db.directory)):
                 return False
             self._write(Batch(0))
-        except Exception as error:  # the journal keeps them
+        except Exception as error:  # the commits stay in the journal
             self.flush_at = time.monotonic() + _FLUSH_RETRY_S
             self._db.upkeep_failed("flush", error)
             return is_full(error) and self._space.spare.spend() and self.flush()

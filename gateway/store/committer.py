@@ -19,10 +19,10 @@ from gateway.store.db.totals import NOTE_OLDER_ROWS
 
 _log: Final = logging.getLogger("forebay.store")
 
-PENDING_BYTES: Final = 1024 * 1024  # that SQLite lags behind at most; the reserve file has room for them
-_STEPS_MAX: Final = 256  # each is a statement of the transaction that takes them
-_SPAN_ROWS: Final = 1024  # summarised in one transaction
-_SPANS_MAX: Final = 100_000  # that wait; the next start asks again for the others
+PENDING_BYTES: Final = 1024 * 1024  # the most that SQLite may lag behind the journal; fits in the reserve file
+_STEPS_MAX: Final = 256  # limits the statements of a flush, which needs one per step
+_SPAN_ROWS: Final = 1024  # log rows that one transaction summarises
+_SPANS_MAX: Final = 100_000  # limit of queued spans; the next start requests the dropped ones again
 
 
 @final

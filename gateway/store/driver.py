@@ -18,11 +18,11 @@ from gateway.system.commit_pacer import CommitPacer
 from gateway.util.log import Log
 
 STAMP_MS: Final = 60_000  # the most expiry time that a power cut can lose
-STAMP_ALONE: Final = 0  # number of a batch with only a clock stamp; the router's start at 1
+STAMP_ALONE: Final = 0  # batch 0 only saves the clock; message batches start at 1
 RETRY_MS: Final = 5_000
 USAGE_MS: Final = 1_000
 
-KEY_EXACT: Final = "broker.exact"  # 0 once a crash may have lost counts
+KEY_EXACT: Final = "broker.exact"  # 0 if the counters may be too low after a crash
 
 
 def _none(_now: int) -> dict[str, int | str]:
@@ -39,7 +39,7 @@ class StoreDriver:
 
     def __init__(self, now: Callable[[], int], log: Log, rows: Callable[[int], dict[str, int | str]] = _none) -> None:
         self.offset_ms = 0  # gateway time = CLOCK_BOOTTIME + offset_ms
-        self.exact = True  # the counters miss nothing
+        self.exact = True  # false if a crash may have lost counts
         self.pacer = CommitPacer()
         self.fatal = ""  # the database is damaged or gone: no commit will work before the next start
         self.before_stamp: Callable[[], None] | None = None  # saves the report's records
@@ -53,7 +53,7 @@ class StoreDriver:
         self._next_at = 0
         self._waits: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._result: tuple[int, Failure | None] = STAMP_ALONE, None  # of the last commit
+        self._result: tuple[int, Failure | None] = STAMP_ALONE, None  # batch number and failure of the last commit
         self._wakeup = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         weakref.finalize(self, os.close, self._wakeup).atexit = False
 

@@ -16,10 +16,10 @@ from gateway.store.write_connection import WriteConnection
 
 _log: Final = logging.getLogger("forebay.store")
 
-_CHECKPOINT_BYTES: Final = 4 * 1024 * 1024  # of the write-ahead log
+_CHECKPOINT_BYTES: Final = 4 * 1024 * 1024  # write-ahead log size that triggers a checkpoint
 IDLE_S: Final = 1.0
 _VACUUM_PAUSE_S: Final = 0.02
-_VACUUM_PAGES: Final = 512  # freed in one go, while idle
+_VACUUM_PAGES: Final = 512  # pages that one idle vacuum step frees
 _SLACK_PAGES: Final = 1024  # free pages that stay in the file: they will be needed again
 _GAUGE_S: Final = 0.2
 _GAUGE_BYTES: Final = 1024 * 1024  # remeasure after this many bytes, because the quota depends on it
@@ -28,7 +28,7 @@ _SHRINK_PAUSE_S: Final = 0.1
 _SHRINK_RETRY_S: Final = 60.0
 _MAINTAIN_RETRY_S: Final = 10.0
 _JOURNAL_RETRY_S: Final = 10.0
-_METER_S: Final = 0.01  # between readings of the write meter, while commits are small
+_METER_S: Final = 0.01  # interval of write meter readings while commits are small
 _SMALL_BYTES: Final = 64 * 1024
 
 
@@ -44,7 +44,7 @@ class Maintenance:
         self._shrink_at = time.monotonic() + _SHRINK_AFTER_S
         self._metered_at = 0.0
         self._maintain_at = 0.0
-        self._journal_at = 0.0  # of the next attempt to open it
+        self._journal_at = 0.0  # time of the next attempt to open the journal
 
     def after_commit(self, batch: Batch) -> None:
         now = time.monotonic()
@@ -64,7 +64,7 @@ class Maintenance:
             self._db.checkpoint()
         grown = self._db.meter.last - self._space.gauged_bytes
         if grown >= _GAUGE_BYTES or time.monotonic() - self._space.gauged_at >= _GAUGE_S:
-            if self._db.wal_held and self._db.journal.is_open:  # the reader may have left
+            if self._db.wal_held and self._db.journal.is_open:  # the reader that blocked it may be done
                 self._db.checkpoint()
             self._space.gauge()
         self._leave_lost_journal()
@@ -153,7 +153,7 @@ class Maintenance:
                 self._db.committer.maintain(self._db.connection, idle)
             if self._db.journal.is_open:
                 self._db.checkpoint()
-                if self._db.wal_held or self._db.upkeep_error:  # a new one would be lost with any block of the log
+                if self._db.wal_held or self._db.upkeep_error:  # one bad log block would lose a new commit too
                     self._db.committer.stop_dictionary()
         except Exception as error:  # the thread must go on committing
             self._maintain_at = time.monotonic() + _MAINTAIN_RETRY_S
@@ -196,5 +196,5 @@ class Maintenance:
         except sqlite3.Error as error:
             self._db.upkeep_failed("vacuum", error)
             return False
-        self._db.checkpoint()  # only this shortens the file
+        self._db.checkpoint()  # only a checkpoint truncates the file
         return True

@@ -26,9 +26,9 @@ from gateway.store.salvage.write_ahead_log import hidden_commits
 from gateway.store.stats import StoreStats
 from gateway.store.writer import OnDone
 
-UNREADABLE: Final = "$unreadable"  # the placeholder session
-_SCHEMA_MIN: Final = 3  # loads without a migration
-_QOS2: Final = 2  # as options of a subscription
+UNREADABLE: Final = "$unreadable"  # client id of the placeholder session
+_SCHEMA_MIN: Final = 3  # the oldest schema that loads without a migration
+_QOS2: Final = 2  # subscription options that mean QoS 2
 _DISK: Final = (errno.EROFS, errno.EIO, errno.EUCLEAN, errno.ENODEV, errno.ENXIO)
 
 

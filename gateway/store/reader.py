@@ -52,7 +52,7 @@ class WriterLink(NamedTuple):
     data_dir: Path  # corrupt segments are quarantined there
     damage: Damage
     dictionaries: LiveDictionaries
-    wake: Callable[[], None]  # there is a dictionary to store again
+    wake: Callable[[], None]  # tells the writer that a dictionary must be stored again
 
 
 @final
@@ -104,7 +104,7 @@ class SegmentReader:
     def fetch(self, ids: list[int]) -> list[ReadRow]:
         """Read the segments on the calling thread."""
         dictionaries = DictionaryReader(self._connection, self._live)
-        newest = self._pending().rows  # first: the writer replaces them after SQLite has taken them
+        newest = self._pending().rows  # read these first: the writer drops them once SQLite has them
         rows = [(id, row.records_crc, row.records, b"") for id in ids if (row := newest.get(id)) is not None]
         try:
             if len(rows) < len(ids):

@@ -22,10 +22,10 @@ from gateway.util.units import size
 _log: Final = logging.getLogger("forebay.store")
 
 DOWNLOAD_PREFIX: Final = "backup-download-"
-_LOGS_BYTES: Final = 8 * 1024 * 1024  # that the write-ahead log may grow by meanwhile
+_LOGS_BYTES: Final = 8 * 1024 * 1024  # room for the write-ahead log to grow during a backup
 _SALVAGE_EXTRA_BYTES: Final = 1024 * 1024
 _COMPANIONS: Final = ("-wal", "-shm", "-journal", ".journal")  # endings of the files that belong to a database
-# of a salvage, a remote restore and a local one; never an owner's file such as forebay.db.20260101T1200Z.tar
+# Copies left by a salvage or a restore. These never match an owner's file such as forebay.db.20260101T1200Z.tar.
 _OLD_COPIES: Final = ("damaged-*", "before-restore*", *(f"[0-9]*T[0-9]*Z{end}" for end in ("", *_COMPANIONS)))
 _SCRATCH: Final = (f"{DATABASE}.readable*", f"{DATABASE}.patched*", "*.restoring", "*/*.restoring")
 

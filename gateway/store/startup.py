@@ -33,7 +33,7 @@ _SMALLEST_BYTES: Final = 512  # SQLite treats a shorter file as new and overwrit
 class Opened(NamedTuple):
     snapshot: Snapshot
     connection: sqlite3.Connection
-    replay: Replay  # what the database still lacks of the journal
+    replay: Replay  # the journal's commits that the database lacks
 
 
 @final
@@ -45,12 +45,12 @@ class Startup:
         self._connect = connect
         self._wal = beside(path, "-wal")
         self._suspect = beside(path, SUSPECT)
-        self._log_frames = 0  # applied from a damaged write-ahead log
+        self._log_frames = 0  # number of frames applied from a damaged write-ahead log
         self._damage: list[str] = []
         self._bad: BadSectors = {}
         self._bad_since = 0.0
         self._keep_pending = False
-        self._postponed = False  # a salvage, for lack of room
+        self._postponed = False  # a salvage was postponed for lack of disk space
         self._skip_journal_sectors = False
 
     def open(self, keep_pending: bool) -> Opened:
@@ -84,7 +84,7 @@ class Startup:
     def _open_or_salvage(self, skip_unreadable: bool) -> Opened:
         self._damage += rebuild.finish_interrupted(self._path)
         reason, unreadable = "", False
-        for _ in range(2):  # damage must show twice
+        for _ in range(2):  # a second read must confirm any damage
             try:
                 lines, frames = rebuild.set_aside_damaged_log(self._path)
                 self._damage += lines

@@ -43,9 +43,9 @@ class StoreStats:
     """A snapshot of the statistics. Sizes are file system bytes; times are ms."""
 
     def __init__(self) -> None:
-        self.used_bytes = 0  # pages in use
-        self.file_bytes = 0  # database, write-ahead log and journal as files
-        self.free_bytes = 0  # left on the file system for this user
+        self.used_bytes = 0  # bytes of the database pages in use
+        self.file_bytes = 0  # file sizes of the database, write-ahead log and journal together
+        self.free_bytes = 0  # bytes of the file system that are available to this user
         self.file_system = ""  # type of the data folder's file system, such as "ext4"
         self.old_copies: dict[str, int] = {}  # bytes of the damaged and replaced databases that were kept, by name
         self.start_damage: list[str] = []  # the first lines about what start-up found damaged or missing
@@ -56,9 +56,9 @@ class StoreStats:
         self.max_commit_ms = 0.0
         self.p50_commit_ms = 0.0
         self.p99_commit_ms = 0.0
-        self.commit_ms_counts: list[int] = []  # as CommitTimes counts them
+        self.commit_ms_counts: list[int] = []  # number of commits in each bucket of BOUNDS_MS
         self.commit_ms_sum = 0.0
-        self.bytes_written = 0  # by the writer since the start, checkpoints included
+        self.bytes_written = 0  # bytes written since the start, including checkpoints
         self.damaged = 0  # segments found corrupt since the start
 
 

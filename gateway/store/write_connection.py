@@ -28,7 +28,7 @@ from gateway.util.files import is_read_only
 
 _log: Final = logging.getLogger("forebay.store")
 
-_READERS_MS: Final = 50  # that a checkpoint waits for the reader thread
+_READERS_MS: Final = 50  # how long a checkpoint waits for the reader thread
 
 
 @final
@@ -48,14 +48,14 @@ class WriteConnection:
         self.journal = committer.journal
         self.damage = Damage(path)
         self.meter = WriteMeter()
-        self.upkeep_error = ""  # of checkpoint or vacuum
+        self.upkeep_error = ""  # error of the last checkpoint or vacuum
         self._upkeep_corrupt = False
-        self._flush_failed = False  # the last of those errors came from a flush
-        self._wal_mark = 0  # the meter at the last checkpoint
+        self._flush_failed = False  # true if upkeep_error came from a flush
+        self._wal_mark = 0  # the write meter's reading at the last checkpoint
         self.wal_held = 0  # bytes of the write-ahead log, if a reader kept the last checkpoint from finishing
         self.checked: tuple[float, os.statvfs_result] | None = None  # when the file was last found in place
         self.unsettled = False  # SQLite has been written since the last complete checkpoint
-        self.positioned: Position | None = None  # what SQLite has of the journal
+        self.positioned: Position | None = None  # the journal position that is stored in SQLite
         retrying(lambda: write_batch.prepare(connection))
 
     def lost(self) -> Failure | None:
@@ -133,7 +133,7 @@ class WriteConnection:
             self.upkeep_error = reason
             _log.warning("%s", reason)
         if is_corrupt(error):
-            if self._upkeep_corrupt:  # it must show twice
+            if self._upkeep_corrupt:  # a second failure must confirm the corruption
                 self.damage.found(error)
             self._upkeep_corrupt = True
         self.drop_connection(error)

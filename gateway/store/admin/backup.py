@@ -95,7 +95,7 @@ def take(
     Includes everything acknowledged before the call, and reports data lost to damage through ``warn``. ``keeps`` is
     False if the caller deletes the backup soon. On failure, raises BackupError and leaves ``target`` unchanged.
     """
-    # a pipe would be read for ever
+    # Reading a pipe would never end.
     if os.path.lexists(target) and not (target.is_file() and is_backup(target)):
         raise BackupError(f"{target}: exists and is not a backup; refusing to overwrite it")
     source = data_dir / DATABASE
@@ -126,7 +126,7 @@ def take(
 
 def _require_room(room: Room, source: Path, target: Path, keeps: bool) -> None:
     database = file_bytes(source) + file_bytes(beside(source, "-wal"))
-    try:  # the copy, and the archive made from it
+    try:  # room is needed for both the copy and its archive
         room.require(target.parent, 2 * database, max(0, database - file_bytes(target)) if keeps else 0)
     except NoRoomError as error:
         raise BackupError(f"{target}: {error.strerror}; write it to another disk, or let the queues drain") from None
@@ -307,7 +307,7 @@ def chunks(file: Archive, tar: tarfile.TarFile, name: str, member: Member) -> It
     """Yield a member's content. Raises BackupError at the end if it does not match the manifest."""
     try:
         content = tar.extractfile(name)
-    except (KeyError, RecursionError):  # not there, or a link to itself
+    except (KeyError, RecursionError):  # the member is missing, or is a link to itself
         content = None
     if content is None:
         raise BackupError(f"{file}: truncated: {name} is missing")

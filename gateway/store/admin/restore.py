@@ -182,11 +182,11 @@ def _settle(database: Path, aside: Path, undo: ExitStack) -> list[str]:
 
     The log of a damaged database is moved aside first. Returns messages about an unusable log.
     """
-    undo_patches(database)  # or the next start would write them over the new database
+    undo_patches(database)  # otherwise the next start would apply them to the new database
     done, damaged = set_aside_damaged_log(database)[0], False
     if database.exists():
         try:
-            with closing(sqlite3.connect(database)) as old:  # the last to close it removes the log
+            with closing(sqlite3.connect(database)) as old:  # closing the last connection removes the log
                 old.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         except sqlite3.Error as error:
             damaged = is_damage(error) or error.sqlite_errorcode in READ_CODES

@@ -30,7 +30,7 @@ def stored_births(database: Path) -> list[tuple[int, str, bytes, int]]:
                 reader = Reader(data)
                 received = reader.u64()
                 births.append((int(offset), topic, data[reader.at :], received))
-    return sorted(births, key=lambda birth: (birth[0], birth[1].count("/")))  # a node before its devices
+    return sorted(births, key=lambda birth: (birth[0], birth[1].count("/")))  # nodes sort before their devices
 
 
 def _rows(db: sqlite3.Connection, journal: JournalContent) -> list[tuple[str, bytes]]:

@@ -29,7 +29,8 @@ def connect(path: Path, durability: str, cache_bytes: int) -> sqlite3.Connection
     Raises sqlite3.Error.
     """
     with _opening(str(path), uri=False) as connection:
-        if connection.execute("PRAGMA page_count").fetchone()[0] == 0:  # on an old file the second would be a write
+        # In an existing file, these settings would cause a write.
+        if connection.execute("PRAGMA page_count").fetchone()[0] == 0:
             connection.execute(f"PRAGMA page_size = {PAGE_BYTES}")
             connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
         connection.execute("PRAGMA journal_mode = WAL")

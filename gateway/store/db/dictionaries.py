@@ -20,12 +20,12 @@ _log: Final = logging.getLogger("forebay.store")
 SMALL_BYTES: Final = 16 * 1024  # larger rows gain little
 _SAMPLE_BYTES: Final = 32 * 1024
 _FIRST_ROWS: Final = 16
-_ROWS: Final = 2048  # that share a dictionary at most
+_ROWS: Final = 2048  # the most rows that share a dictionary
 _ID_MAX: Final = 2**63 - 1
 
 _COVERING: Final = "SELECT max(id) FROM dictionary WHERE id <= ?"
 _NEXT: Final = "SELECT min(later.id) FROM dictionary AS later WHERE later.id > dictionary.id"
-# The newest one has no successor, and so stays.
+# The newest dictionary has no successor, so it is never deleted.
 _DELETE_UNUSED: Final = (
     f"DELETE FROM dictionary WHERE id BETWEEN coalesce(({_COVERING}), 0) AND ? AND ({_NEXT})"
     f" <= coalesce((SELECT min(segment.id) FROM segment WHERE segment.id >= dictionary.id), {_ID_MAX})"
@@ -44,8 +44,8 @@ class LiveDictionaries:
     """The dictionary state shared by the reader and writer threads."""
 
     def __init__(self) -> None:
-        self.current: StoredDictionary | None = None  # the one that new rows use
-        self.damaged: dict[int, StoredDictionary] = {}  # intact copies of those that the writer must store again
+        self.current: StoredDictionary | None = None  # new rows use this dictionary
+        self.damaged: dict[int, StoredDictionary] = {}  # intact copies of corrupt dictionaries, to be stored again
 
 
 @final
@@ -119,10 +119,10 @@ class DictionaryWriter:
         self._live = live
         self._plain = plain
         self._current = plain
-        self._id = 0  # of the current dictionary
+        self._id = 0  # id of the current dictionary
         self._samples: deque[bytes] = deque()
         self._sample_bytes = 0
-        self._newest = 0  # segment id
+        self._newest = 0  # id of the newest segment
         self._rows = 0
         self._due = _FIRST_ROWS
         self._thinned: set[int] = set()  # id // _ROWS of deleted segments

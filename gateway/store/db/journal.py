@@ -40,8 +40,8 @@ class Position(NamedTuple):
 
     id: bytes = b""  # random, so that no payload can pose as a record; empty until the database has had a journal
     number: int = 0
-    messages: int = 0  # in all commits so far, also those that bypass the journal: tells how many a lost one held
-    in_use: bool = False  # the file must be there
+    messages: int = 0  # total of all commits, including unjournaled ones; used to count a lost record's messages
+    in_use: bool = False  # if true, a missing journal file means lost data
 
 
 def read_position(connection: sqlite3.Connection) -> Position:
@@ -71,7 +71,7 @@ class Journal:
     """The journal's writer. Methods raise OSError."""
 
     def __init__(self, database: Path, position: Position, syncs: bool) -> None:
-        self.written = 0  # bytes
+        self.written = 0  # bytes written to the file
         self._path = beside(database, ENDING)
         self._syncs = syncs
         self._id = position.id or secrets.token_bytes(_ID_BYTES)
@@ -81,7 +81,7 @@ class Journal:
         self._descriptor = -1
         self._inode = 0
         self._offset = FILE_BYTES  # nothing is appended before ``rewind``
-        self._outline = b""  # of the previous record
+        self._outline = b""  # the previous record's outline
 
     @property
     def is_open(self) -> bool:
@@ -195,19 +195,19 @@ class _Record(NamedTuple):
     number: int
     total: int
     messages: int
-    previous: bytes  # the outline of the record before it
+    previous: bytes  # the previous record's outline
     outline: bytes
     content: bytes
-    end: int  # the offset of the page after it
+    end: int  # offset of the first page after this record
 
 
 class Replay(NamedTuple):
     """The journal's commits that are not in the database yet."""
 
     pending: Pending
-    position: Position  # of the database once it has taken that
+    position: Position  # the database's position after it has stored ``pending``
     damage: list[str]
-    end: int = 0  # where the next record may go while the database lacks them; 0 = nowhere
+    end: int = 0  # offset for the next record while these commits are pending; 0 = appending is not possible
 
 
 def apply_replay(connection: sqlite3.Connection, replay: Replay) -> None:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 KEY_SCHEMA: Final = "store.schema"
 KEY_MIN_READER: Final = "store.min_reader"
 COMPRESSED: Final = 4  # the min_reader of the compressed format
-JOURNALED: Final = 5  # and of the format with a journal
+JOURNALED: Final = 5  # the min_reader of the format with a journal
 
 
 def _first(db: "Database") -> None:
@@ -136,7 +136,7 @@ def optional_column(connection: sqlite3.Connection, table: str, column: str = ""
 
 
 def _run_migrations(connection: sqlite3.Connection, have: int, min_reader: int) -> None:
-    from sqlite_utils import Database  # 4 MB, which most starts do not need
+    from sqlite_utils import Database  # imported late: it takes 4 MB, and most starts do not need it
 
     db = Database(connection, execute_plugins=False)
     for number in range(have + 1, SCHEMA + 1):

@@ -12,7 +12,7 @@ from gateway.store.db.totals import NOTE_LOST
 
 K = TypeVar("K")
 
-_ROW_BYTES: Final = 32  # that SQLite adds to a row, roughly
+_ROW_BYTES: Final = 32  # SQLite's approximate overhead per row
 
 
 @final
@@ -26,13 +26,13 @@ class Pending:
         self.rows: dict[int, SegmentRow] = {}
         self.dead: list[int] = []
         self.spans: list[tuple[int, int]] = []
-        self.bytes = 0  # that the database will grow by at most
-        self.freed = 0  # that it will give up, roughly
-        self.lost = 0  # messages of destroyed records
+        self.bytes = 0  # upper bound of the database's growth
+        self.freed = 0  # estimate of the bytes that the deletes will free
+        self.lost = 0  # number of messages in destroyed journal records
         # A change of sessions may depend on the one before, so each begins a step. The rest joins the latest step.
         self.steps = [Batch(0)]
-        self._counters: list[dict[tuple[int, str], int]] = [{}]  # of each step
-        self._values = Batch(0)  # the latest of each key; they do not depend on sessions
+        self._counters: list[dict[tuple[int, str], int]] = [{}]  # counter changes, one map per step
+        self._values = Batch(0)  # the latest value of each key; values do not depend on sessions
 
     def add(self, batch: Batch, rows: Sequence[SegmentRow]) -> None:
         self.commits += 1

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from gateway.core.model.record_format import Corrupt, Reader, text
 from gateway.store.db.compression import unseal
 
-Changes = dict[str, bytes | None]  # as in Batch.retained
+Changes = dict[str, bytes | None]  # same form as Batch.retained
 
 DELETE: Final = "DELETE FROM retained_log WHERE id = ?"
 

@@ -16,7 +16,7 @@ class SegmentRows(Sequence[SegmentRow]):
     """Packed (segment_id, segment_last, targets) rows. As tuples, each row would add 200 bytes to the heap."""
 
     def __init__(self) -> None:
-        self._numbers = array("Q")  # id, last, end of its targets
+        self._numbers = array("Q")  # three per row: id, last offset, and end position in _targets
         self._targets = bytearray()
         self.stored = array("Q")  # bytes on disk, 0 = unknown
 

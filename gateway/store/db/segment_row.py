@@ -13,8 +13,8 @@ from gateway.store.db.connection import PAGE_BYTES
 from gateway.store.db.parity import parity_of
 
 NO_CRC: Final = -1  # no CRC-32 equals it, so that reading the row reports the loss
-BLOCK_LOSS_BYTES: Final = 256 * 1024  # of uncompressed messages that one destroyed page may cost
-_TARGETS_HEAD: Final = 24  # the first offset and two times
+BLOCK_LOSS_BYTES: Final = 256 * 1024  # the most uncompressed message bytes that one bad page may destroy
+_TARGETS_HEAD: Final = 24  # bytes of the header: the first offset and two times
 _CACHED_BYTES: Final = 64
 
 # How SQLite splits a row between its leaf and overflow pages: https://sqlite.org/fileformat2.html#b_tree_pages

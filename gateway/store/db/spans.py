@@ -18,15 +18,15 @@ from gateway.core.model.record_format import Corrupt, merge_segment_targets, unp
 from gateway.store.db.connection import transaction
 from gateway.store.db.migrations import optional_column
 
-_HEAD: Final = struct.Struct(">5Q")  # the numbers of a Span
+_HEAD: Final = struct.Struct(">5Q")  # the five integer fields of a Span
 
 
 class Span(NamedTuple):
     id: int
-    upto: int  # the id of its last segment
-    last: int  # log offset
-    since: int  # the time of its first segment
-    stored: int  # bytes
+    upto: int  # id of the span's last segment
+    last: int  # last log offset in the span
+    since: int  # time of the span's first segment
+    stored: int  # bytes that the span's segments take on disk
     targets: bytes
 
 

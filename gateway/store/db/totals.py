@@ -15,11 +15,11 @@ KEY_RECORDED: Final = "report.stamp"  # in meta: the last clock stamp of a versi
 KEY_UNSAVED_MS: Final = "report.unsaved_ms"  # in meta: how long before that stamp the records were last saved
 FROM_BACKUP: Final = "report.from_backup"  # in meta: 1 in a backup, until its first start
 DAMAGE_FOUND: Final = "store.damage_found"  # in meta: 1 from a start that found damage until the report has recorded it
-ROWS_SID: Final = -1  # counter rows of this sid: the number of rows of the table that they name
+ROWS_SID: Final = -1  # counters with this sid hold the row count of the table that they name
 SET_COUNTER: Final = "INSERT OR REPLACE INTO counter (sid, name, value) VALUES (?, ?, ?)"
 
 # More rows of ROWS_SID. Only the format with a journal has the first two.
-LOG_TOTAL: Final = "log.deliveries"  # in the rows of the log that have padding
+LOG_TOTAL: Final = "log.deliveries"  # number of deliveries in the log rows that have padding
 OLDER_ROWS: Final = "log.older_rows"  # 1 while the log begins with rows that the total leaves out
 LOST: Final = "lost"  # messages that the next load counts as damaged; the journal may yet replace that counter
 

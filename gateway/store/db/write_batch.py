@@ -114,7 +114,7 @@ _COUNTED_TARGETS: Final = (
     "SELECT group_concat(targets_crc || ':' || hex(targets), ' ') FROM segment WHERE typeof(targets_crc) = 'integer'"
     " AND id IN (SELECT value FROM json_each(?)) AND typeof(padding) = 'blob'"
 )
-_DELETE_ROWS: Final = 256  # in one statement, whose target lists are in RAM together
+_DELETE_ROWS: Final = 256  # rows per DELETE statement; their target lists are in RAM together
 _NO_SEGMENT: Final = (0, 0, 0, 0, b"", b"", None)
 
 

@@ -26,7 +26,7 @@ from gateway.store.salvage.row_scan import TABLES, RowCopier, Table
 from gateway.util.files import replace_durably, sync_folder
 
 _ENDINGS: Final = ("", "-wal", "-shm")
-_UNDO: Final = ".undo"  # the start of a database whose pages a salvage is changing in place
+_UNDO: Final = ".undo"  # suffix of the saved first pages of a database that a salvage patches in place
 _UNDO_PAGES: Final = 32  # the first page and the roots of all tables
 
 

@@ -30,7 +30,7 @@ class Table:
         self.name = name
         self.columns = columns
         self.kinds = kinds
-        self.keys = keys  # in the order of the b-tree
+        self.keys = keys  # key columns, in b-tree order
         self.key_kinds = key_kinds
 
 
@@ -59,21 +59,21 @@ class RowCopier:
     """Copies the readable rows, counts them and records the losses."""
 
     def __init__(self, target: sqlite3.Connection, log_frames: int = 0) -> None:
-        self.log_frames = log_frames  # of a damaged write-ahead log, whose lost pages may have left outdated ones
+        self.log_frames = log_frames  # frames applied from a damaged log; if any, pages may be outdated
         self.gapped: set[str] = set()  # tables with unreachable pages
         self._target = target
         self._losses: list[str] = []
         self._lost_records = 0
-        self._lost_rows = 0  # of the log; each held at least one message
+        self._lost_rows = 0  # number of lost log rows; each held at least one message
         self._first_reached: int | None = None  # the lowest segment id that the walk found
         self._sessions_damaged = False
-        self._format = 0  # the newest that the rows show; older versions must not open it
-        self._deliveries = 0  # in the rows that the log's total covers
-        self._older_rows = False  # that it does not cover
-        self._identities: list[Row] = []  # from the index of the sessions
+        self._format = 0  # the newest format seen in the rows; older versions must not open the result
+        self._deliveries = 0  # number of deliveries in the rows that the log's total covers
+        self._older_rows = False  # true if there are rows that the total does not cover
+        self._identities: list[Row] = []  # session identities, read from the sessions' index
         self._log_gaps: list[int] = []  # the segment id before each unreadable part, 0 at the start of the log
         self._retained_gaps: list[Value | None] = []
-        self._padding = ""  # the column, if the source has it
+        self._padding = ""  # SQL for the padding column, which older databases lack
         self._before = {table.name: _count(target, table) for table in TABLES}
 
     def summary(self) -> str:
@@ -279,7 +279,7 @@ def _with_records(source: sqlite3.Connection, row: Row) -> tuple[Row, bool]:
     checksums = read_column(source, segment_id, "checksums") or None
     if stored.corrupt is None and intact(records_crc, stored.records):
         return (*row, stored.records, checksums), True
-    if is_compressed(stored.records):  # repaired
+    if is_compressed(stored.records):  # the parity has repaired the records
         return (segment_id, last, targets_crc, crc32(stored.records), targets, stored.records, checksums), True
     # The targets stay, so that each session's loss is counted on reading. So do the bytes, if any record is intact.
     raw = stored.corrupt if stored.records and stored.corrupt else b""
@@ -291,14 +291,14 @@ class _Walk:
     """Scans a table in key order, skips unreadable ranges, and then scans backwards into them."""
 
     def __init__(self, source: sqlite3.Connection, table: Table) -> None:
-        self.gaps: list[Value | None] = []  # the first key column of the row before each
+        self.gaps: list[Value | None] = []  # for each gap, the first key column of the row before it
         self._source = source
         self._table = table
         columns = table.columns
         if table.kinds.endswith("c"):
             try:
                 columns = columns.removesuffix("crc") + optional_column(source, table.name)
-            except sqlite3.Error as error:  # the walk meets it again
+            except sqlite3.Error as error:  # the scan will hit and handle the same error
                 raise_if_unreadable(error)
         self._columns = f"{table.keys}, {columns} FROM {table.name}"
         self._keys = table.keys.split(", ")
@@ -308,7 +308,7 @@ class _Walk:
 
     def rows(self) -> Iterator[Row]:
         lower: Bound | None = None
-        last: Value | None = None  # of the first key column
+        last: Value | None = None  # first key column of the last row that was read
         while True:
             for keys, row in self._run(lower, None, "ASC"):
                 lower = self._beyond(">", keys)

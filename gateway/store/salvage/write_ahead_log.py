@@ -25,17 +25,17 @@ _Sum = tuple[int, int]
 
 
 class _Frame(NamedTuple):
-    offset: int  # of its content
+    offset: int  # file offset of the page's content
     page: int
-    pages: int  # of the database, if it ends a transaction
-    current: bool  # it has the salt of this use of the file
-    follows: bool  # its checksum continues that of the frame before it
+    pages: int  # database size in pages if the frame ends a transaction, else 0
+    current: bool  # the frame has the current salt, so it is not left from an earlier log
+    follows: bool  # the frame's checksum continues that of the previous frame
 
 
 class Recovery(NamedTuple):
     """The data recoverable from a damaged write-ahead log."""
 
-    offsets: dict[int, int]  # of the latest intact content of each page
+    offsets: dict[int, int]  # page number -> file offset of its latest intact content
     pages: int
     frames: int  # 0 if only the header is bad, as after a power cut while the log was begun again
 
@@ -52,7 +52,7 @@ def hidden_commits(database: Path) -> list[str]:
         except OSError as error:
             raise ReadError(error.errno) from error
 
-    # Damage must show twice, since an older release may be writing the log.
+    # A second read must confirm the damage, since an older release may be writing the log.
     if is_served(database.parent) or not (is_damaged() and is_damaged()):
         return []
     return [f"{log.name}: it is damaged, and commits may be missing until the gateway has started and recovered them"]

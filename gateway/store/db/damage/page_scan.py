@@ -15,9 +15,9 @@ from typing import BinaryIO, Final
 
 from gateway.store.db.connection import PAGE_BYTES
 
-_LEAF_KINDS: Final = (0x0D, 0x0A)  # of a table, and of one without a rowid
+_LEAF_KINDS: Final = (0x0D, 0x0A)  # leaf page types of tables with and without a rowid
 _INNER_WITH_ROWS: Final = 0x02
-_TREE_PAGE: Final = 5  # in the pointer map: a page of a b-tree that is not its root
+_TREE_PAGE: Final = 5  # pointer map type of a b-tree page that is not a root
 _MAPPED: Final = PAGE_BYTES // 5  # pages that one page of the map describes
 _LOCK_PAGE: Final = 0x40000000 // PAGE_BYTES + 1
 _DEPTH_MAX: Final = 20

@@ -21,7 +21,7 @@ class Repairs:
     def __init__(self) -> None:
         self.statements: list[tuple[str, tuple[object, ...]]] = []
         self.corrupt: dict[str, list[object]] = {}  # rows by table
-        self.lost = 0  # messages
+        self.lost = 0  # number of lost messages
 
     def add(self, sql: str, *values: object) -> None:
         self.statements.append((sql, values))
