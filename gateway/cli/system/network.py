@@ -1,7 +1,6 @@
 """``forebay network``: the host name and network of a flashed gateway."""
 
 import dataclasses
-from collections.abc import Mapping
 from typing import Annotated, Any
 
 import typer
@@ -69,7 +68,7 @@ def set_(
         given["routes"] = [] if route == ["none"] else route
     changes: dict[str, Any] = {"hostname": hostname} if hostname else {}
     if given or interface or vlan is not None or remove:
-        changes["network"] = _entries(gateway.call(machine.network), interface, vlan, None if remove else given)
+        changes["network"] = _entries(dict(gateway.call(machine.network)), interface, vlan, None if remove else given)
     if ssid:
         password = read_password(password_file, f"Password for {ssid}") or b""
         changes["wifi"] = _set({"ssid": ssid, "country": country, "password": password.decode(errors="replace")})
@@ -95,7 +94,7 @@ def _set(values: dict[str, Any]) -> dict[str, Any]:
 
 
 def _entries(
-    now: Mapping[str, Any], interface: str, vlan: int | None, given: dict[str, Any] | None
+    now: dict[str, Any], interface: str, vlan: int | None, given: dict[str, Any] | None
 ) -> list[dict[str, Any]]:
     """Return the gateway's network entries with one entry changed or added, or removed if ``given`` is None."""
     stored = now["network"] or []
