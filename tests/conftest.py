@@ -1,5 +1,6 @@
 """Verify which build is under test, fix the random seeds and assign the test tiers."""
 
+import contextlib
 import fcntl
 import gc
 import importlib
@@ -12,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests import tiers
+from tests.support.process.fork_server import forking
 from tests.support.process.harness import modules_to_compile
 
 EXPECT = os.environ.get("FOREBAY_EXPECT", "")
@@ -62,6 +64,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         for marker in tiers.markers(item.nodeid):
             item.add_marker(marker)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    with contextlib.nullcontext() if item.get_closest_marker("no_fork") else forking():
+        return (yield)
 
 
 @pytest.hookimpl(tryfirst=True)  # before Hypothesis reads its seed

@@ -15,6 +15,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Self, final
 
+from tests.support.process.fork_server import is_forked
+
 START_TIMEOUT_S = 120.0
 FAKETIME_LIBRARIES = (
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
@@ -186,6 +188,7 @@ class Server:
         return process_cpu_s(self.pid)
 
     def rss_bytes(self) -> int:
+        assert not is_forked(self.pid), "a test that measures memory needs the marker no_fork"
         return int(Path(f"/proc/{self.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
     def __enter__(self) -> Self:

@@ -1,0 +1,37 @@
+"""A forked command behaves like one in a new interpreter."""
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.support.process.fork_server import is_forked
+from tests.support.process.harness import Broker, beside_env, running_first
+
+
+def test_each_command_has_its_own_environment_folder_streams_and_exit_code(tmp_path: Path) -> None:
+    def get(key: str, **env: str) -> tuple[int, str, bool]:
+        line = [sys.executable, "-m", "gateway", "config", "get", key]
+        done = subprocess.run(line, cwd=tmp_path, env=beside_env() | env, capture_output=True, text=True, check=False)
+        return done.returncode, done.stdout, key in done.stderr
+
+    (tmp_path / "forebay.toml").write_text("mqtt.max_inflight = 7\n")
+    assert get("mqtt.max_inflight", FOREBAY_MQTT_MAX_INFLIGHT="9") == (0, "9\n", False)
+    assert get("mqtt.max_inflight") == (0, "7\n", False)
+    assert get("mqtt.nothing") == (2, "", True)
+
+
+def test_forked_broker_is_a_child_of_the_test_and_reports_how_it_ended(tmp_path: Path) -> None:
+    with Broker(tmp_path / "data") as broker:
+        assert is_forked(broker.pid)
+        assert f"PPid:\t{os.getpid()}\n" in Path(f"/proc/{broker.pid}/status").read_text()
+        broker.kill9()
+        assert broker.process.returncode == -signal.SIGKILL
+        assert broker.start().sigterm() == 0
+
+
+def test_code_that_must_run_at_the_start_gets_a_new_interpreter(tmp_path: Path) -> None:
+    env = running_first(tmp_path, "import os; print(os.getpid(), flush=True); os._exit(0)")
+    with subprocess.Popen([sys.executable, "-P", "-m", "gateway"], env=env, stdout=subprocess.PIPE) as process:
+        assert int(process.stdout.read()) == process.pid
