@@ -3,7 +3,8 @@ SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pyca
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
 # More workers than cores, because many tests wait. Files start in directory order, so the short unit tests come last.
-JOBS ?= $(shell echo $$(( $$(nproc) * 2 )))
+JOBS ?= $(shell awk "BEGIN { print int($$(nproc) * $(PER_CORE) + 0.5) }")
+PER_CORE = 1.5
 SUITE = $(PYTEST) -n $(JOBS) --dist loadfile --no-loadscope-reorder --durations=30 --ignore tests/image
 COMPILED = FOREBAY_EXPECT=compiled $(SUITE)
 
@@ -20,6 +21,7 @@ compile: .venv/.installed  ## compile the core with mypyc and install it; needs 
 test: .venv/.dev .venv/.installed  ## run the fast tests on the working tree, interpreted
 	FOREBAY_EXPECT=interpreted PYTHONPATH=$(CURDIR) $(SUITE) -m 'not slow'
 
+test-slow: PER_CORE = 2.5
 test-slow: .venv/.peers compile  ## test the compiled build: system, crash, browser, fuzzing, NATS, Kafka, and the core's fast tests again
 	$(COMPILED) -m 'slow or both_builds'
 

@@ -1,6 +1,6 @@
 """Assign tests to ``make test`` or ``make test-slow``. Patterns match test ids below tests/; ``*`` is the wildcard.
 
-A test can also be marked ``pytest.mark.slow`` or ``pytest.mark.both_builds`` in its own file.
+A test can also be marked ``slow``, ``both_builds`` or ``no_fork`` in its own file.
 """
 
 import re
@@ -14,26 +14,48 @@ SLOW: Final = (
     "drill/outage/test_drill.py*",
     "drill/plant/test_campaign.py*",
     "fuzz/*",
-    "property/test_sessions.py*",
     "system/*",
+    # Long loops, which are quicker on the compiled build
+    "conformance/test_delivery.py::test_inflight_packet_ids_are_skipped_after_wraparound*",
+    "property/sparkplug/test_replay.py*",
+    "property/sparkplug/test_sparkplug_model.py::test_receivers_record_the_true_history*",
+    "property/test_doctor_plants.py*",
+    "property/test_sessions.py*",
+    "property/test_simulation.py::test_acknowledged_messages_are_delivered_or_counted*",
+    "property/test_simulation.py::test_simulation_passes_with_*",
+    "property/test_uplink_addresses.py::test_uplink_unsubscribes_at_an_address_removed_from_its_settings*",
+    # Unit tests that start several processes each
+    "unit/gateway/cli/clients/test_collect.py*",
+    "unit/gateway/cli/clients/test_consume.py*",
+    "unit/gateway/cli/common/test_watch.py*",
+    "unit/gateway/cli/delivery/test_collector_sessions.py*",
+    "unit/gateway/cli/sparkplug/test_check.py*",
+    "unit/gateway/cli/sparkplug/test_ladder.py*",
+    "unit/gateway/cli/sparkplug/test_republish.py*",
+    "unit/gateway/cli/sparkplug/test_simulate.py*",
+    "unit/gateway/cli/system/test_update.py*",
+    "unit/gateway/client/test_client_brokers.py*",
+    "unit/gateway/root_service/test_network.py*",
+    "unit/gateway/root_service/test_restoring.py*",
     "unit/gateway/services/engine/nats/test_engine.py*",
     "unit/gateway/services/engine/nats/test_consumer.py*",
-    "unit/gateway/client/test_client_brokers.py*",
     "unit/tools/test_bench.py*",
 )
-# Exceptions to SLOW: they keep real sockets, crashes and clients in the fast tier.
+# Exceptions to SLOW: they keep real sockets, crashes, clients, an upgrade and the simulation in the fast tier.
 SMOKE: Final = (
     "compat/test_interface.py*",
     "compat/test_rollback.py::test_updater_of_the_released_version_accepts_a_bundle_of_this_version*",
     "compat/test_upgrade.py::test_data_directory_of_a_killed_release_opens_without_loss[0.3.0]",
-    "conformance/test_delivery.py*",
     "conformance/test_parsing.py*",
     "crash/test_power.py::test_acknowledged_messages_survive_power_cuts",
-    "system/storage/test_kill.py::test_real_clients_lose_no_message_when_the_broker_is_killed[device]",
     "property/test_sessions.py::test_messages_are_freed_without_the_garbage_collector*",  # needs the interpreter
-    "system/install/test_readme.py*",
+    "property/test_simulation.py::test_acknowledged_messages_are_delivered_or_counted[0-50]",
+    "system/storage/test_kill.py::test_real_clients_lose_no_message_when_the_broker_is_killed[device]",
+    "system/install/test_readme.py::test_readme_commands_are_make_targets",
+    "system/install/test_readme.py::test_store_and_forward_tutorial_works_as_written",
 )
-# Tests of the modules that mypyc compiles. Those in the fast tier run a second time, compiled.
+# Tests of the modules that mypyc compiles, and of their callers, since compiled code enforces argument types.
+# Those in the fast tier run a second time, compiled.
 BOTH_BUILDS: Final = (
     "conformance/*",
     "property/test_codec.py*",
@@ -43,10 +65,27 @@ BOTH_BUILDS: Final = (
     "property/test_sessions.py*",
     "property/sparkplug/test_sparkplug*",
     "property/test_topics.py*",
+    "property/test_uplinks.py*",
+    "property/test_simulation*",
     "unit/gateway/core/*",
     "unit/gateway/mqtt/*",
     "unit/gateway/net/test_connection.py*",
+    "unit/gateway/services/*",
     "unit/sparkplug/test_scan.py*",
+)
+# Tests that inspect a process, or whose restarts must get a new hash seed.
+NO_FORK: Final = (
+    "image/*",
+    "system/broker/test_broker.py*",
+    "system/broker/test_hostile.py*",
+    "system/broker/test_pressure.py*",
+    "system/broker/test_slow_consumers.py*",
+    "system/container/*",
+    "system/doctor/test_size.py*",
+    "system/security/test_secrets.py*",
+    "system/storage/test_kill.py*",
+    "unit/tools/test_bench*",
+    "unit/tools/test_soak.py*",
 )
 
 
@@ -54,7 +93,7 @@ def _any_of(patterns: tuple[str, ...]) -> re.Pattern[str]:
     return re.compile("|".join(re.escape(f"tests/{pattern}").replace(r"\*", ".*") for pattern in patterns))
 
 
-_SLOW, _SMOKE, _BOTH_BUILDS = map(_any_of, (SLOW, SMOKE, BOTH_BUILDS))
+_SLOW, _SMOKE, _BOTH_BUILDS, _NO_FORK = map(_any_of, (SLOW, SMOKE, BOTH_BUILDS, NO_FORK))
 
 
 def markers(test_id: str) -> list[str]:
@@ -63,4 +102,6 @@ def markers(test_id: str) -> list[str]:
         found.append("slow")
     if _BOTH_BUILDS.fullmatch(test_id) and "[tcp" not in test_id:
         found.append("both_builds")
+    if _NO_FORK.fullmatch(test_id):
+        found.append("no_fork")
     return found

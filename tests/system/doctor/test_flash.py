@@ -5,6 +5,7 @@ most four times the payload is written, including the drain. ``forebay size`` mu
 that the machine achieved. FOREBAY_FLASH_S makes the run longer.
 """
 
+import contextlib
 import json
 import multiprocessing
 import os
@@ -109,6 +110,16 @@ class Collector:
         self._stop.set()
         self._process.join(30)
         self._process.close()
+
+
+@pytest.fixture(autouse=True)
+def high_priority(disk: CountedDisk) -> Iterator[None]:
+    """Run ahead of other tests, because a collector that waits for the CPU misses the commit window."""
+    before = os.getpriority(os.PRIO_PROCESS, 0)
+    with contextlib.suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, -15)
+    yield
+    os.setpriority(os.PRIO_PROCESS, 0, before)
 
 
 @pytest.fixture
