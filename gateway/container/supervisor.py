@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.container import paths
+from gateway.util.backoff import backoff
 
 WATCHDOG_S: Final = 30
 STOP_S: Final = 20.0
@@ -65,7 +66,7 @@ class Supervisor:
         self._holds: dict[socket.socket, bool] = {}  # stop requests, and whether each was answered
         self._ready = self._stopping = self._ending = False
         self._deadline = 0.0  # of the watchdog or of a stop; 0 = none
-        self._start_at, self._delay_s = 0.0, RESTART_S
+        self._start_at, self._failures = 0.0, 0
         self._acted_at = time.monotonic()
         self._status = 0
 
@@ -137,8 +138,8 @@ class Supervisor:
         elif pid == self._broker:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(pid, signal.SIGKILL)  # its web process would keep the ports
-            self._delay_s = RESTART_S if self._ready or self._stopping else min(2 * self._delay_s, RESTART_S_MAX)
-            self._broker, self._start_at = 0, time.monotonic() + self._delay_s
+            self._failures = 0 if self._ready or self._stopping else self._failures + 1
+            self._broker, self._start_at = 0, time.monotonic() + backoff(RESTART_S, RESTART_S_MAX, self._failures)
             self._status = 0 if status == -signal.SIGTERM else 128 - status if status < 0 else status
             self._ending |= status == _CANNOT_RUN
             if status < 0 and not self._stopping:

@@ -26,6 +26,7 @@ from gateway.server.web_process import StatusPage
 from gateway.settings.ports import Port, displaced, ports_of
 from gateway.settings.table import Settings, SettingsError, Sources, as_toml, load
 from gateway.system.sd_daemon import EXIT_RESTART, Systemd
+from gateway.util.backoff import backoff
 from gateway.util.log import Log
 from gateway.util.masking import mask_urls
 from gateway.util.threads import in_thread
@@ -48,7 +49,7 @@ def main(told: str, cause: str, held: str) -> int:
     except SettingsError:  # in the unit file or the environment, which management cannot change
         return 2
     log.form = settings.log_format
-    if _is_served(settings.control_socket):  # by another broker, with its own management
+    if _is_served(settings.control_socket):  # another broker runs, with its own management
         return 1
     try:
         if undone := last_good.fall_back(sources, cause, own):
@@ -118,7 +119,7 @@ class Standby:
     async def _watch(self, first: tuple[object, list[str]]) -> None:
         """Retry once the settings or a problem have changed. If no check detects the cause, retry after a delay."""
         failures = _count_failure()
-        wait_s = RETRY_S_MAX if first[1] else RETRY_S * 2 ** min(failures, 10)
+        wait_s = RETRY_S_MAX if first[1] else backoff(RETRY_S, RETRY_S_MAX, failures)
         end = latest = time.monotonic() + RETRY_S_MAX
         while time.monotonic() < end:
             await asyncio.sleep(LOOK_S)
@@ -127,7 +128,7 @@ class Standby:
             # a slow machine needs longer than the first intervals to start management
             if end == latest and wait_s < RETRY_S_MAX and await in_thread(self._is_management_up):
                 end = min(end, time.monotonic() + wait_s)
-        await asyncio.sleep(LOOK_S)  # for the response to the request that made the change
+        await asyncio.sleep(LOOK_S)  # let the response reach the caller that made the change
         self._log.info("trying to start the broker again")
         self._end(EXIT_RESTART)
 

@@ -6,6 +6,7 @@ from collections import deque
 from typing import Final, final
 
 from gateway.store.db.write_batch import delete_segments
+from gateway.util.backoff import backoff
 
 _IDS_MAX: Final = 100_000  # beyond this, rows stay until the next start finds that nobody needs them
 _ROUND_S: Final = 0.1
@@ -23,7 +24,7 @@ class DeferredDeletes:
         self.count = 0
         self.bytes = 0  # that they will free, roughly
         self._groups: deque[list[int]] = deque()
-        self._pause_s = _PAUSE_S_MIN
+        self._rounds = 0
         self._due = 0.0
 
     def add(self, ids: list[int], size: int) -> None:
@@ -31,13 +32,13 @@ class DeferredDeletes:
             self.count += len(ids)
             self.bytes += size
             self._groups.appendleft(ids)
-            self._pause_s, self._due = _PAUSE_S_MIN, 0.0
+            self._rounds, self._due = 0, 0.0
 
     def retry(self, connection: sqlite3.Connection) -> None:
         if not self.count or time.monotonic() < self._due:
             return
         end = time.monotonic() + _ROUND_S
-        self._pause_s = min(2 * self._pause_s, _PAUSE_S_MAX)
+        self._rounds += 1
         failed = []
         while self._groups and time.monotonic() < end:
             ids = self._groups.popleft()
@@ -45,11 +46,11 @@ class DeferredDeletes:
                 delete_segments(connection, ids)
                 self.bytes -= self.bytes * len(ids) // self.count
                 self.count -= len(ids)
-                self._pause_s = _PAUSE_S_MIN
+                self._rounds = 0
             except sqlite3.Error:
                 if half := len(ids) // 2:
                     self._groups.extend((ids[:half], ids[half:]))
                 else:
                     failed.append(ids)
         self._groups.extend(failed)
-        self._due = time.monotonic() + self._pause_s
+        self._due = time.monotonic() + backoff(_PAUSE_S_MIN, _PAUSE_S_MAX, self._rounds)

@@ -16,6 +16,7 @@ from gateway.services.alarms.conditions import RECOVERED, Conditions, Key, Obser
 from gateway.services.base import Context, Service
 from gateway.settings.table import Settings
 from gateway.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
+from gateway.util.backoff import backoff
 from gateway.util.files import replace
 from gateway.util.log import Log
 from gateway.util.threads import in_thread
@@ -43,8 +44,8 @@ class Alarms(Service):
         self._path = settings.data_dir / FILE
         active, dropped, self._pending = _read(self._path, log)
         self._conditions = Conditions(active, dropped, turn.now())
-        self._error = ""  # of the last attempt
-        self._undelivered = 0  # dropped from a full queue
+        self._error = ""  # why the last webhook call failed
+        self._undelivered = 0  # notices dropped from a full queue
         self._changed, self._due = asyncio.Event(), asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
         self._saving = False
@@ -133,17 +134,17 @@ class Alarms(Service):
 
         Between notices, preload the webhook's files.
         """
-        wait_s = RETRY_S
+        failures = 0
         while True:
             self._due.clear()
             notice = self._pending[0] if self._pending else None
             await self._attempt(notice)
             if self._error:
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self._due.wait(), wait_s)
-                wait_s = min(2 * wait_s, RETRY_S_MAX)
+                    await asyncio.wait_for(self._due.wait(), backoff(RETRY_S, RETRY_S_MAX, failures))
+                failures += 1
                 continue
-            wait_s = RETRY_S
+            failures = 0
             if notice:
                 self._pending = [one for one in self._pending if one is not notice]
                 self._changed.set()

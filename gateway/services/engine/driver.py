@@ -31,6 +31,7 @@ from gateway.settings.table import Settings
 from gateway.status import drop_reasons
 from gateway.status.engine import EngineLog, ExternalEngine
 from gateway.system.clock import read_clocks
+from gateway.util.backoff import backoff
 from gateway.util.log import Log
 
 WINDOW: Final = 16_384  # maximum messages inflight to the engine
@@ -45,7 +46,7 @@ STOP_S: Final = 3.0
 ALARM_MS: Final = 5000  # without progress
 DROPS_MAX: Final = 3  # rejected QoS 0 messages in a row that count as a stall
 WITNESSES_MAX: Final = 64  # tried in a row before a pause
-SEARCH_BYTES: Final = 8 * 1024 * 1024  # of the backlog, loaded to find a witness
+SEARCH_BYTES: Final = 8 * 1024 * 1024  # backlog that may be loaded to find a witness
 
 CONNECTING: Final = "connecting"
 UP: Final = "up"
@@ -412,7 +413,7 @@ class Driver:
             self._error = error
 
     def _pause_s(self) -> float:
-        return min(0.1 * 2.0 ** min(self._tries - 1, 16), RETRY_S_MAX) * random.uniform(0.5, 1)
+        return backoff(0.1, RETRY_S_MAX, self._tries - 1) * random.uniform(0.5, 1)
 
     # status
 

@@ -6,9 +6,11 @@ the address that ``tick`` returns.
 
 from typing import Final, final
 
+from gateway.util.backoff import backoff
+
 # states
 PAUSED: Final = "paused"
-WAITING: Final = "waiting"  # for the next connection attempt
+WAITING: Final = "waiting"  # disconnected until the next attempt
 REFUSED: Final = "refused"  # also waiting, but an early retry would not help
 DIALLING: Final = "dialling"
 CONNECTED: Final = "connected"  # CONNACK received
@@ -25,8 +27,7 @@ FAR: Final = 2**62
 
 def pause_ms(rounds: int, chance: float) -> int:
     """Return the backoff after this many rounds over all addresses: 100 ms doubling to 30 s, with 50-100% jitter."""
-    longest = min(FIRST_MS << min(max(rounds, 1) - 1, 16), LAST_MS)
-    return round(longest * (0.5 + chance / 2))
+    return round(backoff(FIRST_MS, LAST_MS, rounds - 1) * (0.5 + chance / 2))
 
 
 @final
@@ -38,14 +39,14 @@ class UplinkStateMachine:
     def __init__(self, addresses: int, hold_off_ms: int, now: int, address: int = 0) -> None:
         self.state = WAITING
         self.address = address  # index of the current address
-        self.due = now  # of the next attempt without a connection
+        self.due = now  # time of the next attempt while disconnected
         self.error = ""
-        self.since = now  # of the state
+        self.since = now  # time of the last state change
         self._addresses = addresses
         self._hold_off_ms = hold_off_ms
         self._hold_off = 1  # multiplier of the hold-off time
-        self._failures = 0  # since a connection was steady
-        self._refusals = 0  # in a row
+        self._failures = 0  # failed attempts since the last steady connection
+        self._refusals = 0  # consecutive refusals
         self._escapes = 0  # attempts to leave a stalled connection, since the last progress
         self._skipped = 0  # addresses that were tried in vain from this connection
         self._escape_at = 0
