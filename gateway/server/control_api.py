@@ -3,13 +3,12 @@
 import asyncio
 import functools
 from collections.abc import Callable
-from typing import Any, cast, final
+from typing import Any, Final, cast, final
 
 from gateway.core.base.identity import VOUCHED
-from gateway.net.connection import Connection, Turn
+from gateway.net.connection import Connection
 from gateway.net.control import CommandError, ControlProtocol
 from gateway.net.probes import Probes
-from gateway.server import node_commands as nodes
 from gateway.server import session_commands as sessions
 from gateway.server.access_control import AccessControl
 from gateway.server.announcement import sources_of
@@ -19,6 +18,7 @@ from gateway.services.registry import Services
 from gateway.settings.table import Settings, as_toml
 
 Request = dict[str, Any]
+_NODE_COMMANDS: Final = ("sparkplug_nodes", "sparkplug_values", "sparkplug_rebirth", "sparkplug_write")
 
 
 @final
@@ -61,10 +61,7 @@ class Commands:
             "queue_drop": functools.partial(sessions.start_edit, context),
             "queue_requeue": functools.partial(sessions.start_edit, context),
             "queue_edit": functools.partial(sessions.edit_progress, context),
-            "sparkplug_nodes": functools.partial(self._on_bridge, nodes.list_nodes),
-            "sparkplug_values": functools.partial(self._on_bridge, nodes.values),
-            "sparkplug_rebirth": functools.partial(self._on_bridge, nodes.rebirth),
-            "sparkplug_write": functools.partial(self._on_bridge, nodes.write),
+            **dict.fromkeys(_NODE_COMMANDS, self._node_command),
             **{name: functools.partial(services.command, name) for name in services.commands},
         }
         self._with_peer: dict[str, Callable[[Request, ControlProtocol], Any]] = {  # these last as long as the caller
@@ -95,13 +92,26 @@ class Commands:
             raise CommandError("report: expected sessions and log_after as whole numbers")
         return self._reporter.report(self._turn.now(), *numbers)
 
-    def _on_bridge(self, handler: Callable[[Bridge, Turn, Request], Any], request: Request) -> Any:
+    def _node_command(self, request: Request) -> Any:
         if not self.settings.bridge_enabled:
             raise CommandError("the Sparkplug bridge is disabled: bridge.enabled = false")
+        name, node, now = request["cmd"], request.get("node"), self._turn.now()
+        if name == "sparkplug_nodes":
+            return self._bridge.nodes()
+        if not isinstance(node, str):
+            raise CommandError(f"{name} needs a node")
         try:
-            return handler(self._bridge, self._turn, request)
+            if name == "sparkplug_values":
+                after = request.get("after", 0)
+                return self._bridge.values(node, after if type(after) is int else 0, now)
+            if name == "sparkplug_rebirth":
+                self._bridge.rebirth(node, now)
+            else:
+                self._bridge.write(node, request.get("metric"), request.get("datatype"), request.get("value"), now)
         except BridgeError as e:
             raise CommandError(str(e)) from e
+        self._turn.touch()
+        return True
 
     def _doctor(self, _request: Request) -> Any:
         from gateway.doctor.diagnostics import collect

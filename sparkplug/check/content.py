@@ -29,8 +29,6 @@ FIELDS: Final[dict[int, tuple[str, ...]]] = {
     DataType.Template: ("template_value",),
     **dict.fromkeys(range(DataType.Int8Array, DataType.DateTimeArray + 1), ("bytes_value",)),
 }
-_OF_NODE: Final = "nbirth", "ndata"
-_OF_DEVICE: Final = "dbirth", "ddata"
 
 
 def read(payload: bytes) -> Any:

@@ -12,8 +12,7 @@ from types import SimpleNamespace
 
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.services.base import Context
-from gateway.services.decoded.keys import POSITION_KEY
-from gateway.services.decoded.publisher import Decoding
+from gateway.services.decoded.publisher import POSITION_KEY, Decoding
 from gateway.services.nodes.bridge import Bridge
 from gateway.services.replay.checkpoint import prefix_of
 from gateway.services.replay.direct import Direct

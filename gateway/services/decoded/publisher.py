@@ -10,7 +10,6 @@ from typing import Final, final
 
 from gateway.services.base import Context
 from gateway.services.decoded.decoder import Decoder, Result, Shape
-from gateway.services.decoded.keys import POSITION_KEY, STREAM
 from gateway.services.nodes.filters import node_filters
 from gateway.services.stream import Confirmation, Stream, StreamError
 from gateway.settings.groups.decoded import PER_METRIC
@@ -19,6 +18,9 @@ from gateway.status.sparkplug import DecodedCounts, DecodedStatus
 from sparkplug._cache.stored_message import Record
 from sparkplug.topic import Topic
 
+STREAM: Final = "decoded"
+POSITION_KEY: Final = "decoded position"  # rows of the bridge's table
+PREFIX_KEY: Final = "decoded prefix"
 IDLE_S: Final = 0.25
 GATHER_S: Final = 0.01  # between two reads, so that each takes several commits
 RETRY_S: Final = 1.0

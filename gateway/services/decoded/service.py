@@ -3,8 +3,7 @@
 from typing import final
 
 from gateway.services.base import Context, Service
-from gateway.services.decoded.keys import POSITION_KEY, PREFIX_KEY, STREAM
-from gateway.services.decoded.publisher import Decoding
+from gateway.services.decoded.publisher import POSITION_KEY, PREFIX_KEY, STREAM, Decoding
 from gateway.settings.table import Settings
 from gateway.status.sparkplug import DecodedStatus
 

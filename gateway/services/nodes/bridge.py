@@ -6,7 +6,7 @@ from typing import Any, Final, final
 
 from gateway.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
 from gateway.core.sparkplug.port import BridgePort
-from gateway.services.nodes.commands import WriteError, write
+from gateway.services.nodes.compressed_payloads import inflated
 from gateway.services.nodes.host_state import KEY as HOST_KEY
 from gateway.services.nodes.host_state import HostState
 from gateway.services.nodes.observer import KEY, Observer
@@ -15,11 +15,14 @@ from gateway.services.report.recorder import Recorder
 from gateway.services.report.records import Step
 from gateway.settings.table import Settings
 from gateway.status.sparkplug import NodeRow, NodeTotals
+from sparkplug.datatypes import DataType
+from sparkplug.model import Metric, Payload, PayloadError
+from sparkplug.payload import decode, encode
 
-COUNTERS_MS: Final = 30_000  # between two rounds in which counters are stored
-LOOKING_MS: Final = 30_000  # a node's messages are kept so long after somebody asked for its values
-SWITCH_MS: Final = 1000  # for a device to apply a new QoS
-ROUND_MAX: Final = 200  # nodes of such a round that one tick may take
+COUNTERS_MS: Final = 30_000  # interval at which the nodes' counters are stored
+LOOKING_MS: Final = 30_000  # how long a node's messages are kept after a request for its values
+SWITCH_MS: Final = 1000  # time that a device gets to apply a new QoS
+ROUND_MAX: Final = 200  # nodes whose counters one tick may store
 
 
 class BridgeError(Exception):
@@ -50,9 +53,9 @@ class Bridge:
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
         self._rebirths = RebirthScheduler(port, self.observer)
         self._counters_at = 0
-        self._round: list[Node] = []  # whose counters are still to be looked at
-        self._switching: dict[Node, int] = {}  # until when their data may predate a write
-        self._looked_at: dict[str, tuple[Node, int]] = {}  # until when
+        self._round: list[Node] = []  # nodes whose counters are still to be stored
+        self._switching: dict[Node, int] = {}  # time until which a node's data may predate a write
+        self._looked_at: dict[str, tuple[Node, int]] = {}  # nodes whose values are requested, with the expiry time
 
     def _clock_stepped(self, step: Step) -> None:
         """Move the times at which open loss windows begin, so that they end by the same clock."""
@@ -147,9 +150,7 @@ class Bridge:
         ``fresh`` is set on the first call, or if messages are missing; the result then has the node's current births
         only. Raises BridgeError.
         """
-        node = self._port.node(key)
-        if node is None:
-            raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
+        node = self._known(key)
         self._looked_at[key] = node, now + LOOKING_MS
         if node.tap is None:
             node.tap = Tap()
@@ -157,7 +158,7 @@ class Bridge:
         fresh = said is None
         if said is None:
             node.tap.clear()
-            node.tap.number += 1  # a number of its own, so that the next question is not the first one again
+            node.tap.number += 1  # so that the next request does not count as a first one
             births = [s for s in node.sources if s.kind in (NBIRTH, DBIRTH) and s.births and s.births[-1].payload]
             births.sort(key=lambda source: source.kind)
             said = [(source.kind, source.device, source.births[-1].payload) for source in births]
@@ -167,6 +168,12 @@ class Bridge:
             "said": [[TYPES[kind], device, base64.b64encode(data).decode()] for kind, device, data in said],
         }
 
+    def _known(self, key: str) -> Node:
+        node = self._port.node(key)
+        if node is None:
+            raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
+        return node
+
     def want_birth(self, key: str) -> None:
         """Ask a node for a rebirth when its backoff and the rate limit allow it."""
         node = self._port.node(key)
@@ -175,9 +182,7 @@ class Bridge:
 
     def rebirth(self, key: str, now: int) -> None:
         """Request a rebirth for an operator, ignoring the rate limit. Raises BridgeError."""
-        node = self._port.node(key)
-        if node is None:
-            raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
+        node = self._known(key)
         if not can_rebirth(node):
             raise BridgeError(
                 f"{key} has no Node Control/Rebirth in its birth, so it does not support rebirth requests"
@@ -188,18 +193,37 @@ class Bridge:
 
     def write(self, key: str, name: object, datatype: object, value: object, now: int) -> None:
         """Write a value to a metric of a node, as its profile specifies. Raises BridgeError."""
-        node = self._port.node(key)
-        if node is None:
-            raise BridgeError(f"{key} is not a known node: forebay sparkplug nodes lists the nodes")
+        node = self._known(key)
         topic = f"spBv1.0/{node.group}/NCMD/{node.edge}"
         if node.backlog.contested:
             raise BridgeError(f"{key}: its current birth is in doubt; run forebay sparkplug rebirth first")
-        try:
-            payload = write(node, name, datatype, value, self._port.utc_ms(now))
-        except WriteError as e:
-            raise BridgeError(str(e)) from e
+        payload = write_command(node, name, datatype, value, self._port.utc_ms(now))
         if not self._port.listens(node, topic):
             raise BridgeError(f"{key} is not connected, or not subscribed to commands")
         self._port.publish(topic, payload, 0, False, now)
         self.observer.mark(node)
         self._switching[node] = now + SWITCH_MS
+
+
+def write_command(node: Node, name: object, datatype: object, value: object, utc_ms: int) -> bytes:
+    """Build an NCMD payload: by alias if the birth gave the metric one, else by name
+    [tck-id-payloads-alias-data-cmd-requirement].
+
+    Raises BridgeError, also when the birth has no such metric.
+    """
+    if not isinstance(name, str) or not isinstance(value, (int, bool, str)):
+        raise BridgeError("expected the name of a metric and a number, boolean or string")
+    if not isinstance(datatype, str) or datatype not in DataType.__members__:
+        raise BridgeError(f"{datatype} is not a datatype: expected a name such as Int32")
+    metric = Metric(name, None, utc_ms, DataType[datatype], value)
+    births = [source.births[-1] for source in node.sources if source.kind == NBIRTH and source.births]
+    try:
+        if births:
+            born = next((one for one in decode(inflated(births[0].payload)).metrics if one.name == name), None)
+            if born is None:
+                raise BridgeError(f"{node.key} has no metric {name} in its birth")
+            if born.alias is not None:
+                metric.name, metric.alias = None, born.alias
+        return encode(Payload(utc_ms, [metric]))
+    except PayloadError as e:
+        raise BridgeError(f"{node.key}: {e}") from e

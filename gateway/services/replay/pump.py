@@ -3,6 +3,7 @@ received.
 """
 
 import asyncio
+from collections import deque
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, Protocol, cast, final
@@ -11,9 +12,7 @@ from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
 from gateway.services.base import Context
 from gateway.services.nodes.filters import node_filters
 from gateway.services.replay.checkpoint import INTERVAL_MS, Checkpoints
-from gateway.services.replay.forecast import Forecast
-from gateway.services.replay.missed_births import MissedBirths, birth_at
-from gateway.services.replay.progress import Progress
+from gateway.services.replay.progress import Forecast, Progress
 from gateway.services.replay.rate_limit import Pace
 from gateway.services.stream import Batch, Stream, StreamError
 from gateway.status.report import UNREPEATED
@@ -93,7 +92,7 @@ class Pump:
         self._task: asyncio.Task[None] | None = None
         self._pace = Pace(0, 0)
         self._forecast = Forecast()
-        self._missed = MissedBirths(self.replay)
+        self._missed: deque[Record] = deque()  # stored births that the stream may have lost
         self._checked_lost: int | None = None  # when the live cursor last looked for lost births
         self._stored_at = context.turn.now()  # when the store last worked
         self._history: Batch | None = None  # read, and not sent yet
@@ -236,12 +235,14 @@ class Pump:
         available = self.destination is not None and self.destination.available
         if self._checked_lost != (lost := self._port.lost(self.stream.name)):
             self._checked_lost = lost
-            self._missed.expect(self._selected())
+            self._missed = _births_after(self._selected(), replay.head)
         for record in batch.records:
             # after a quick restart, a birth can still be recent, but the host may have newer values already
             replay.expecting = available and record.offset > self._stored_before
             try:
-                self._missed.before(record, utc)
+                while self._missed and self._missed[0].offset <= record.offset:
+                    if (birth := self._missed.popleft())[:2] != record[:2]:
+                        replay.missed(birth, utc)
                 node = replay.take(record, utc)
             except Exception as e:  # one message must not block all others
                 self._message_failed(record, e)
@@ -419,7 +420,7 @@ class Pump:
         self._lost = lost
         for node in self.replay.nodes.values():
             if node.safe < min(start, node.last):
-                node.dropped(start, partial(birth_at, self.context.turn.router.bridge.node(str(node.id))))
+                node.dropped(start, partial(_birth_at, self.context.turn.router.bridge.node(str(node.id))))
             node.needs_birth |= unread and node.cache.alive
 
     def _seed(self, nodes: list[Node]) -> None:
@@ -437,3 +438,24 @@ class Pump:
 
 def _selects(names: tuple[str, ...], node: Node) -> bool:
     return not names or node.group in names or node.key in names
+
+
+def _births_after(nodes: list[Node], offset: int) -> deque[Record]:
+    """Return the stored births after an offset. Without them, aliases would be resolved with an older birth."""
+    found = [
+        (birth.id, source.kind, Record(birth.id, source.topic, birth.payload, birth.received))
+        for node in nodes
+        for source in node.birth_sources.values()
+        for birth in source.births
+        if birth.id > offset
+    ]
+    return deque(record for _, _, record in sorted(found))
+
+
+def _birth_at(node: Node | None, device: str | None, offset: int) -> Record | None:
+    """Return the stored birth of a source that was current at an offset."""
+    source = None if node is None else node.birth_sources.get(device or "")
+    birth = None if source is None else source.birth_at(offset)
+    if source is None or birth is None or not birth.payload:
+        return None
+    return Record(birth.id, source.topic, birth.payload, birth.received)

@@ -3,17 +3,19 @@
 import asyncio
 from typing import Final, final
 
+from gateway.net.connection import Turn
 from gateway.services.base import Context, Service
 from gateway.services.replay.checkpoint import prefix_of
 from gateway.services.replay.direct import Direct
-from gateway.services.replay.local_state import LocalState
 from gateway.services.replay.pump import Options, Pump
 from gateway.services.replay.upstream import Upstream
 from gateway.services.uplink.state_machine import PAUSED
+from gateway.settings.groups.bridge import state_topics
 from gateway.settings.groups.replay import AUTO, LIVE_FIRST
 from gateway.settings.table import Settings
 from gateway.status.sparkplug import ReplayRow
 from gateway.status.uplinks import UplinkStatus
+from sparkplug import state
 
 LOOK_S: Final = 0.25
 
@@ -22,7 +24,7 @@ LOOK_S: Final = 0.25
 class Replays(Service):
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
-        self._rows = context.take_rows("replay ")  # of the replays that have no pump yet
+        self._rows = context.take_rows("replay ")  # stored state of the replays that have no pump yet
         self._pumps: dict[str, Pump] = {}
         self._retired: dict[str, Pump] = {}  # no longer configured, but with queued messages
         self._state = LocalState(context.turn)
@@ -103,7 +105,7 @@ class Replays(Service):
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        for host in self._state.hosts:
+        for host in list(self._state.said):
             self._state.say(host, False, 0)
         for pump in self._pumps.values():
             pump.stop()
@@ -160,9 +162,34 @@ class Replays(Service):
                 direct = one
                 if one.stand_in:
                     states[one.host_id] = (stores or one.online, self.context.utc())
-        for host in self._state.hosts:
+        for host in list(self._state.said):
             if host not in states:
                 self._state.say(host, direct is not None and direct.host_id == host and direct.online, 0)
-                self._state.forget(host)
+                del self._state.said[host]
         for host, (online, timestamp) in states.items():
             self._state.say(host, online, timestamp if online else 0)
+
+
+@final
+class LocalState:
+    """Publishes a primary host's STATE for the local edge nodes, mirrored from an uplink or on the host's behalf."""
+
+    def __init__(self, turn: Turn) -> None:
+        self._turn = turn
+        self.said: dict[str, bool] = {}  # the last published state, by host id
+
+    def say(self, host: str, online: bool, timestamp: int) -> None:
+        """Publish a changed STATE for Sparkplug 3.0 and 2.2. Nodes ignore a timestamp older than the previous one."""
+        if self.said.get(host) is online:
+            return
+        self.said[host] = online
+        port, now = self._turn.router.host, self._turn.now()
+        topic, legacy = state_topics(host)
+        try:
+            before = state.decode(self._turn.router.bridge.retained(topic))
+        except state.StateError:
+            before = None
+        timestamp = max(timestamp, 0 if before is None else before.timestamp or 0)
+        port.publish_state(topic, state.encode(state.State(online, timestamp)), now)
+        port.publish_state(legacy, state.encode(state.State(online, None)), now)
+        self._turn.touch()

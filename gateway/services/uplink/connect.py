@@ -15,7 +15,6 @@ from urllib.parse import urlsplit
 
 from gateway.net.tls import TlsError, client_context
 from gateway.services.uplink.health import Traffic
-from gateway.services.uplink.resolver import Candidate, resolve
 from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
@@ -26,6 +25,44 @@ BYTES_ACKED_AT: Final = 120  # offset of tcpi_bytes_acked in struct tcp_info
 
 StepReporter = Callable[[str, str], None]
 """Gets the name of a step that worked, and what came of it."""
+
+
+NAMES_MAX: Final = 256
+
+# By host and port, the IP addresses that have failed, the latest last. All connections of the process share it.
+_failed: dict[tuple[str, int], list[str]] = {}
+
+
+@final
+class Candidate:
+    """One of the ``count`` IP addresses of a name."""
+
+    def __init__(self, name: tuple[str, int], family: int, address: tuple[Any, ...], count: int) -> None:
+        self.family, self.address, self.count = family, address, count
+        self.ip = str(address[0])
+        self._name = name
+
+    def failed(self) -> None:
+        """Prefer the name's other addresses from now on."""
+        if self.count > 1:
+            _failed[self._name] = [*(ip for ip in _failed.pop(self._name, ()) if ip != self.ip), self.ip][-self.count :]
+            if len(_failed) > NAMES_MAX:
+                del _failed[next(iter(_failed))]
+
+
+async def resolve(host: str, port: int) -> list[Candidate]:
+    """Resolve a host name, with the addresses that have failed last. Raises OSError or UnicodeError.
+
+    A lookup that hangs delays neither other lookups nor the gateway's exit.
+    """
+    try:
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    except socket.gaierror:
+        found = await in_thread(lambda: socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+    families = {address: family for family, _, _, _, address in found}
+    candidates = [Candidate((host, port), family, address, len(families)) for address, family in families.items()]
+    failed = _failed.get((host, port), [])
+    return sorted(candidates, key=lambda one: failed.index(one.ip) if one.ip in failed else -1)
 
 
 class DialError(Exception):
@@ -44,14 +81,14 @@ class OpenConnection(asyncio.Protocol):
         self.lost = False
         self.error: Exception | None = None
         self.transport: asyncio.Transport | None = None
-        self.socket: Any = None  # the transport's view of it
-        self.candidate: Candidate | None = None  # the IP address that it leads to
+        self.socket: Any = None  # the socket as the transport exposes it
+        self.candidate: Candidate | None = None  # the remote IP address
         self.received = 0  # bytes
         self._user: asyncio.Protocol | None = None
         self._early = bytearray()
 
     def take(self, user: asyncio.Protocol) -> None:
-        """Attach the protocol, and replay buffered input and any disconnect."""
+        """Attach the protocol, and pass it the buffered input and any disconnect."""
         assert self.transport is not None
         self._user = user
         user.connection_made(self.transport)

@@ -20,14 +20,13 @@ from gateway.core.base.uplink_config import (
     Login,
 )
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER, reason_name
-from gateway.net.connection import Turn
+from gateway.net.connection import Connection, Turn
 from gateway.services.uplink import state_machine
 from gateway.services.uplink.connect import DialError, OpenConnection, dial, why
 from gateway.services.uplink.core_config import client_id_of, login_of, refusal, rule_problem, status_topic_of
 from gateway.services.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.services.uplink.former_addresses import FormerSessions, Target, incoming, place_of
 from gateway.services.uplink.health import Health
-from gateway.services.uplink.link import attach
 from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.state_machine import UplinkStateMachine
 from gateway.services.uplink.takeovers import Takeovers
@@ -37,9 +36,9 @@ from gateway.settings.uplink_kinds import Remote
 from gateway.status.uplinks import UplinkStatus, without_client
 from gateway.util.log import Log
 
-UNKNOWN_LEVEL_CODES: Final = (1, 2)  # with which a 3.1.1 CONNACK may answer the bridge bit
+UNKNOWN_LEVEL_CODES: Final = (1, 2)  # 3.1.1 CONNACK codes that may mean a rejected bridge bit
 LOOK_MS: Final = 5_000  # poll interval for files and the rate
-SAMPLE_MS: Final = 1_000  # of the health
+SAMPLE_MS: Final = 1_000  # interval between health samples
 BLOCKED_MS: Final = 2_000  # without progress, before a cause that the core knows is shown
 ID_OFFSET_MAX: Final = 30_000
 
@@ -96,7 +95,7 @@ class Supervisor:
         self._attempt: Link | None = None  # awaits its CONNACK, or the end of ``_link``
         self._link: Link | None = None  # the connection that carries the session
         self._health = Health(now)
-        self._paused = paused  # by an operator
+        self._paused = paused  # an operator has paused the uplink
         self._stalled = False
         self._isolating = False  # the core suspects a message of ending the last connection
         self._dead_lettered = 0
@@ -220,7 +219,7 @@ class Supervisor:
         elif link is not None and event.login is link.login:
             self._on_link(link, event, now)
         else:
-            return  # from a connection that we closed
+            return  # the event is from a connection that we closed
         self._settle(now)
 
     def _on_attempt(self, attempt: Link, event: Event, now: int) -> None:
@@ -530,8 +529,9 @@ class Supervisor:
         if login.ends_filters:  # it subscribes at once, and may then fail
             self._subscribing(attempt, self._asked(login) | self._wanted(login))
         self._attempt = attempt
-        # a compiled class cannot inherit from asyncio.Protocol
-        attempt.held.take(cast(asyncio.Protocol, attach(self._site.turn, login, login.remote)))
+        # The connection sends CONNECT, and the core reports the CONNACK and the disconnect as events.
+        # A compiled class cannot inherit from asyncio.Protocol.
+        attempt.held.take(cast(asyncio.Protocol, Connection(self._site.turn, login.remote, False, login)))
 
     def _disconnect(self, now: int) -> None:
         self._cancel(now)

@@ -6,7 +6,7 @@ It can write only existing metrics.
 import pytest
 
 from gateway.core.model.sparkplug_nodes import NBIRTH, Birth, Node, Source
-from gateway.services.nodes.commands import WriteError, write
+from gateway.services.nodes.bridge import BridgeError, write_command
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric
 from sparkplug.payload import decode
@@ -27,14 +27,14 @@ def written(payload: bytes) -> Metric:
 
 
 def test_command_addresses_a_metric_by_alias_if_it_has_one_or_else_by_name() -> None:
-    found = written(write(node(metric("QoS", 0)), "QoS", "Int32", 1, 9))
+    found = written(write_command(node(metric("QoS", 0)), "QoS", "Int32", 1, 9))
     assert (found.name, found.alias, found.value, found.datatype) == ("QoS", None, 1, DataType.Int32)
-    found = written(write(node(metric("QoS", 0, alias=7)), "QoS", "Boolean", True, 9))
+    found = written(write_command(node(metric("QoS", 0, alias=7)), "QoS", "Boolean", True, 9))
     assert (found.name, found.alias, found.value, found.timestamp) == (None, 7, True, 9)
 
 
 def test_command_uses_the_metric_name_if_no_birth_is_known() -> None:
-    assert written(write(Node("g", "e"), "QoS", "String", "1", 9)).name == "QoS"
+    assert written(write_command(Node("g", "e"), "QoS", "String", "1", 9)).name == "QoS"
 
 
 @pytest.mark.parametrize(
@@ -51,13 +51,13 @@ def test_command_uses_the_metric_name_if_no_birth_is_known() -> None:
     ],
 )
 def test_invalid_write_gives_a_one_line_error(name: object, datatype: object, value: object, said: str) -> None:
-    with pytest.raises(WriteError, match=said) as caught:
-        write(node(metric("QoS", 0)), name, datatype, value, 9)
+    with pytest.raises(BridgeError, match=said) as caught:
+        write_command(node(metric("QoS", 0)), name, datatype, value, 9)
     assert "\n" not in str(caught.value)
 
 
 def test_unreadable_birth_is_reported() -> None:
     broken = node()
     broken.sources[0].births[0] = Birth(1, 0, b"\xff\xff")
-    with pytest.raises(WriteError, match="g/e: not a Sparkplug B payload"):
-        write(broken, "QoS", "Int32", 1, 9)
+    with pytest.raises(BridgeError, match="g/e: not a Sparkplug B payload"):
+        write_command(broken, "QoS", "Int32", 1, 9)

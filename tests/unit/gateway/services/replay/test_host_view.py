@@ -1,7 +1,7 @@
 import pytest
 
-from gateway.services.replay.forecast import Forecast
 from gateway.services.replay.host_view import HostView
+from gateway.services.replay.progress import Forecast
 
 ONLINE, OFFLINE = b'{"online":true,"timestamp":%d}', b'{"online":false,"timestamp":%d}'
 

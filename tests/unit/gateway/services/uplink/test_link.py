@@ -10,8 +10,7 @@ from gateway.core.router import Router
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode
 from gateway.mqtt.packets import Connack, Connect
-from gateway.net.connection import Turn
-from gateway.services.uplink.link import attach
+from gateway.net.connection import Connection, Turn
 from tests.support.uplink.uplink_rig import login
 
 
@@ -46,7 +45,7 @@ async def test_connect_packet_is_sent_once_the_transport_is_attached() -> None:
     server = await asyncio.start_server(serve, "127.0.0.1", 0)
     host, number = server.sockets[0].getsockname()
     loop = asyncio.get_running_loop()
-    await loop.create_connection(lambda: attach(made, login(), "there"), host, number)  # type: ignore[type-var]
+    await loop.create_connection(lambda: Connection(made, "there", False, login()), host, number)  # type: ignore[type-var]
     assert (await asyncio.wait_for(came.get(), 60)).client_id == "gateway-up"
     found: list[str] = []
     async with asyncio.timeout(60):
@@ -60,4 +59,4 @@ async def test_connect_packet_is_sent_once_the_transport_is_attached() -> None:
 
 async def test_attaching_an_unconfigured_uplink_raises_key_error() -> None:
     with pytest.raises(KeyError):
-        attach(turn(), login(), "there").connection_made(Transport())
+        Connection(turn(), "there", False, login()).connection_made(Transport())

@@ -4,8 +4,7 @@ import socket
 
 import pytest
 
-from gateway.services.uplink.connect import why
-from gateway.services.uplink.resolver import resolve
+from gateway.services.uplink.connect import resolve, why
 
 
 async def test_an_address_that_has_failed_is_tried_last(monkeypatch: pytest.MonkeyPatch) -> None:
