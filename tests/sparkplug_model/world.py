@@ -135,8 +135,8 @@ class World:
         self.bridge.tick(self.broker.now)
         self.driver.look()
         for pump in self.pumps.values():
-            finish(pump._step())
-        finish(self.decoding._step())
+            finish(pump.step())
+        finish(self.decoding.step())
         self.broker.pump()
         for receiver in self.receivers:
             receiver.read()

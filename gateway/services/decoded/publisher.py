@@ -11,7 +11,8 @@ from typing import Final, final
 from gateway.services.base import Context
 from gateway.services.decoded.decoder import Decoder, Result, Shape
 from gateway.services.nodes.filters import node_filters
-from gateway.services.stream import Confirmation, Stream, StreamError
+from gateway.services.stream import Confirmation
+from gateway.services.worker import Worker
 from gateway.settings.groups.decoded import PER_METRIC
 from gateway.settings.table import Settings
 from gateway.status.sparkplug import DecodedCounts, DecodedStatus
@@ -22,30 +23,22 @@ STREAM: Final = "decoded"
 POSITION_KEY: Final = "decoded position"  # rows of the bridge's table
 PREFIX_KEY: Final = "decoded prefix"
 IDLE_S: Final = 0.25
-GATHER_S: Final = 0.01  # between two reads, so that each takes several commits
-RETRY_S: Final = 1.0
 CHECKPOINT_MS: Final = 1000
 SLICE: Final = 100  # messages published in one iteration of the event loop
 
 
 @final
-class Decoding:
-    """Publishes the decoded topics on the event loop between ``start`` and ``stop``. ``position`` is the stream offset
-    that the last run stored.
-    """
+class Decoding(Worker):
+    """Publishes the decoded topics. ``position`` is the stream offset that the last run stored."""
 
     def __init__(self, context: Context, settings: Settings, position: int) -> None:
-        self.stream = Stream(context.turn, STREAM)
-        self._context, self._settings = context, settings
-        self._port = context.turn.router.streams
-        self._task: asyncio.Task[None] | None = None
+        super().__init__(context, STREAM)
+        self._settings = settings
         self._decoder = Decoder(Shape("", True), self._births)
         self._published_to = self._stored = min(position, self._port.end())
         self._storing: tuple[int, list[Confirmation]] | None = None  # a position, and the output that it waits for
         self._output: list[Confirmation] = []  # later output that is not durable yet
         self._checkpoint_at = 0
-        self._error = ""
-        self._waits = False
         self._counts: DecodedCounts = {"decoded": 0, "published": 0, "refused": 0}
         self.configure(settings)
         self._read_to = self.stream.start
@@ -59,17 +52,10 @@ class Decoding:
         self._decoder.shape = Shape(settings.decoded_prefix, per_metric, self._port.levels_max())
         self.stream.open(node_filters(settings.decoded_nodes))
 
-    def start(self) -> None:
-        if self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._run())
-
-    def stop(self) -> None:
-        """Stop, and store the position in the same commit as the remaining output."""
-        if self._task is not None:
-            self._task.cancel()
-            self._task = None
-            if self.stream.has_room():
-                self._store(self._published_to)
+    def _stopped(self) -> None:
+        """Store the position in the same commit as the remaining output."""
+        if self.stream.has_room():
+            self._store(self._published_to)
 
     def finish(self) -> int:
         """Stop permanently, release the stream messages whose decoded output was published, and return the stream
@@ -81,13 +67,13 @@ class Decoding:
 
     def view(self) -> DecodedStatus:
         """Return the ``decoded`` part of the status."""
-        turn = self._context.turn
+        turn = self.context.turn
         row = self._port.row(STREAM, turn.now())
         return {
             "prefix": self._settings.decoded_prefix,
             "format": self._settings.decoded_format,
-            "state": "paused" if self._task is None else "waiting" if self._waits or self._error else "running",
-            "error": self._error or ("the store has no room" if self._waits else None),
+            "state": "paused" if self._task is None else "waiting" if self._waits_for or self.error else "running",
+            "error": self.error or self._waits_for or None,
             "session": self.stream.client_id,
             "queued": row["queue_messages"] if row else 0,
             **self._counts,
@@ -95,55 +81,32 @@ class Decoding:
             "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
         }
 
-    async def _run(self) -> None:
-        while True:
-            try:
-                more = await self._step()
-                self._error = ""
-            except StreamError as e:
-                self._error, more = str(e), False
-            except Exception as e:  # a bug must not stop the retries
-                self._context.log.defect(self.stream.client_id, e)
-                self._error, more = type(e).__name__, False
-            await asyncio.sleep(RETRY_S if self._error else 0 if more else GATHER_S)
-            if not more:
-                await self.stream.wait(IDLE_S)
-
-    async def _step(self) -> bool:
-        """Decode one batch; return True if more messages are waiting."""
+    async def step(self) -> float:
         if not self._port.exists(STREAM):  # an operator removed the session
             self.stream.open(node_filters(self._settings.decoded_nodes))
         self._checkpoint()
         batch = await self.stream.read(self._read_to)
         if batch is None:
-            return False
+            return IDLE_S
         if self._lost != (lost := self._port.lost(STREAM)):  # births may be among the dropped messages
             self._lost = lost
             self._decoder.forget()
         work = 0
         for record in batch.records:
-            await self._room()
+            await self._wait_for_room(self._checkpoint, IDLE_S)
             if not self.stream.claim(record):
-                self._context.turn.touch()
-                return True
+                self.context.turn.touch()
+                return 0
             work += self._take(record)
             self._read_to = record.offset
             if work >= SLICE:
                 work = 0
-                self._context.turn.touch()
+                self.context.turn.touch()
                 await asyncio.sleep(0)
         self._read_to = batch.upto
         self._published_to = max(self._published_to, batch.upto)
-        self._context.turn.touch()
-        return batch.more
-
-    async def _room(self) -> None:
-        while not self.stream.has_room():
-            self._waits = True
-            self._context.turn.touch()
-            await self.stream.wait(IDLE_S)
-            self._checkpoint()
-        self._waits = False
+        self.context.turn.touch()
+        return 0 if batch.more else IDLE_S
 
     def _take(self, record: Record) -> int:
         """Decode and publish a message, and return the amount of work done. A message that was already published before
@@ -152,8 +115,7 @@ class Decoding:
         try:
             result = self._decoder.decode(record)
         except Exception as e:  # one message must not block all others
-            self._context.log.defect(self.stream.client_id, e)
-            result = Result([], f"internal error: {type(e).__name__}")
+            result = Result([], self._defect(e))
         if record.offset <= self._published_to:
             return 1
         retain = self._settings.decoded_retain
@@ -167,9 +129,9 @@ class Decoding:
         else:
             self._counts["decoded"] += 1
         if result.doubt:
-            self._context.log.noise("alias doubt", f"{self.stream.client_id}: {result.doubt}", "warning")
+            self.context.log.noise("alias doubt", f"{self.stream.client_id}: {result.doubt}", "warning")
         if result.unnamed:
-            self._context.request_rebirth(result.unnamed)
+            self.context.request_rebirth(result.unnamed)
         self._counts["published"] += len(result.outputs)
         self._published_to = record.offset
         return len(result.outputs) + 1
@@ -179,7 +141,7 @@ class Decoding:
         if self._storing is not None and all(one.durable for one in self._storing[1]):
             self._store(self._storing[0])
             self._storing = None
-        now = self._context.turn.now()
+        now = self.context.turn.now()
         if now < self._checkpoint_at or self._storing is not None or not self._port.is_stored(POSITION_KEY):
             return
         self._checkpoint_at = now + CHECKPOINT_MS
@@ -188,12 +150,12 @@ class Decoding:
             self._storing, self._output = (self._published_to, self._output), []
 
     def _store(self, position: int) -> None:
-        turn = self._context.turn
+        turn = self.context.turn
         self._stored = position
         turn.router.bridge.keep(POSITION_KEY, b"%d" % position, turn.now())
         turn.touch()
 
     def _births(self, topic: Topic, offset: int) -> list[Record]:
-        node = self._context.turn.router.bridge.node(str(topic.id))
+        node = self.context.turn.router.bridge.node(str(topic.id))
         found = [] if node is None else node.births_until(topic.device or "", offset)
         return [Record(birth.id, source.topic, birth.payload, birth.received) for source, birth in found]

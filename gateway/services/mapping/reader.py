@@ -14,7 +14,7 @@ from gateway.services.base import Context
 from gateway.services.mapping.clock_wait import ClockWait
 from gateway.services.mapping.mapper import SOURCE_KEY, Mapper
 from gateway.services.mapping.nodes import Message, Node, Source
-from gateway.services.stream import Stream, StreamError
+from gateway.services.worker import Worker
 from gateway.settings.groups.mapping import MappingRow
 from gateway.status.sparkplug import AWAITS_CLOCK, MappingStatus
 from sparkplug._cache.stored_message import Record
@@ -28,29 +28,24 @@ POSITION_KEY: Final = "mapping position"  # rows of the bridge's table
 SAVED_KEY: Final = "mapping saved"  # written after the last values, to learn when they are on disk
 
 IDLE_S: Final = 0.1
-GATHER_S: Final = 0.05  # between two reads, so that each takes several commits
-RETRY_S: Final = 1.0
 SAVE_MS: Final = 10_000
-REBIRTH_MS: Final = 1000  # between two rounds of answers to rebirth requests
+REBIRTH_MS: Final = 1000  # least interval between answers to rebirth requests
 STEP_MS: Final = 1000  # a smaller change of the clock is not reported
 SLICE: Final = 50  # messages, births or saved sources in one iteration of the event loop
 
 
 @final
-class Reader:
-    """Runs the mappings on the event loop between ``start`` and ``stop``, and is the mapper's outlet."""
+class Reader(Worker):
+    """Runs the mappings, and is the mapper's outlet."""
+
+    gather_s = 0.05
 
     def __init__(self, context: Context, rows: list[MappingRow], stored: dict[str, bytes]) -> None:
-        self.stream = Stream(context.turn, STREAM, with_arrivals=True)
+        super().__init__(context, STREAM, with_arrivals=True)
         self.mapper = Mapper(self, rows)
         self.clock = ClockWait(context)
-        self._context = context
-        self._port = context.turn.router.streams
         self._node_port = context.turn.router.mapped_nodes
-        self._task: asyncio.Task[None] | None = None
         self._listening: set[NodeId] = set()
-        self._error = ""
-        self._waits = False
         self._undated = 0  # messages mapped with an unsynchronised time since the clock was last stepped
         self._mapped: Counter[str] = Counter()  # by mapping; "" = none
         self._refused: Counter[str] = Counter()
@@ -67,7 +62,7 @@ class Reader:
         self._position = min(int(position) if position.isdigit() else 0, self._port.end())
         self._read_to = self.stream.start
         self._unreleased: deque[int] = deque()  # offsets of the messages that were read
-        self._taken: Record | None = None  # the last one
+        self._taken: Record | None = None  # the message that was read last
         self._horizon = (self.mapper.now, self._port.last_commit())  # all messages up to that time are in that commit
         self._save_at = 0
         self._saving: list[Source] = []
@@ -77,32 +72,23 @@ class Reader:
         self._set_clock()
         self.mapper.configure(rows)
         self._subscribe()
-        self._context.turn.touch()
-
-    def start(self) -> None:
-        if self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._run())
-
-    def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            self._task = None
+        self.context.turn.touch()
 
     def view(self) -> MappingStatus:
         """Return the ``mapping`` part of the status."""
         mapper = self.mapper
         online = [node for node in mapper.nodes.values() if node.online]
         queued = max(self._port.queued(STREAM) - len(self._unreleased), 0)
-        wait = "the store has no room" if self._waits else AWAITS_CLOCK if self.clock.waits and queued else None
+        wait = self._waits_for or (AWAITS_CLOCK if self.clock.waits and queued else None)
         return {
-            "state": "paused" if self._task is None else "waiting" if wait or self._error else "running",
-            "error": self._error or wait,
+            "state": "paused" if self._task is None else "waiting" if wait or self.error else "running",
+            "error": self.error or wait,
             "session": MAPPING_ID,
             "mapped": self._mapped.total(),
             "refused": self._refused.total(),
             "queued": queued,
             "dropped": max(self._port.lost(STREAM), 0),
-            "dead_letters": self._context.turn.router.dead_letters.count(MAPPING_ID),
+            "dead_letters": self.context.turn.router.dead_letters.count(MAPPING_ID),
             "nodes_online": sum(not self._node_port.is_real_node(str(node.id)) for node in online),
             "mappings": [
                 {
@@ -120,18 +106,18 @@ class Reader:
         return self._node_port.claim_node(id.group, id.node)
 
     def publish(self, node: Node, messages: list[Message], at: int, qos: int) -> None:
-        now, taken = self._context.turn.time(), self._taken
+        now, taken = self.context.turn.time(), self._taken
         origin = (taken.clock, taken.offset) if taken is not None and taken.arrived == at else ("", 0)
         for topic, payload in messages:
             if topic == node.birth_topic:
                 self._node_port.begin_node(str(node.id), node.bd_seq, node.will(at), now)
                 self._rebirths.discard(node.id)
             self._node_port.publish_for_node(topic, payload, at, qos, now, *origin)
-        self._context.turn.touch()
+        self.context.turn.touch()
 
     def keep(self, key: str, data: bytes | None) -> None:
-        self._context.turn.router.bridge.keep(key, data, self._context.turn.now())
-        self._context.turn.touch()
+        self.context.turn.router.bridge.keep(key, data, self.context.turn.now())
+        self.context.turn.touch()
 
     # Reading
 
@@ -144,35 +130,25 @@ class Reader:
         self.stream.open(filters)
 
     def _set_clock(self) -> None:
-        now = self.mapper.now = self._context.turn.now()
-        offset = self._context.turn.router.bridge.utc_ms(now) - now
+        now = self.mapper.now = self.context.turn.now()
+        offset = self.context.turn.router.bridge.utc_ms(now) - now
         if self._undated and abs(step := offset - self.mapper.utc_offset) > STEP_MS:
             text = (
                 f"the clock was changed by {step / 1000:+.0f} s: {self._undated} mapped messages keep their old times"
             )
-            self._context.log.warning(f"{MAPPING_ID}: {text}")
+            self.context.log.warning(f"{MAPPING_ID}: {text}")
             self._undated = 0
         self.mapper.utc_offset = offset
 
-    async def _run(self) -> None:
-        while self.mapper.targets.rows or self._port.queued(STREAM):
-            try:
-                more = await self._step()
-                self._error = ""
-            except StreamError as e:
-                self._error, more = str(e), False
-            except Exception as e:  # a bug must not stop the retries
-                self._context.log.defect(MAPPING_ID, e)
-                self._error, more = type(e).__name__, False
-            await asyncio.sleep(RETRY_S if self._error else 0 if more else GATHER_S)
-            if not more:
-                await self.stream.wait(IDLE_S)
-        self._task = None
-        self._port.retire(STREAM, self._context.turn.now())
+    async def step(self) -> float | None:
+        if self.mapper.targets.rows or self._port.queued(STREAM):
+            return 0 if await self._map_batch() else self.gather_s + IDLE_S
+        self._port.retire(STREAM, self.context.turn.now())
         self.keep(POSITION_KEY, None)
         self.keep(SAVED_KEY, None)
+        return None
 
-    async def _step(self) -> bool:
+    async def _map_batch(self) -> bool:
         """Map one batch, and run the timers; return True if more work is waiting."""
         if self.clock.check():
             return False
@@ -192,7 +168,7 @@ class Reader:
         if not more and committed >= self._horizon[1]:
             self.mapper.expire(self._horizon[0])
             self._horizon = (self.mapper.now, self._port.last_commit())
-            if self.clock.for_host:  # it got the backlog as history, and now needs the current values
+            if self.clock.for_host:  # the host got the backlog as history, and now needs the current values
                 self.clock.for_host = False
                 self._rebirths.update(self.mapper.nodes)
             self._requested |= self.mapper.outdated
@@ -205,11 +181,7 @@ class Reader:
         if self._listening != self.mapper.nodes.keys():
             self._subscribe()
         await asyncio.sleep(0)
-        while not self.stream.has_room():
-            self._waits = True
-            self._checkpoint()
-            await self.stream.wait(IDLE_S)
-        self._waits = False
+        await self._wait_for_room(self._checkpoint, IDLE_S)
         self._set_clock()
 
     def _take(self, record: Record) -> None:
@@ -222,8 +194,7 @@ class Reader:
                 return
             fault = self._command(record) if is_command else self.mapper.take(record)
         except Exception as e:  # one message must not block all others
-            self._context.log.defect(MAPPING_ID, e)
-            fault = f"internal error: {type(e).__name__}"
+            fault = self._defect(e)
         row = self.mapper.targets.row_of(record.topic)
         name = row.name if row else ""
         if fault:
@@ -270,7 +241,7 @@ class Reader:
         """Save the last values a few at a time, then release the messages that they contain. Return True if more
         values wait to be saved.
         """
-        mapper, now = self.mapper, self._context.turn.now()
+        mapper, now = self.mapper, self.context.turn.now()
         if self._saved_to is None:
             if now < self._save_at and mapper.targets.rows:
                 return False

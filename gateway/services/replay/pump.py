@@ -2,7 +2,6 @@
 received.
 """
 
-import asyncio
 from collections import deque
 from dataclasses import dataclass
 from functools import partial
@@ -14,7 +13,8 @@ from gateway.services.nodes.filters import node_filters
 from gateway.services.replay.checkpoint import INTERVAL_MS, Checkpoints
 from gateway.services.replay.progress import Forecast, Progress
 from gateway.services.replay.rate_limit import Pace
-from gateway.services.stream import Batch, Stream, StreamError
+from gateway.services.stream import Batch
+from gateway.services.worker import Worker
 from gateway.status.report import UNREPEATED
 from gateway.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record
@@ -22,12 +22,10 @@ from sparkplug._replay.node_replay import NodeReplay
 from sparkplug._replay.stream_replay import Replay
 
 TICK_MS: Final = 250
-GATHER_S: Final = 0.01  # between two reads of the live cursor, so that each takes several commits
-RETRY_S: Final = 1.0
-STEP_BYTES: Final = 1_048_576  # of history between two reads of the live cursor
+STEP_BYTES: Final = 1_048_576  # most history to send between two reads of the live cursor
 STEP_READS: Final = 5
-MESSAGE_BYTES: Final = 48  # that a topic and the MQTT header add to a payload, roughly
-BLIND_MS: Final = 10_000  # of failing writes; no new value can be forwarded then, so the nodes count as dead
+MESSAGE_BYTES: Final = 48  # approximate overhead of a topic and the MQTT header
+BLIND_MS: Final = 10_000  # if writes fail this long, no value is forwarded, so the nodes count as dead
 
 
 @final
@@ -77,36 +75,32 @@ class Destination(Protocol):
 
 
 @final
-class Pump:
-    """Drives one replay. It runs on the event loop between ``start`` and ``stop``."""
+class Pump(Worker):
+    """Drives one replay."""
 
     def __init__(self, context: Context, name: str, options: Options, rows: dict[str, bytes]) -> None:
-        self.context = context
-        self.stream = Stream(context.turn, name)
+        super().__init__(context, name)
         self.replay = Replay(options.live_first, options.window_ms)
         self.checkpoints = Checkpoints(context.turn, name, self.replay)
         self.options = options
         self.destination: Destination | None = None
-        self.error = ""
-        self._port = context.turn.router.streams
-        self._task: asyncio.Task[None] | None = None
         self._pace = Pace(0, 0)
         self._forecast = Forecast()
         self._missed: deque[Record] = deque()  # stored births that the stream may have lost
-        self._checked_lost: int | None = None  # when the live cursor last looked for lost births
+        self._checked_lost: int | None = None  # the count of lost messages at the last check for lost births
         self._stored_at = context.turn.now()  # when the store last worked
-        self._history: Batch | None = None  # read, and not sent yet
+        self._history: Batch | None = None  # history that is read but not sent yet
         self._room = 0  # bytes of history that this step may still send
         self._history_at = 0  # arrival time of the last message that the history cursor has read
         self._current = False  # the live cursor is at the end of the stream
-        self._read_commit = 0  # it has read all commits up to this one
+        self._read_commit = 0  # the last commit that the live cursor has read
         self._suspects: dict[NodeReplay, int] = {}  # disconnected nodes, and the commit with their last messages
         self._stored_before = self._port.end()  # the last offset from before this replay began
         self._tick_at = 0
         self._lost = self._port.lost(name)
         self._dead_lettered = 0
         self._unrepeated = 0
-        self._oldest_sent = context.utc()  # arrival time
+        self._oldest_sent = context.utc()  # arrival time of the oldest history that was sent
         self._progress = Progress(self.replay, self._available, lambda: self._current)
         for warning in self.checkpoints.load(rows):
             context.log.warning(warning)
@@ -138,20 +132,16 @@ class Pump:
     def _available(self) -> bool:
         return self.destination is not None and self.destination.available
 
-    def start(self) -> None:
-        if self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._run())
-
     def stop(self) -> None:
         """End all sessions and store the state."""
         if self.destination is not None:
             self.destination.close()
             self.destination = None
         self._current = False
-        if self._task is not None:
-            self._task.cancel()
-            self._task = None
-            self.checkpoints.save_all()
+        super().stop()
+
+    def _stopped(self) -> None:
+        self.checkpoints.save_all()
 
     def wake(self, node: NodeReplay | None = None) -> None:
         """Schedule a replay step soon, to send this node's output."""
@@ -166,7 +156,7 @@ class Pump:
         behind = [node for node in nodes if node.position < node.backlog_end]
         queued = row["queue_messages"] if row else 0
         view = cast(DestinationFields, {}) if self.destination is None else self.destination.view()
-        sending = bool(behind) and self.destination is not None and self.destination.available
+        sending = bool(behind) and self._available()
         return {
             **view,
             "session": self.stream.client_id,
@@ -196,24 +186,8 @@ class Pump:
     def _selected(self) -> list[Node]:
         return [node for node in self.context.turn.router.bridge.nodes() if _selects(self.options.nodes, node)]
 
-    async def _run(self) -> None:
-        while True:
-            try:
-                wait_s = await self._step()
-                self.error = ""
-            except StreamError as e:
-                self.error, wait_s = str(e), RETRY_S
-                await asyncio.sleep(RETRY_S)
-            except Exception as e:  # a bug must not stop the retries
-                self.context.log.defect(self.stream.client_id, e)
-                self.error, wait_s = type(e).__name__, RETRY_S
-                await asyncio.sleep(RETRY_S)
-            await asyncio.sleep(min(wait_s, GATHER_S))
-            if wait_s > GATHER_S:
-                await self.stream.wait(wait_s - GATHER_S)
-
-    async def _step(self) -> float:
-        """Read once with each cursor; return the time to wait before the next step, unless woken earlier."""
+    async def step(self) -> float:
+        """Read once with each cursor."""
         try:
             await self._read_live()
             wait_s = await self._read_history() if self._current else 0
@@ -232,7 +206,7 @@ class Pump:
         if batch is None:
             return
         now, utc = self.context.turn.now(), self.context.utc()
-        available = self.destination is not None and self.destination.available
+        available = self._available()
         if self._checked_lost != (lost := self._port.lost(self.stream.name)):
             self._checked_lost = lost
             self._missed = _births_after(self._selected(), replay.head)
@@ -245,7 +219,7 @@ class Pump:
                         replay.missed(birth, utc)
                 node = replay.take(record, utc)
             except Exception as e:  # one message must not block all others
-                self._message_failed(record, e)
+                self._dead_letter(record, self._defect(e))
                 continue
             if node is not None:
                 self.checkpoints.changed(node, batch.after, now)
@@ -266,7 +240,7 @@ class Pump:
                 self._history = None
                 return idle_s
             if self._room <= 0:
-                return GATHER_S / 2
+                return self.gather_s / 2
             if wait_ms := self._pace.wait_ms(self.context.turn.now()):
                 return min(wait_ms / 1000, idle_s)
             await self._recall(start)
@@ -319,7 +293,7 @@ class Pump:
         for record, why in replay.refused:
             self._dead_letter(record, why)
         for record, error in replay.failed:
-            self._message_failed(record, error)
+            self._dead_letter(record, self._defect(error))
         for id in replay.unknown:
             self.context.request_rebirth(str(id))
         for id in replay.forgotten:
@@ -344,13 +318,9 @@ class Pump:
         node.unrepeated = 0
 
     def _node_failed(self, node: NodeReplay, error: Exception) -> None:
-        self.context.log.defect(f"{self.stream.client_id}: node {node.id}", error)
+        why = self._defect(error, f"node {node.id}")
         if self.destination is not None:
-            self.destination.abort(node, f"internal error: {type(error).__name__}")
-
-    def _message_failed(self, record: Record, error: Exception) -> None:
-        self.context.log.defect(self.stream.client_id, error)
-        self._dead_letter(record, f"internal error: {type(error).__name__}")
+            self.destination.abort(node, why)
 
     def _dead_letter(self, record: Record, why: str) -> None:
         self._dead_lettered += 1
@@ -396,8 +366,7 @@ class Pump:
                 share = excess * own // stored
                 node.tally.drop(share)
                 excess, stored = excess - share, stored - own
-        sending = self.destination is not None and self.destination.available
-        self._forecast.note(sum(node.backlog for node in nodes) if sending else 0, now)
+        self._forecast.note(sum(node.backlog for node in nodes) if self._available() else 0, now)
 
     def _is_suspect(self, node: NodeReplay) -> bool:
         """Return whether a node that the cache shows as online has disconnected or is no longer selected. Its NDEATH

@@ -38,7 +38,7 @@ class Host:
 
     def step(self):
         self.site.b.advance(100)
-        finish(self.pump._step())
+        finish(self.pump.step())
 
     def run(self, seconds):
         for _ in range(seconds):
@@ -100,12 +100,12 @@ def test_messages_that_are_dropped_while_they_are_mapped_are_either_mapped_or_a_
     site = Site()
     reader = Reader(context_of(site), [mapping_of(ROW)], {})
     site.put(count=4 * SLICE)
-    step = reader._step()
+    step = reader.step()
     while not reader.view()["mapped"]:
         step.send(None)
     limit(site, "mapping", ["line/+"], SLICE * len(b"line/t1"))
     finish(step)
-    finish(reader._step())
+    finish(reader.step())
     [gap] = site.report()["gaps"]
     assert (reader.view()["mapped"], gap["messages"]) == (2 * SLICE, 2 * SLICE)
 
@@ -118,7 +118,7 @@ def test_messages_that_are_mapped_late_count_in_the_hour_of_their_arrival(max_by
     for count in (5, 3):
         hours.append(site.put(payload=json.dumps({"count": 1}).encode(), count=count) // HOUR)
         site.wait(2 * HOUR)
-    finish(reader._step())
+    finish(reader.step())
     host.run(10)
     assert by_hour(site, HOST) == {hours[0]: {"queued": 6}, hours[1]: {"queued": 3}}  # the first makes two births
     if max_bytes:
