@@ -140,7 +140,7 @@ def draft(
         "name": name_of(node),
         "title": f"{node}, as probed",
         "identity": {"vendor": make or "not said", "model": model or "not said", "firmware": firmware or "any"},
-        "match": {"topic": [_literal(node)]},
+        "match": {"topic": [node.replace("*", "?")]},  # a Sparkplug id may contain *, which matches any text
         **{name: values for name, values in known.items() if values},
         "evidence": evidence,
         "upgrade": _upgrade(findings, qos_metric),
@@ -150,11 +150,6 @@ def draft(
 def name_of(node: str) -> str:
     """Return the name of the profile that is specific to this node."""
     return re.sub(r"[^a-z0-9]+", "-", node.lower()).strip("-") or "node"
-
-
-def _literal(node: str) -> str:
-    """Escape * and ?, which a Sparkplug id may contain, so that the pattern matches only this text."""
-    return node.replace("*", "?")
 
 
 def _transport(findings: Findings) -> dict[str, int | dict[str, int] | None]:

@@ -6,7 +6,7 @@ import dataclasses
 import math
 import os
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, final
 
@@ -16,7 +16,6 @@ from gateway.imports import mosquitto_db
 from gateway.imports.convert import ConvertedSetting, Imported
 from gateway.imports.mosquitto_access import OF_LISTENER, SECURITY, AccessConversion, Listener, refuse
 from gateway.imports.mosquitto_bridge import Bridge
-from gateway.imports.mosquitto_defaults import stricter_defaults
 from gateway.imports.mosquitto_file import Line, flag, located, number, read
 from gateway.imports.mosquitto_users import STAYS_IN_USE, UserConversion
 from gateway.imports.table import ImportFileError
@@ -116,6 +115,23 @@ _OWN: Final = frozenset({
     "connection", "listener", "port", "bind_address", "per_listener_settings", "log_type",
     "auth_plugin_deny_special_chars", *_PERSISTENCE,
 })  # fmt: skip
+# setting -> what it refuses, and the value that comes closest to mosquitto
+_STRICTER: Final = {
+    "mqtt.max_packet_size": ("packets above {} are refused", '"256MiB"'),
+    "mqtt.max_topic_levels": ("topics with more than {} levels are refused", "201"),
+    "mqtt.max_subscriptions": ("subscriptions beyond {} are refused", "2147483647"),
+    "mqtt.max_retained_bytes": ("retained messages beyond {} or a share of the quota are refused", '"unlimited"'),
+    "mqtt.connect_timeout": ("a client must send CONNECT within {}", '"90s"'),
+    "address_pending_connections": ("an address may have {} connections that have not sent CONNECT", '"unlimited"'),
+    "auth.failures_per_minute": ("an address is refused after {} wrong passwords in a minute", '"unlimited"'),
+    "websocket.origins": ("web pages from other hosts cannot use WebSocket, nor libraries without a login", '["*"]'),
+    "tls.ciphers": ("TLS 1.2 clients need a cipher suite with forward secrecy", '"DEFAULT"'),
+}
+_WITH_ACL: Final = (
+    "a client whose will the ACL denies is refused at CONNECT: allow the will's topic in acl",
+    "a shared subscription is refused unless acl allows its whole filter",
+)
+_WITH_USERS: Final = "a session belongs to its user: forebay sessions reassign gives it to another"
 
 
 @final
@@ -185,7 +201,7 @@ class Conversion:
             self._uplinks()
         if "persistence" in self._persistence:
             self._database(self._persistence["persistence"])
-        self.result.stricter += stricter_defaults(listeners, self.result.taken)
+        self.result.stricter += _stricter_defaults(listeners, self.result.taken)
         return self.result
 
     def require(self, target: str, value: object, line: Line) -> None:
@@ -301,3 +317,20 @@ def convert(text: str, folder: Path) -> Imported:
 def known() -> set[str]:
     """Return the recognized keys of mosquitto.conf, whether or not they have a counterpart."""
     return {*_OWN, *OF_LISTENER, *SECURITY, *_SAME, *_WHY, *_UNSAFE, *_RESTRICTIONS}
+
+
+def _stricter_defaults(listeners: Sequence[Listener], imported: Collection[str]) -> Iterator[str]:
+    """Yield a remark for each default that is stricter than mosquitto's. Skip those in ``imported``."""
+    has_passwords = any("password_file" in one.given for one in listeners)
+    applies = {
+        "auth.failures_per_minute": has_passwords,
+        "websocket.origins": any(one.word("protocol") == "websockets" for one in listeners),
+        "tls.ciphers": any(one.has_tls for one in listeners),
+    }
+    for name, (effect, value) in _STRICTER.items():
+        if name not in imported and applies.get(name, True):
+            yield f"{effect.format(TABLE[name].default)}: set {name} = {value} to behave as mosquitto does"
+    if any("acl_file" in one.given for one in listeners):
+        yield from _WITH_ACL
+    if has_passwords or any(one.names_by_certificate for one in listeners):
+        yield _WITH_USERS

@@ -49,15 +49,11 @@ def _items(card: Card) -> Iterator[tuple[str, Mapping[str, Any]]]:
         yield "wifi", dataclasses.asdict(card.wifi)
     yield from ((label(_SETTINGS, key), {key: value}) for key, value in card.settings.items())
     yield from ((label("uplink", row["name"]), row) for row in card.uplinks)
-    yield from ((label("collector", preset.name), _flat(preset)) for preset in card.collectors)
+    for preset in card.collectors:  # without unset options, so that an earlier release's card does not count as edited
+        values = dataclasses.asdict(preset)
+        del values["options"]
+        yield label("collector", preset.name), {**values, **preset.options}
     yield from ((label("user", user.name), dataclasses.asdict(user)) for user in card.users)
-
-
-def _flat(preset: Preset) -> dict[str, Any]:
-    """Leave out the options that are not set, so that a card from an earlier release does not count as edited."""
-    values = dataclasses.asdict(preset)
-    options = values.pop("options")
-    return {**values, **options}
 
 
 def _digests(values: Mapping[str, Any]) -> dict[str, str]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final, final
 
 from gateway.status.appliance import NetworkTable
+from gateway.util.hostname import is_address
 
 DHCP: Final = "dhcp"
 MQTT: Final = "mqtt"
@@ -320,8 +321,4 @@ def wifi_file(wifi: Wifi) -> str:
 
 
 def _is_address(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return "%" not in text  # a zone ID may contain any character
+    return is_address(text) and "%" not in text  # a zone ID may contain any character
