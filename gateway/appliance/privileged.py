@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, TypedDict, cast
 
-from gateway.status.appliance import NetworkChange, NetworkStatus, NextBoot, RestoreStatus, UpdateCheck, UpdateStatus
+from gateway.status import appliance
 
 SOCKET: Final = "/run/forebay-root.sock"
 SOCKET_VARIABLE: Final = "FOREBAY_ROOT_SOCKET"
@@ -80,57 +80,59 @@ def logs(
     return found
 
 
-def update_check(source: int | str = "") -> UpdateCheck:
+def update_check(source: int | str = "") -> appliance.UpdateCheck:
     """Describe a bundle without installing it. ``source`` is as for ``update_install``."""
-    return cast(UpdateCheck, _call("update_check", source))
+    return cast(appliance.UpdateCheck, _call("update_check", source))
 
 
-def update_install(source: int | str = "", *, no_rollback: bool = False, progress: Progress | None = None) -> NextBoot:
+def update_install(
+    source: int | str = "", *, no_rollback: bool = False, progress: Progress | None = None
+) -> appliance.NextBoot:
     """Install a bundle from a file descriptor (a file or a pipe), a URL, or a USB stick ("")."""
-    return cast(NextBoot, _call("update_install", source, progress, no_rollback=no_rollback))
+    return cast(appliance.NextBoot, _call("update_install", source, progress, no_rollback=no_rollback))
 
 
-def update_status() -> UpdateStatus:
-    return cast(UpdateStatus, _call("update_status"))
+def update_status() -> appliance.UpdateStatus:
+    return cast(appliance.UpdateStatus, _call("update_status"))
 
 
-def update_rollback() -> NextBoot:
-    return cast(NextBoot, _call("update_rollback"))
+def update_rollback() -> appliance.NextBoot:
+    return cast(appliance.NextBoot, _call("update_rollback"))
 
 
-def machine_backup() -> dict[str, Any] | None:
+def machine_backup() -> appliance.HostTables | None:
     """Return the host name, network and Wi-Fi (with its password); None if this is not a flashed gateway."""
     try:
-        return dict(_call("machine_backup"))
+        return cast(appliance.HostTables, _call("machine_backup"))
     except UnavailableError:
         return None
 
 
-def restore(descriptor: int, *, data_only: bool = False) -> RestoreStatus:
+def restore(descriptor: int, *, data_only: bool = False) -> appliance.RestoreStatus:
     """Verify the backup in an open regular file, and return ``restore_status`` as the restore begins.
 
     The root service then stops the gateway, restores and starts it. It keeps its own descriptor, so the caller may
     close and delete the file.
     """
-    return cast(RestoreStatus, _call("restore", descriptor, data_only=data_only))
+    return cast(appliance.RestoreStatus, _call("restore", descriptor, data_only=data_only))
 
 
-def restore_status() -> RestoreStatus:
-    return cast(RestoreStatus, _call("restore_status"))
+def restore_status() -> appliance.RestoreStatus:
+    return cast(appliance.RestoreStatus, _call("restore_status"))
 
 
-def network_get() -> NetworkStatus:
+def network_get() -> appliance.NetworkStatus:
     """Return the network settings and state, without the Wi-Fi password."""
-    return cast(NetworkStatus, _call("network_get"))
+    return cast(appliance.NetworkStatus, _call("network_get"))
 
 
-def network_set(changes: Mapping[str, Any], *, revert_after_s: int = 120) -> NetworkChange:
+def network_set(changes: Mapping[str, Any], *, revert_after_s: int = 120) -> appliance.NetworkChange:
     """Change ``hostname``, ``network`` or ``wifi``, given as in the SD card's provisioning file; None removes a table.
 
     The change takes effect two seconds after returning. It is reverted after ``revert_after_s``
     or at the next boot, unless ``network_confirm`` is called.
     """
-    return cast(NetworkChange, _call("network_set", changes=dict(changes), revert_after_s=revert_after_s))
+    return cast(appliance.NetworkChange, _call("network_set", changes=dict(changes), revert_after_s=revert_after_s))
 
 
 def network_confirm(trial: str = "") -> None:

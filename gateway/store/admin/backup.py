@@ -14,8 +14,9 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from io import BufferedReader, BytesIO
 from pathlib import Path
-from typing import IO, Any, Final, Literal, NamedTuple, final
+from typing import IO, Final, Literal, NamedTuple, cast, final
 
+from gateway.status.appliance import HostTables
 from gateway.store.admin.online_copy import Progress, copy_database
 from gateway.store.db.connection import DATABASE, beside, connect_read_only, file_bytes, one_line
 from gateway.store.db.damage.read_errors import reading, retrying
@@ -75,7 +76,7 @@ class Manifest(NamedTuple):
     schema: int
     min_reader: int  # the oldest schema whose program can read the database
     members: dict[str, Member]
-    machine: dict[str, Any] | None = None
+    machine: HostTables | None = None
 
 
 def take(
@@ -85,7 +86,7 @@ def take(
     version: str,
     taken: str,
     progress: Progress,
-    machine: dict[str, Any] | None = None,
+    machine: HostTables | None = None,
     room: Room | None = None,
     keeps: bool = True,
     warn: Callable[[str], None] = _log.warning,
@@ -273,7 +274,7 @@ def _manifest(file: Archive, tar: tarfile.TarFile) -> Manifest:
     content = tar.extractfile(first)
     assert content is not None
     try:
-        found: dict[str, Any] = json.loads(content.read())
+        found = json.loads(content.read())
         forebay, format = str(found["forebay"]), int(found["format"])
         if format != _FORMAT:
             raise VersionError(f"{file}: unsupported backup format ({format}; this version supports {_FORMAT})")
@@ -281,10 +282,9 @@ def _manifest(file: Archive, tar: tarfile.TarFile) -> Manifest:
             str(name): Member(int(m["bytes"]), str(m["sha256"]), _path(m["path"]))
             for name, m in found["members"].items()
         }
-        schema, min_reader, machine = int(found["schema"]), int(found["min_reader"]), found.get("machine")
-        manifest = Manifest(
-            forebay, str(found["taken"]), schema, min_reader, members, None if machine is None else dict(machine)
-        )
+        machine = None if found.get("machine") is None else cast(HostTables, dict(found["machine"]))
+        schema, min_reader = int(found["schema"]), int(found["min_reader"])
+        manifest = Manifest(forebay, str(found["taken"]), schema, min_reader, members, machine)
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
         raise BackupError(f"{file}: not a backup: its manifest cannot be read") from error
     if DATABASE not in members:
