@@ -26,7 +26,7 @@ def get(call: Call) -> NetworkStatus:
     sides = firewall.sides(host.networks, bool(damaged_networks(call.system.own)))
     return {
         **host.as_tables(secrets=False),
-        "ports": _ports(call.system),
+        "ports": ports_of(call.system),
         "chosen_port": chosen_port(read_files(call.system.own)[topology.FIRST] or ""),
         "firewall": sides if (call.system.root / FIREWALL_STATE).exists() else None,
         "addresses": [address._asdict() for address in addresses()],
@@ -41,20 +41,15 @@ def change(call: Call) -> NetworkChange:
     before = read_host(system.own)
     host = before.changed(call.value("changes", dict))
     if host.networks != before.networks:
-        require_ports(system, host)
-        current = [address for address in addresses() if address.interface in _ports(system)]
+        topology.require_ports(host.networks, ports_of(system))
+        current = [address for address in addresses() if address.interface in ports_of(system)]
         topology.require_free_subnets(host.networks, before.networks, current)
     trial = network_trial.begin(system.own, host, wired_ports, seconds)
     call.afterwards = partial(_watch, system, before, trial)
     return {"id": trial, "revert_after_s": seconds}
 
 
-def require_ports(system: System, host: Host) -> None:
-    """Raise CardError if the settings name a port that this machine lacks."""
-    topology.require_ports(host.networks, _ports(system))
-
-
-def _ports(system: System) -> list[str]:
+def ports_of(system: System) -> list[str]:
     return interfaces(system.root / "sys/class/net")
 
 

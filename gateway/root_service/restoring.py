@@ -23,7 +23,7 @@ from gateway.provisioning.applying import ensure_access
 from gateway.provisioning.boot_steps import writable
 from gateway.provisioning.host import Host, read_host, write_host
 from gateway.provisioning.network import CardError
-from gateway.provisioning.topology import static_addresses
+from gateway.provisioning.topology import require_ports, static_addresses
 from gateway.root_service import backup_settings, network
 from gateway.root_service.call import Call, System
 from gateway.root_service.power import restart_gateway, stop_gateway
@@ -119,7 +119,7 @@ def _restore_host(system: System, host: Host) -> str:
     try:
         before = read_host(system.own)
         try:
-            network.require_ports(system, host)
+            require_ports(host.networks, network.ports_of(system))
         except CardError as error:  # other hardware: its ports would be closed by the firewall
             host = dataclasses.replace(host, networks=before.networks)
             result = f"host name and Wi-Fi: restored; the network stays as it is: {error}"
