@@ -5,6 +5,7 @@ from typing import final
 from mypy_extensions import i64
 
 from gateway.core.base.stamp import NO_STAMP, OFF, PROPERTY, Stamp
+from gateway.core.base.topics import matches
 from gateway.core.client import engine_reader
 from gateway.core.client.policy import ClientPolicy, reader_of
 from gateway.core.log import outcomes
@@ -45,6 +46,10 @@ class EnginePolicy(Policy):
         if c is not None:
             wanted = any(one.stamp.place != OFF for one in self._core.limits.declared)
             c.set_times(Stamp(PROPERTY) if wanted else NO_STAMP, False)
+
+    def upgrades(self, topic: str) -> bool:
+        wanting = [one for one in self._core.limits.declared if one.queue_qos0]
+        return any(matches(filter, topic) for one in wanting for filter in one.filters)
 
     def on_checkpoint(self) -> None:
         self._core.engine.news = True

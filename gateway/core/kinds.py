@@ -10,7 +10,7 @@ from gateway.core.base.uplink_config import (
     SESSION_PREFIX,
     STREAM_PREFIX,
 )
-from gateway.core.client.policy import Clients
+from gateway.core.client.declared import Clients
 from gateway.core.dead_letters import DeadLetterKind
 from gateway.core.engine_port import EngineKind
 from gateway.core.model.broker_state import Kind

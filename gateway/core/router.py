@@ -11,6 +11,7 @@ from mypy_extensions import i64
 from gateway.core import dead_letters, startup, store_events, timers
 from gateway.core.base.limits import Limits
 from gateway.core.base.store_batch import Batch, ReadRow, Snapshot
+from gateway.core.client import declared
 from gateway.core.engine_port import EnginePort
 from gateway.core.host_port import HostPort
 from gateway.core.import_port import ImportPort
@@ -33,7 +34,7 @@ from gateway.core.queue_edit import QueueEditor
 from gateway.core.resend_port import ResendPort
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
-from gateway.core.session import declared, lifecycle, owners, probe, stored_state, subscribe
+from gateway.core.session import lifecycle, owners, probe, stored_state, subscribe
 from gateway.core.session.purge import NO_QUEUE, PRESENT, discard
 from gateway.core.sparkplug import births
 from gateway.core.sparkplug.mapped_port import MappedNodePort
@@ -222,6 +223,8 @@ class Router:
 
     def on_authenticated(self, c: Channel, ok: bool, now: int) -> None:
         lifecycle.on_authenticated(self.core, c, ok, now)
+        if c.session is not None:
+            declared.admitted(self.core, c.session, now)
 
     def disconnect(self, c: Channel, reason: int, now: int, why: str = "") -> None:
         """Close a connection; one that is not admitted yet gets the reason in a CONNACK."""
@@ -528,11 +531,14 @@ class Router:
         s = core.sessions.get(client_id)
         if s is None:
             return False
+        keeps = s.policy.keeps_queue
         if s.client is not None:
             lifecycle.disconnect(core, s.client, ADMINISTRATIVE_ACTION, now)
         if client_id in core.sessions:  # unless it has ended with its connection
             lifecycle.end_session(core, s, now)
         s.policy.on_removed(now)
+        if keeps:
+            declared.ensure(core, now)
         return True
 
     def importer(self, now: int) -> ImportPort:
@@ -544,7 +550,9 @@ class Router:
 
     def reassign(self, client_id: str, user: str, now: int) -> str:
         """Give a session to another user; return the reason if that is impossible, else ""."""
-        return owners.reassign(self.core, client_id, user, now)
+        refusal = owners.reassign(self.core, client_id, user, now)
+        declared.ensure(self.core, now)
+        return refusal
 
     def discard(self, client_id: str, now: int) -> int:
         """Purge an offline session's queue; return the number of messages, NO_QUEUE or PRESENT."""

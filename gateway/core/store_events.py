@@ -10,6 +10,7 @@ from gateway.core.log.write_stall import clear_error
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import (
     CONNACKED,
+    COPIED,
     HISTORY,
     IDS,
     RELEASE,
@@ -100,6 +101,8 @@ def run_commit_waiter(core: Core, w: Waiter, now: i64) -> None:
             subscribe.send_retained(core, s, now)
         elif w.kind == RETAINED_QUEUED:
             retained_delivery.on_queued(core, s, w.data.decode(), now)
+        elif w.kind == COPIED:
+            s.policy.on_set_aside(now)
         elif w.kind == HISTORY:
             assert s.backlog is not None
             history.count(core, s.backlog, now)

@@ -12,3 +12,8 @@ def is_command(topic: bytes) -> bool:
         return False
     levels = topic.split(b"/", 3)
     return len(levels) > 2 and levels[2] in (b"NCMD", b"DCMD")
+
+
+def is_from_host(topic: str) -> bool:
+    """Tell whether this is the topic of a command or of a host's STATE. An old one would mislead its receiver."""
+    return topic.startswith(("spBv1.0/STATE/", "STATE/")) or is_command(topic.encode())

@@ -107,6 +107,7 @@ class Uplink:
         self.max_payload: int = 0
         self.topic_limits: TopicLimits | None = None
         self.ack_timeout_ms: int = 0
+        self.queue_qos0: bool = False  # queue QoS 0 messages on disk, and forward them at QoS 1
         self.retain: bool = True  # forward the RETAIN flag
         self.dead_topic: str = ""  # topic prefix for dead letters, which subscribers can read; "" = none
         self.dead_queue: bool = True  # without a topic, keep dead letters in a private queue; False = drop them

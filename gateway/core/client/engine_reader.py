@@ -8,6 +8,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from gateway.core.base.acl import covers
 from gateway.core.base.limits import UNSET
 from gateway.core.base.topics import Subscription, matches
 from gateway.core.log.arrival import adopt_time
@@ -43,7 +44,8 @@ class EngineReader:
 
 def filters_of(core: Core, s: Session) -> list[str]:
     """Return the filters for the engine; shared subscriptions use local queues."""
-    return [filter for filter in s.subscriptions if filter not in core.groups]
+    own = [filter for filter in s.subscriptions if filter not in core.groups]
+    return list(dict.fromkeys(own + s.policy.declared_filters()))
 
 
 def withdraw(core: Core, s: Session, o: EngineReader) -> None:
@@ -72,6 +74,7 @@ def target_of(core: Core, s: Session, o: EngineReader, topic: bytes) -> Target |
     for filter, sub in s.subscriptions.items():
         if filter not in core.groups and matches(filter, name):
             subs.append(sub)
+    subs = subs or [sub for sub in core.declared_filters.match(name) if sub.sid == s.sid]
     rights = s.rights
     found = None if not subs or (rights is not None and rights.withholds(name)) else target(s, None, subs)
     if len(topic) <= CACHED_TOPIC_BYTES_MAX:
@@ -109,6 +112,8 @@ def room(core: Core, s: Session, o: EngineReader, most: i64) -> i64:
     c = s.client
     if c is None or c.closing or s.queue.bytes >= core.limits.window_bytes:
         return 0
+    if not all(any(covers(own, filter) for own in s.subscriptions) for filter in s.policy.declared_filters()):
+        return 0  # an engine's log can be read only in order, so everything waits there for the missing subscription
     if o.behind:
         b = s.backlog
         if b is not None and b.count:

@@ -3,26 +3,28 @@
 A client can be the Sparkplug primary host, and one of the APPLICATION type can read from an external log engine.
 """
 
-from typing import final
-
 from mypy_extensions import i64
 
 from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
-from gateway.core.base.limits import UNSET, Limits
+from gateway.core.base.limits import NEVER, UNSET, Collector, Limits
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.stamp import NO_STAMP, Stamp
-from gateway.core.client import engine_reader
+from gateway.core.base.topics import SHARE, Subscription
+from gateway.core.client import engine_reader, kept_queue
 from gateway.core.client.engine_reader import EngineReader
+from gateway.core.client.kept_queue import KeptQueue
+from gateway.core.client.window import GrowingWindow
 from gateway.core.inbound.loops import drops_loop
 from gateway.core.log import history, retention
-from gateway.core.model.backlog import Delivery, placeholder
-from gateway.core.model.broker_state import Core, Kind
+from gateway.core.model.backlog import Backlog, Delivery, placeholder
+from gateway.core.model.broker_state import Core
 from gateway.core.model.connection import Connection
 from gateway.core.model.engine_state import CLOSED, ENDED, FILTERS, KNOWN, OPENED
-from gateway.core.model.policy import Policy
+from gateway.core.model.policy import PASS, Policy
 from gateway.core.model.session import Channel, Session
 from gateway.core.model.sparkplug_nodes import COMMAND, parse
 from gateway.core.outbound.permissions import of_session, rights_for, rule_of
+from gateway.core.outbound.scheduler import pump
 from gateway.core.sparkplug.birth_repeats import missing_births
 from gateway.core.sparkplug.primary_host import identify_host
 from gateway.mqtt.packets import Connect, Publish
@@ -34,15 +36,67 @@ class ClientPolicy(Policy):
         self.core = core
         self.session = s
         self.reader: EngineReader | None = None  # set while the session reads from an engine
+        self._collector: Collector | None = None
+        self._filters: list[str] = []  # its entries in ``Core.declared_filters``
+        self._kept: KeptQueue | None = None
+        self._window: GrowingWindow | None = None
         self.internal = False
         self.declared = False
         self.has_client_type = True
+
+    def declare(self, collector: Collector | None, filters: list[str]) -> None:
+        """Make the session that of a declared collector, or with None an ordinary one again."""
+        core = self.core
+        s = self.session
+        self._collector = collector
+        self.keeps_queue = collector is not None and collector.keep_queue
+        self.min_qos = int(self.keeps_queue)
+        before = self._filters
+        for filter in before:
+            core.declared_filters.remove(filter, s.sid)
+        self._filters = [filter for filter in filters if self.keeps_queue and not filter.startswith(SHARE)]
+        for filter in self._filters:
+            core.declared_filters.add(Subscription(s.sid, filter, 1, False, False, 2, 0))
+        core.trie.generation += 1
+        if collector is None:
+            core.collectors.pop(s, False)
+        else:
+            core.collectors[s] = True
+        if self.keeps_queue:
+            self._kept = self._kept or KeptQueue(core, s)
+            self._never_expire()
+        rule = rule_of(core.limits, s.client_id, s.user or None)
+        grows = collector is not None and collector.grow_window and (rule is None or rule.max_inflight == UNSET)
+        self._window = self._window or GrowingWindow(core, s) if grows else None
+        if s.sid in core.by_sid:
+            self.apply()
+        if self.reader is not None and self._filters != before:
+            self._tell(FILTERS, engine_reader.filters_of(core, s))
+
+    def _never_expire(self) -> None:
+        s = self.session
+        s.min_expiry_s = NEVER
+        if s.expiry_s != NEVER:
+            s.expiry_s = NEVER
+            s.deadline = 0
+            self.core.session_row(s, 0)
+            self.core.commit.hurry()
+
+    def check(self, c: Channel, now: i64) -> None:
+        """Do a connected collector's periodic work."""
+        if self._window is not None and c.connected:
+            self._window.check(c, now)
+        pump(self.core, self.session, now)
 
     def apply(self) -> None:
         core = self.core
         s = self.session
         limits = core.limits
         s.rights = rights_for(core, s.client_id, s.user, s.proof, s.realm)
+        if self.keeps_queue and s.proof == UNVERIFIED and s.user not in limits.users.removed:
+            s.rights = None  # its user does not exist yet; the ACL applies at delivery
+        if self._kept is not None:
+            self._kept.changed()
         if s.client is not None:
             s.client.set_times(collector_stamp(limits, s), is_trusted(limits, s, s.client))
         rule = of_session(core, s)
@@ -54,6 +108,40 @@ class ClientPolicy(Policy):
             max_age_s = limits.app_max_age_s if rule.max_age_s == UNSET else rule.max_age_s
             retention.set_limits(core, s, max_bytes, max_age_s)
             s.limits.set_rate(limits.app_drain_rate if rule.drain_rate == UNSET else rule.drain_rate)
+
+    def admits(self, user: str, proof: int) -> bool:
+        return not self.keeps_queue or (user == self.session.user and proof != UNVERIFIED)
+
+    def upgrades(self, topic: str) -> bool:
+        return self._collector is not None and self._collector.queue_qos0
+
+    def declared_filters(self) -> list[str]:
+        return self._filters
+
+    def is_open(self, topic: bytes) -> bool:
+        return self._kept is None or self._kept.is_open(topic)
+
+    def screen(self, b: Backlog, d: Delivery, now: i64) -> i64:
+        return PASS if self._kept is None else self._kept.screen(b, d, now)
+
+    def aside_before(self) -> i64:
+        return self._kept.aside_before() if self._kept is not None and self.keeps_queue else 0
+
+    def unsubscribed_messages(self, now: i64) -> int:
+        return self._kept.waiting(now) if self._kept is not None and self.keeps_queue else 0
+
+    def on_set_aside(self, now: i64) -> None:
+        if self._kept is not None:
+            self._kept.remove_originals(now)
+
+    def on_accepted(self, d: Delivery, now: i64) -> None:
+        if self._window is not None and self.session.client is not None:
+            self._window.acknowledged(self.session.client, now)
+
+    def start_afresh(self, now: i64) -> None:
+        kept_queue.start_afresh(
+            self.core, self.session, () if self._collector is None else self._collector.filters, now
+        )
 
     def withholds(self, topic: str) -> bool:
         """Keep the nodes' messages from the primary host, which gets them from the Sparkplug replay."""
@@ -86,12 +174,16 @@ class ClientPolicy(Policy):
         s = self.session
         self._choose_source()
         identify_host(core, s)
+        if self._window is not None and s.client is not None:
+            self._window.connected(s.client)
         reader = self.reader
         b = s.backlog
         if reader is not None:
             reader.behind = b is not None and b.count > 0
             reader.caught_up = 0
-            core.engine.tell(OPENED, s.client_id, engine_reader.filters_of(core, s), p.clean_start)
+            core.engine.tell(
+                OPENED, s.client_id, engine_reader.filters_of(core, s), p.clean_start and not self.keeps_queue
+            )
         elif b is not None:
             if not present and of_session(core, s) is not None and engine_reader.earliest(core, s):
                 history.prepare(core, b, 0, [], None)
@@ -101,6 +193,8 @@ class ClientPolicy(Policy):
                 core.engine.tell(ENDED, s.client_id, [], True)
 
     def on_subscriptions_changed(self) -> None:
+        if self._kept is not None:
+            self._kept.changed()
         if self.reader is not None:
             self._tell(FILTERS, engine_reader.filters_of(self.core, self.session))
 
@@ -111,6 +205,11 @@ class ClientPolicy(Policy):
             self._tell(CLOSED, [])
 
     def on_ended(self) -> None:
+        self._leave_engine()
+        if self._collector is not None:
+            self.declare(None, [])
+
+    def _leave_engine(self) -> None:
         if self.reader is not None:
             engine_reader.withdraw(self.core, self.session, self.reader)
             self.reader = None
@@ -135,17 +234,11 @@ class ClientPolicy(Policy):
             self.reader = EngineReader(placeholder(self.session))
             self.max_qos = 1  # engines store no QoS 2 state
         else:
-            self.on_ended()
+            self._leave_engine()
         self.core.trie.generation += 1
 
     def _tell(self, event: str, filters: list[str]) -> None:
         self.core.engine.tell(event, self.session.client_id, filters)
-
-
-@final
-class Clients(Kind):
-    def policy(self, core: Core, s: Session) -> Policy:
-        return ClientPolicy(core, s)
 
 
 def reader_of(s: Session) -> EngineReader | None:

@@ -68,7 +68,7 @@ def admit_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, now
 
 
 def qos0_must_wait(core: Core, route: Route, p: Publish, now: i64) -> bool:
-    if route.upgrades and route.durable:
+    if route.upgraded is not None or (route.is_node_data and route.durable):
         return not core.store_timed_out(now)
     needs_store = p.retain or route.delayed
     return needs_store and not core.health.error_since and waiting_bytes(core) > core.limits.pending_bytes_max

@@ -13,7 +13,14 @@ from gateway.core.model.message import Message
 from gateway.core.model.session import Channel, Route, Session
 from gateway.core.outbound.flush_policy import delay_flush
 from gateway.core.outbound.send import congest
-from gateway.core.routing.fanout import deliver_all, deliver_unlogged, forget_retained, retain, retain_at_interval
+from gateway.core.routing.fanout import (
+    deliver_all,
+    deliver_unlogged,
+    forget_retained,
+    retain,
+    retain_at_interval,
+    upgrade,
+)
 from gateway.mqtt.packets import V5, Publish
 from gateway.mqtt.reasons import NO_MATCHING_SUBSCRIBERS
 from gateway.status.drop_reasons import DISK
@@ -42,7 +49,7 @@ def forward_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, m
     for t in route.targets:
         o = t.owner
         assert o is not None
-        if route.upgrades and t.kept:
+        if t.upgrades or (route.is_node_data and t.kept):
             continue  # it has an upgraded copy
         k = o.client
         if k is not None and t.plain and k.quick == version:
@@ -76,10 +83,15 @@ def forward_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, m
 def deliver_qos0(core: Core, c: Channel, s: Session, route: Route, p: Publish, m: Message, now: i64) -> None:
     if p.retain:
         retain_qos0(core, route, p, m, now)
+    offset = core.log.next_seq
     if forwards_frame(core, route, p):
+        if route.upgraded is not None:
+            upgrade(core, route.upgraded, m, s, now)
         forward_qos0(core, c, s, route, p, m, now)
     elif not deliver_all(core, route, m, s, False, now):
         core.ledger.no_subscriber += 1
+    if route.upgraded is not None and core.log.next_seq > offset:
+        c.qos0_offset = offset
 
 
 def retain_qos0(core: Core, route: Route, p: Publish, m: Message, now: i64) -> None:

@@ -9,17 +9,14 @@ from gateway.core.inbound.delivery import (
     retain_qos0,
 )
 from gateway.core.inbound.publisher_acks import acknowledge
-from gateway.core.log import outcomes
-from gateway.core.log.deferred_write import commit_all, may_defer
-from gateway.core.log.write_stall import disk_behind, overdrawn
+from gateway.core.log.deferred_write import commit_all
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import Channel, Route, Session
 from gateway.core.model.sparkplug_nodes import DBIRTH, NDEATH
+from gateway.core.routing import fanout
 from gateway.core.routing.fanout import (
-    deliver_durable,
     deliver_rest,
-    lose,
     note_state,
 )
 from gateway.core.sparkplug.births import store_birth
@@ -87,22 +84,15 @@ def ingest_will(core: Core, s: Session | None, route: Route, m: Message, now: i6
 
 def _log_upgraded(core: Core, s: Session | None, route: Route, m: Message, late: i64, now: i64) -> None:
     """Give durable queues a Sparkplug will or QoS 0 message, upgraded to at least QoS 1."""
-    if not route.durable:
-        return
-    if overdrawn(core) or (not m.promised and disk_behind(core)):
-        lose(core, route, m, s)
+    if not route.durable or not fanout.has_room(core, route, m, s):
         return
     upgraded = for_collectors(core, m, late, now)
     upgraded.promised = m.promised
-    defer = False
-    if not m.promised:
-        upgraded.due = core.qos0_due(now)
-        outcomes.expose_targets(core, route.durable)
-        if _may_precede_commit(core, route):
-            # Also when the write is not deferred: a message that waits keeps all later ones from being deferred.
-            upgraded.waits = core.log.next_seq >= core.log.reserved_to
-            defer = may_defer(core, route.durable)
-    deliver_durable(core, route, upgraded, s, defer, now)
+    early = not m.promised and _may_precede_commit(core, route)
+    if early:
+        # Also when the write is not deferred: a message that waits keeps all later ones from being deferred.
+        upgraded.waits = core.log.next_seq >= core.log.reserved_to
+    fanout.deliver_upgraded(core, route, upgraded, s, core.qos0_due(now), early, now)
 
 
 def _may_precede_commit(core: Core, route: Route) -> bool:

@@ -212,6 +212,17 @@ def requeue(core: Core, b: Backlog, d: Delivery) -> None:
     put_back(b, d)
 
 
+def requeue_all(core: Core, b: Backlog, sent: list[Delivery]) -> None:
+    """Requeue many inflight deliveries in linear time."""
+    leaving = set(sent)
+    staying = [d for d in b.held if d not in leaving]
+    b.held.clear()
+    for d in staying:
+        b.held.add(d)
+    for d in sorted(sent, key=lambda d: -int(d.message.seq)):
+        requeue(core, b, d)
+
+
 def unload(core: Core, b: Backlog) -> None:
     """Release the RAM window; keep only the inflight deliveries."""
     b.reading = 0

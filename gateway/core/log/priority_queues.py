@@ -11,7 +11,7 @@ from mypy_extensions import i64
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.base.topic_priority import Priorities
 from gateway.core.log.readahead import refill
-from gateway.core.model.backlog import LANE, ZERO, Backlog, Delivery, PriorityQueue
+from gateway.core.model.backlog import ASIDE, LANE, ZERO, Backlog, Delivery, PriorityQueue
 from gateway.core.model.broker_state import Core
 from gateway.core.model.policy import BY_TOPIC
 from gateway.core.model.session import Session
@@ -74,12 +74,22 @@ def make(s: Session, r: PriorityQueue, zero: bool, cursor: i64) -> Backlog:
     return b
 
 
+def aside_of(core: Core, s: Session, cursor: i64) -> Backlog:
+    """Get or create the queue of the messages that are set aside."""
+    if s.aside is None:
+        find(core, s, 0)
+        s.aside = Backlog(s.sid + LANE * ASIDE, cursor, s)
+    return s.aside
+
+
 def restored(core: Core, sid: int) -> Backlog | None:
     """Get or create the priority queue with a stored sid; None if its session does not exist."""
     s = core.by_sid.get(sid % LANE)
     number = sid // LANE
     if s is None or number == 0:
         return None
+    if number == ASIDE:
+        return aside_of(core, s, 0)
     r = find(core, s, number % ZERO)
     b = r.zero if number >= ZERO else r.backlog
     return b if b is not None else make(s, r, number >= ZERO, 0)
@@ -87,7 +97,7 @@ def restored(core: Core, sid: int) -> Backlog | None:
 
 def sids(s: Session) -> list[int]:
     """Return the sids of the session's priority queues, excluding the session's own sid."""
-    out: list[int] = []
+    out: list[int] = [] if s.aside is None else [s.aside.sid]
     for r in s.ranks or []:
         out.append(s.sid + LANE * (r.priority + ZERO))
         if r.priority:
@@ -180,7 +190,7 @@ def barrier(core: Core, s: Session) -> i64:
     tables = core.tables
     while s.stage < len(tables):
         at = tables[s.stage]
-        for b in s.backlogs():
+        for b in s.scheduled():
             if has_messages(core, b, at):
                 return at
         s.stage += 1

@@ -12,7 +12,7 @@ from gateway.core.log.group_commit import close, offset_of, pack, prune, schedul
 from gateway.core.log.retained_saves import save_due
 from gateway.core.model.backlog import LANE, STAGED
 from gateway.core.model.broker_state import Core
-from gateway.core.model.commit import HISTORY, RETAINED_QUEUED, STAGED_SEND, Commit, Waiter
+from gateway.core.model.commit import COPIED, HISTORY, RETAINED_QUEUED, STAGED_SEND, Commit, Waiter
 from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_state, unpack_state
 from gateway.core.model.session import Session, targets_in, targets_of
@@ -218,7 +218,7 @@ def needs_message(w: Waiter) -> bool:
     send, or a new session's history.
     """
     s = w.session
-    if w.kind == HISTORY or w.kind == RETAINED_QUEUED:
+    if w.kind in (HISTORY, RETAINED_QUEUED, COPIED):
         return True
     if w.kind != STAGED_SEND or s is None:
         return False

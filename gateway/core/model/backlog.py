@@ -24,6 +24,7 @@ SPARE: Final = 64  # entries settled out of order before the list is compacted
 AHEAD_MAX: Final = 4096  # offsets settled out of order before ``Backlog.ahead`` is pruned
 LANE: Final = 1_099_511_627_776  # a priority queue's sid is its session's sid + LANE * priority
 ZERO: Final = 256  # added to the priority for its QoS 0 queue
+ASIDE: Final = 512  # in place of a priority: the queue of the messages that wait for a subscription
 
 
 class Owner:

@@ -226,6 +226,8 @@ class Core:
         self.limits = limits
         self.kinds = kinds  # the last one owns all remaining client ids
         self.trie = Trie()
+        self.collectors: dict[Session, bool] = {}  # the sessions of the declared collectors
+        self.declared_filters = Trie()  # queued for collectors that keep their queue, with or without a subscription
         self.priorities = Priorities(limits.mqueue_priorities, limits.mqueue_default_priority == "highest")
         self.tables: list[int] = []  # log offsets at which the priorities changed
         self.retained = Retained()

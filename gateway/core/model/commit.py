@@ -19,6 +19,7 @@ IDS: Final = 4  # packet ids up to ``value`` may be used
 RETAINED: Final = 5  # retained messages for the new subscriptions of a session
 HISTORY: Final = 6  # start counting a new session's history
 RETAINED_QUEUED: Final = 7  # the retained messages for the filter in ``data`` are in the session's queue
+COPIED: Final = 8  # the copies of the messages that a session has set aside are on disk
 
 
 @final

@@ -4,7 +4,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.model.backlog import Delivery
+from gateway.core.model.backlog import Backlog, Delivery
 from gateway.core.model.connection import Connection
 from gateway.core.model.message import Message
 from gateway.mqtt.packets import Connect, Packet, Publish
@@ -12,6 +12,11 @@ from gateway.status.drop_reasons import TOO_LARGE
 
 OUTAGE_MS: Final = 259_200_000  # a long weekend; a client that is offline for longer may have been forgotten
 FOREVER_MS: Final = 1 << 62
+# results of Policy.screen()
+PASS: Final = 0
+WAIT: Final = 1
+SET_ASIDE: Final = 2  # the message has left the head of the queue
+
 BY_TOPIC: Final = -1  # a result of priority(): use the priority that the settings give the topic
 
 
@@ -29,7 +34,9 @@ class Policy:
         self.has_client_type: bool = False  # the [[client_type]] rules apply
         self.outage_ms: i64 = OUTAGE_MS  # how long an offline session may use the flash allowance for outages
         # what is queued
-        self.max_qos: int = 2  # granted to subscriptions
+        self.min_qos: int = 0  # subscriptions are granted a QoS within these bounds
+        self.max_qos: int = 2
+        self.keeps_queue: bool = False  # it outlives subscriptions and clean starts; screen() decides what is sent
         self.queues_qos0: bool = False  # while offline, QoS 0 joins the queue in order with QoS 1
         self.prioritizes: bool = False  # priority() splits the queue, even if the settings have no priorities
         self.reads_log: bool = False  # a service reads the queue by offset; nothing is sent
@@ -49,6 +56,10 @@ class Policy:
     def apply(self) -> None:
         """Set the session's permissions and limits from the settings: at start-up, CONNECT and reload."""
 
+    def admits(self, user: str, proof: int) -> bool:
+        """Tell whether this user may connect to the session, if the general rules allow it."""
+        return True
+
     def lost_access(self) -> str:
         """Return why the connected client may no longer use the session after a change of the ACL, or ""."""
         return ""
@@ -60,6 +71,14 @@ class Policy:
     def reads_elsewhere(self, topic: str) -> bool:
         """Tell whether the session gets a topic's live messages from an external log instead of by routing."""
         return False
+
+    def upgrades(self, topic: str) -> bool:
+        """Tell whether a topic's QoS 0 messages are queued on disk and delivered at QoS 1."""
+        return False
+
+    def declared_filters(self) -> list[str]:
+        """With ``keeps_queue``, return the filters that are queued whatever the subscriptions are."""
+        return []
 
     def priority(self, topic: bytes) -> int:
         return BY_TOPIC
@@ -79,6 +98,25 @@ class Policy:
         return name
 
     # outgoing messages
+
+    def is_open(self, topic: bytes) -> bool:
+        """With ``keeps_queue``, tell whether a new message may bypass the empty queue."""
+        return True
+
+    def screen(self, b: Backlog, d: Delivery, now: i64) -> i64:
+        """With ``keeps_queue``, decide about the first message of a queue, just before it is sent."""
+        return PASS
+
+    def aside_before(self) -> i64:
+        """Return the offset below which messages that were set aside go before all others; 0 = all of them."""
+        return 0
+
+    def unsubscribed_messages(self, now: i64) -> int:
+        """Count the queued messages that wait because no subscription of the client, or not its ACL, lets them out."""
+        return 0
+
+    def on_set_aside(self, now: i64) -> None:
+        """Note that the copies of the messages that were set aside are on disk."""
 
     def prerequisites(self, d: Delivery) -> list[Delivery]:
         """Return the QoS 0 messages that the receiver needs first to decode this Sparkplug message."""
@@ -100,7 +138,7 @@ class Policy:
         """Return the drop reason of a message that the peer cannot take, or "" after dead-lettering it."""
         return TOO_LARGE
 
-    def on_accepted(self, d: Delivery) -> None:
+    def on_accepted(self, d: Delivery, now: i64) -> None:
         """Note a successful PUBACK or PUBREC, while the delivery is still inflight."""
 
     def on_completed(self, now: i64) -> None:
@@ -126,6 +164,9 @@ class Policy:
         """Note that a message from original() is on disk in the other queue."""
 
     # life cycle
+
+    def start_afresh(self, now: i64) -> None:
+        """With ``keeps_queue``, reset the session for a client that gets Session Present 0, but keep its queue."""
 
     def on_connected(self, p: Connect, present: bool) -> None:
         """Note that a client was admitted to the session."""

@@ -53,6 +53,7 @@ class Target:
         # frames can be forwarded unchanged if the versions agree
         self.plain: bool = owner is not None and not no_local and identifiers is None
         self.kept: bool = False  # QoS > 0 is queued on disk
+        self.upgrades: bool = False  # QoS 0 is queued there too, as a copy of QoS 1
         self.backlog: Backlog | None = None
         if owner is not None:
             self.backlog = owner.backlog
@@ -74,7 +75,8 @@ class Route:
         self.key: bytes = b""  # the packed target set of ``durable``
         self.no_local: bool = False  # some target must not get its own messages back
         self.source: Source | None = None  # set for a Sparkplug topic when the bridge is on
-        self.upgrades: bool = False  # durable queues get QoS 0 messages at QoS 1
+        self.upgraded: Route | None = None  # has the targets that upgrade QoS 0, if there are any
+        self.is_node_data: bool = False  # from a Sparkplug node: all durable targets get QoS 0 at QoS 1
         self.is_command: bool = False  # a Sparkplug command, which is not data
         self.closed: bool = False  # not routed: reserved, delayed, or denied by the ACL
         self.too_deep: bool = False  # closed, because an uplink's remote sent it with too many levels
@@ -89,12 +91,13 @@ class Route:
         self.groups = other.groups
         self.durable = other.durable
         self.key = other.key
+        self.upgraded = other.upgraded
         self.no_local = other.no_local
 
     def set_source(self, source: Source | None) -> None:
         self.source = source
-        self.upgrades = source is not None and source.kind < COMMAND
-        self.is_command = source is not None and not self.upgrades
+        self.is_node_data = source is not None and source.kind < COMMAND
+        self.is_command = source is not None and not self.is_node_data
 
 
 @final
@@ -113,6 +116,8 @@ class Session(Owner):
         self.groups: list[Group] = []
         self.queue = SessionQueue()
         self.ranks: list[PriorityQueue] | None = None  # highest first; None = one queue for all topics
+        self.aside: Backlog | None = None  # messages that were set aside to wait for a subscription; needs ``ranks``
+        self.aside_until: int = 0  # end of a pass over ``aside`` that has begun to reorder it, 0 = none
         self.stage: int = 0  # number of priority barriers passed
         self.inflight = Inflight()
         self.packet_ids = PacketIds()
@@ -144,6 +149,10 @@ class Session(Owner):
         return self.backlog is not None
 
     def backlogs(self) -> list[Backlog]:
+        """Return all durable queues."""
+        return self.scheduled() if self.aside is None else [*self.scheduled(), self.aside]
+
+    def scheduled(self) -> list[Backlog]:
         """Return the durable queues of all priorities."""
         b = self.backlog
         if b is None:

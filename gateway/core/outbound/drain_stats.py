@@ -39,9 +39,8 @@ def measure(core: Core, now: i64) -> None:
 
 
 def has_backlog(s: Session) -> bool:
-    """Tell whether more messages are queued than are in flight."""
-    count = s.owed()
-    return count > 0 and count > sum([len(b.held) for b in s.backlogs()])
+    """Tell whether more messages are ready to be sent than are in flight."""
+    return s.owed() > 0 and any(b.count > len(b.held) for b in s.scheduled())
 
 
 def step(drain: Drain, s: Session, now: i64) -> None:

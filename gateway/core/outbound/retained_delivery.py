@@ -117,7 +117,7 @@ def batch_bytes(core: Core, s: Session) -> i64:
     """Return the bytes that a persistent session may queue now: 0 until the previous batch was sent."""
     if no_room(core) or any(
         b.count > 0 and b.unsent(core.log.next_seq) <= s.retained.queued_to
-        for b in s.backlogs()
+        for b in s.scheduled()
         if s.retained.queued_to
     ):
         return 0
@@ -130,7 +130,7 @@ def batch_bytes(core: Core, s: Session) -> i64:
 def finish(core: Core, s: Session, f: RetainedCursor, now: i64) -> bool:
     if f.stored:
         if s.retained.queued_to and any(
-            b.count > 0 and b.lowest(core.log.next_seq) <= s.retained.queued_to for b in s.backlogs()
+            b.count > 0 and b.lowest(core.log.next_seq) <= s.retained.queued_to for b in s.scheduled()
         ):
             return False
         store_row(core, s, f.subscription.filter, 0)

@@ -4,11 +4,12 @@ from mypy_extensions import i64
 
 from gateway.core.base.fifo import Fifo
 from gateway.core.log.durable_queue import pop, put_back
-from gateway.core.log.priority_queues import barrier, has_queued_qos0, next_in_round
+from gateway.core.log.priority_queues import barrier, has_messages, has_queued_qos0, next_in_round
 from gateway.core.log.readahead import refill
 from gateway.core.model.backlog import RELEASED, SENT, STAGED, Backlog, Delivery, PriorityQueue
 from gateway.core.model.broker_state import Core
 from gateway.core.model.connection import APPLICATION, DEVICE
+from gateway.core.model.policy import PASS, SET_ASIDE
 from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
@@ -136,6 +137,9 @@ def send_by_priority(core: Core, s: Session, c: Channel, ranks: list[PriorityQue
     Return False if nothing is queued or loaded, or if that priority waits for a slot. QoS 0 messages of a lower
     priority do not overtake it.
     """
+    aside = s.aside
+    if aside is not None and aside.count and has_messages(core, aside, s.policy.aside_before()):
+        return bool(aside.ram) and send_head(core, s, c, aside, now)
     before = barrier(core, s)
     r = next_in_round(core, ranks, before)
     if r is None:
@@ -207,6 +211,8 @@ def send_head(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> bool:
         return False
     elif throttled(core, s, now):
         return False
+    elif s.policy.keeps_queue and (verdict := s.policy.screen(b, d, now)) != PASS:
+        return verdict == SET_ASIDE
     elif d.qos == 0:
         pop(b)
         if s.limits.drain is not None:

@@ -293,6 +293,8 @@ def send_directly(core: Core, s: Session, b: Backlog, m: Message, t: Target, now
         return False
     if s.limits.drain is not None and s.limits.paces_live:
         return False
+    if s.policy.keeps_queue and not s.policy.is_open(m.topic):
+        return False
     add_direct(b, m)
     d = Delivery(m, 1, m.retain and t.retain_as_published, t.identifiers, b)
     if not start(core, s, c, d, now):

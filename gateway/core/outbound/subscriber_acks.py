@@ -81,7 +81,7 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
     if d.backlog is not None:
         s.pace.record(now - d.sent_at <= core.limits.commit_window_ms, now)
     settled(core, s, d, now)
-    s.policy.on_accepted(d)
+    s.policy.on_accepted(d, now)
     complete(core, s, d, now)
 
 
@@ -105,7 +105,7 @@ def on_pubrec(core: Core, c: Channel, s: Session, p: Ack, now: i64) -> None:
             settled(core, s, d, now)
         elif not d.held and d.backlog is not None and not d.backlog.ended:
             return  # restored, and about to be retransmitted
-        s.policy.on_accepted(d)
+        s.policy.on_accepted(d, now)
         if s.backlog is not None or d.backlog is not None:
             d.state = RELEASING
             core.dirty_session(s)

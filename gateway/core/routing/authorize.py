@@ -28,6 +28,8 @@ def connect_refusal(core: Core, p: Connect, proof: int, realm: int = DEFAULT_REA
         if proof != UNVERIFIED and users.reserved.get(p.client_id, user) != user:
             return "the client id is reserved for a declared collector or the gateway itself"
         return ""
+    if not s.policy.admits(user, proof):
+        return f"the session belongs to the declared collector {quoted(s.user)}, whose user must log in"
     if s.realm != realm and not may_change_realm(core, s, proof, realm, rights):
         return "the session was last used on a listener with other users or rules (see forebay sessions reassign)"
     if may_use(core, s, user, proof, rights):

@@ -3,13 +3,14 @@
 from mypy_extensions import i64
 
 from gateway.core.log import drops, outcomes
-from gateway.core.log.deferred_write import append_copy, defer_write
+from gateway.core.log.arrival import inherit
+from gateway.core.log.deferred_write import append_copy, defer_write, may_defer
 from gateway.core.log.durable_queue import add, delivery, drop_newest
 from gateway.core.log.group_commit import assign_offset, commit, pack_targets, sid_of
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.retained_saves import retain_unsaved
-from gateway.core.log.write_stall import must_wait, no_room, overdrawn
+from gateway.core.log.write_stall import disk_behind, must_wait, no_room, overdrawn
 from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
@@ -26,6 +27,8 @@ def deliver_all(core: Core, route: Route, m: Message, s: Session | None, defer: 
     """Deliver to every target; ``defer`` defers the log write. Return False if no subscriber matched."""
     if route.durable and (m.qos > 0 or core.limits.upgrade_qos):
         into_log(core, route, m, s, defer, now)
+    elif route.upgraded is not None:
+        upgrade(core, route.upgraded, m, s, now)
     matched = False
     for t in route.targets:
         o = t.owner
@@ -33,6 +36,8 @@ def deliver_all(core: Core, route: Route, m: Message, s: Session | None, defer: 
         if t.no_local and o is s:
             continue
         matched = True
+        if t.upgrades and m.qos == 0:
+            continue
         b = t.backlog
         if b is not None and t.kept and m.seq:
             enqueue_durable(core, o, b, m, t, now)
@@ -42,8 +47,36 @@ def deliver_all(core: Core, route: Route, m: Message, s: Session | None, defer: 
         g = t.group
         assert g is not None
         matched = True
-        dispatch(core, g, m, t, now)
+        if m.qos or not t.upgrades:
+            dispatch(core, g, m, t, now)
     return matched
+
+
+def upgrade(core: Core, route: Route, m: Message, s: Session | None, now: i64) -> None:
+    """Give the route's durable targets a QoS 1 copy of a plain QoS 0 message."""
+    if has_room(core, route, m, s):
+        if m.clock == NO_TIME:
+            core.arrivals.date(m, now)
+        copy = inherit(core, Message(m.topic, m.payload, 1, m.retain, m.props, m.deadline), m)
+        copy.promised = m.promised
+        delay_ms: i64 = core.limits.plain_qos0_delay_ms
+        deliver_upgraded(core, route, copy, s, now + delay_ms if delay_ms else 0, True, now)
+
+
+def has_room(core: Core, route: Route, m: Message, s: Session | None) -> bool:
+    """Tell whether the store can take a message whose publisher cannot be refused; if not, count its loss."""
+    if overdrawn(core) or (not m.promised and disk_behind(core)):
+        lose(core, route, m, s)
+        return False
+    return True
+
+
+def deliver_upgraded(core: Core, route: Route, m: Message, s: Session | None, due: i64, defer: bool, now: i64) -> None:
+    """Deliver an upgraded message. No publisher waits for it, so its commit can wait until ``due``."""
+    if not m.promised:
+        m.due = due
+        outcomes.expose_targets(core, route.durable)
+    deliver_durable(core, route, m, s, defer and not m.promised and may_defer(core, route.durable), now)
 
 
 def into_log(core: Core, route: Route, m: Message, s: Session | None, defer: bool, now: i64) -> None:
@@ -217,7 +250,7 @@ def retain_at_interval(core: Core, route: Route, m: Message, now: i64) -> bool:
     if (
         not limits.retained_interval_ms
         or not m.payload
-        or route.upgrades
+        or route.is_node_data
         or route.is_command
         or route.name in limits.host_topics
     ):

@@ -5,6 +5,7 @@ The policies and the Sparkplug bridge are asked here, once per route, so that th
 
 from typing import Final
 
+from gateway.core.base.commands import is_from_host
 from gateway.core.base.limits import Limits
 from gateway.core.base.topics import Subscription, check_name_levels
 from gateway.core.log.group_commit import pack_targets, sid_of
@@ -161,6 +162,10 @@ def add_targets(core: Core, route: Route, host: bool, others: bool) -> None:
             merged[sub.sid] = [sub]
         else:
             known.append(sub)
+    if core.collectors:
+        for sub in core.declared_filters.match(name):
+            merged.setdefault(sub.sid, [sub])
+    upgradable = not core.limits.upgrade_qos and not is_from_host(name)
     for sid, subs in merged.items():
         session = core.by_sid.get(sid)
         if session is not None:
@@ -172,11 +177,13 @@ def add_targets(core: Core, route: Route, host: bool, others: bool) -> None:
             ):
                 continue
             t = target(session, None, subs)
+            t.qos = max(t.qos, policy.min_qos)
             route.targets.append(t)
             limits = core.limits
             t.kept = session.durable and (t.qos > 0 or limits.upgrade_qos or limits.mqueue_store_qos0_persistent)
             if t.kept and (session.ranks is not None or policy.prioritizes):
                 t.backlog = backlog_for(core, session, topic, t.qos == 0 and not limits.upgrade_qos)
+            t.upgrades = upgradable and t.kept and t.qos > 0 and policy.upgrades(name)
             route.no_local = route.no_local or t.no_local
         else:
             group = core.group_by_sid[sid]
@@ -185,6 +192,7 @@ def add_targets(core: Core, route: Route, host: bool, others: bool) -> None:
             t = target(None, group, subs)
             route.groups.append(t)
             t.kept = group.backlog is not None
+            t.upgrades = upgradable and t.kept and any(member.policy.upgrades(name) for member in group.members)
         if t.kept:
             route.durable.append(t)
     intern_targets(core, route)
@@ -199,7 +207,7 @@ def find_targets(core: Core, route: Route) -> None:
         if core.nodes.take_full():
             core.alarms.append("too many Sparkplug nodes or topics: new ones are not tracked or upgraded to QoS 1")
     route.special = bool(route.groups) or core.limits.upgrade_qos or route.closed or route.source is not None
-    route.special = route.special or name in core.limits.host_topics
+    route.special = route.special or route.upgraded is not None or name in core.limits.host_topics
 
 
 def intern_targets(core: Core, route: Route) -> None:
@@ -211,7 +219,12 @@ def intern_targets(core: Core, route: Route) -> None:
     fields: list[int] = []
     for t in route.targets + route.groups:
         fields.append(
-            sid_of(t) << 5 | int(t.qos) << 3 | int(t.kept) << 2 | int(t.no_local) << 1 | int(t.retain_as_published)
+            sid_of(t) << 6
+            | int(t.upgrades) << 5
+            | int(t.qos) << 3
+            | int(t.kept) << 2
+            | int(t.no_local) << 1
+            | int(t.retain_as_published)
         )
         if t.identifiers is not None:
             fields.extend([-identifier for identifier in t.identifiers])
@@ -221,6 +234,11 @@ def intern_targets(core: Core, route: Route) -> None:
         route.share_targets(equal)
         return
     route.key = pack_targets(route.durable)
+    if upgrading := [t for t in route.durable if t.upgrades]:
+        upgraded = route.upgraded = Route(b"", "", route.generation)
+        upgraded.durable = upgrading
+        upgraded.key = pack_targets(upgrading)
+        upgraded.no_local = route.no_local
     charge(core, 2 * (ROUTE_BYTES + len(route.topic)) + 2 * ENTRY_BYTES * len(fields))
     cache.by_match[key] = route
 

@@ -15,12 +15,12 @@ from gateway.mqtt.packets import Connect
 def redirect(core: Core, c: Channel, p: Connect) -> None:
     """Give an authenticated collector the client id of its shared session.
 
-    A client with a clean start keeps its own id, because it would delete the other one's queue.
+    A client with a clean start keeps its own id if it would delete the other one's queue.
     """
-    if c.proof == UNVERIFIED or p.clean_start or not p.client_id:
+    if c.proof == UNVERIFIED or not p.client_id:
         return
     for collector in core.limits.declared:
-        if collector.user != p.username or not uses_shared_session(core, collector, p.client_id):
+        if collector.user != p.username or not uses_shared_session(core, collector, p):
             continue
         shared = session_id(core, collector)
         if shared != p.client_id and not core.kind_of(shared).reserved:
@@ -29,14 +29,23 @@ def redirect(core: Core, c: Channel, p: Connect) -> None:
         return
 
 
-def uses_shared_session(core: Core, collector: Collector, client_id: str) -> bool:
+def uses_shared_session(core: Core, collector: Collector, p: Connect) -> bool:
+    client_id = p.client_id
+    if p.clean_start:
+        s = core.sessions.get(session_id(core, collector))
+        if s is None or not s.policy.keeps_queue:
+            return False
+        if s.incomplete and matches(client_id, collector.client_id):
+            return True  # its id may differ at each connection
     if collector.failover and matches(client_id, collector.failover):
         return True
     own = core.sessions.get(client_id)  # a clean one is only what remains of an earlier connection
     if (own is not None and own.durable) or not matches(client_id, collector.client_id):
         return False
     s = core.sessions.get(collector.client_id)  # it keeps this id after the failover collector is removed
-    return collector.failover != "" or (s is not None and not s.incomplete and s.user == collector.user)
+    return collector.failover != "" or (
+        not p.clean_start and s is not None and not s.incomplete and s.user == collector.user
+    )
 
 
 def session_id(core: Core, collector: Collector) -> str:

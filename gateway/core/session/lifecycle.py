@@ -210,7 +210,13 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
         disconnect(core, s.client, SESSION_TAKEN_OVER, now)
         s = core.sessions.get(client_id)
     changed = False  # the CONNACK depends on a durable change
-    if s is not None and p.clean_start:
+    if s is not None and s.policy.keeps_queue:
+        expiry_s = least = NEVER
+        if p.clean_start or s.incomplete:
+            session_ended(core, s, now)
+            s.policy.start_afresh(now)
+            stored_state.set_incomplete(core, s, True, now)
+    elif s is not None and p.clean_start:
         changed = s.durable
         log_clean_start(core, c, s, p)
         end_session(core, s, now)
@@ -356,7 +362,10 @@ def send_connack(core: Core, c: Channel, data: bytes, now: i64) -> None:
     core.send(c, data)
     if s.incomplete:
         hold_queue(c, now)
-    stored_state.connected(core, s, now)
+    p = c.connect
+    # A client that asks for no session does not come back for this one, so a kept queue stays free for the next.
+    passing = s.policy.keeps_queue and p is not None and p.clean_start and expiry_of(core, p)[0] == 0
+    stored_state.set_incomplete(core, s, passing, now)
     resume_session(core, c, s, now)
 
 

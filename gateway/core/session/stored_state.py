@@ -19,6 +19,7 @@ from gateway.core.model.session import Session
 from gateway.status.drop_reasons import DAMAGED
 
 VERSION_COUNTER: Final = "session.version"
+ASIDE_COUNTER: Final = "session.aside_until"
 INFLIGHT_KEY: Final = "session.inflight"
 
 
@@ -33,11 +34,11 @@ def connecting(core: Core, s: Session, version: int) -> None:
         core.dirty_session(s)
 
 
-def connected(core: Core, s: Session, now: i64) -> None:
-    """Clear the session's "damaged" flag once the CONNACK with Session Present 0 is sent."""
-    if s.incomplete:
-        s.incomplete = False
-        core.commit.put_counter(s.sid, DAMAGE_COUNTER, 0)
+def set_incomplete(core: Core, s: Session, incomplete: bool, now: i64) -> None:
+    """Store whether the session's next client gets Session Present 0."""
+    if s.incomplete != incomplete:
+        s.incomplete = incomplete
+        core.commit.put_counter(s.sid, DAMAGE_COUNTER, int(incomplete))
         core.commit_lazily(now)
 
 
@@ -65,6 +66,8 @@ def restore_counters(core: Core, snapshot: Snapshot) -> None:
             s.version = value
         elif name == REALM_COUNTER:
             s.realm = value
+        elif name == ASIDE_COUNTER:
+            s.aside_until = value
         elif name == DAMAGE_COUNTER:
             s.incomplete = value != 0
     awaiting_content.restore(core, snapshot)

@@ -61,6 +61,8 @@ def on_subscribe(core: Core, c: Channel, s: Session, p: Subscribe, now: i64) -> 
         for f, reason in zip(p.filters, reasons, strict=True):
             c.seen.subscribed(f.filter, reason, most)
     suback = encode(Suback(p.packet_id, reasons), c.version)
+    if s.policy.keeps_queue:
+        hold_queue(c, now)  # messages may be waiting for this subscription
     b = s.backlog
     if b is not None and b.history is not None and not b.history.end:
         begin(core, s, b, [sub for filter, sub in s.subscriptions.items() if filter not in core.groups])
@@ -94,7 +96,7 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
     by_client = s.client is not None and not s.policy.internal  # the others come from the settings
     if s.durable and by_client and f.filter not in s.subscriptions and not admits_subscription(core, f.filter):
         return QUOTA_EXCEEDED if version == V5 else 0x80
-    qos = min(f.qos, s.policy.max_qos)
+    qos = max(s.policy.min_qos, min(f.qos, s.policy.max_qos))
     sub = Subscription(s.sid, f.filter, qos, f.no_local, f.retain_as_published, f.retain_handling, identifier)
     known = f.filter in s.subscriptions
     s.subscriptions[f.filter] = sub
@@ -124,8 +126,8 @@ def join(core: Core, s: Session, share: str, plain: str, sub: Subscription) -> N
     if g is None:
         g = new_group(core, core.next_sid, share, plain)
         core.next_sid += 1
-    if g.suspended():
-        core.trie.generation += 1  # cached routes leave the group out
+    if g.suspended() or s in core.collectors:
+        core.trie.generation += 1  # cached routes leave the group out, or do not upgrade QoS 0 for it
     if s not in g.members:
         g.members.append(s)
         s.groups.append(g)
@@ -245,7 +247,7 @@ def withdraw_from(core: Core, s: Session, rights: Rights, now: i64) -> None:
 
 
 def hold_queue(c: Channel, now: i64) -> None:
-    """Pause delivery after Session Present 0 until the client subscribes: Telegraf hangs if messages precede its
+    """Pause delivery until the next SUBACK: Telegraf hangs if messages precede its
     SUBACK.
     """
     c.subscribe_by = now + SUBSCRIBE_MS

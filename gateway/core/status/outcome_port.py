@@ -56,7 +56,7 @@ class OutcomePort:
     def subscriber(self, sid: int) -> Subscriber | None:
         s = self._core.by_sid.get(sid)
         if s is not None and s.backlog is not None:
-            own = [filter for filter in s.subscriptions if not filter.startswith(SHARE)]
+            own = [filter for filter in s.subscriptions if not filter.startswith(SHARE)] + s.policy.declared_filters()
             return Subscriber(s.client_id, s.user, {filter: restriction(s.rights, filter) for filter in own})
         g = self._core.group_by_sid.get(sid)
         if g is not None and g.backlog is not None:

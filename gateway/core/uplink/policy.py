@@ -64,6 +64,10 @@ class UplinkPolicy(Policy):
         inbound = self._core.limits.inbound_only.get(self._session.client_id, ())
         return any(matches(one, topic) for one in inbound) or incoming.is_replayed(self._core, self._session, topic)
 
+    def upgrades(self, topic: str) -> bool:
+        uplink = self._core.uplinks.of(self._session)
+        return uplink is not None and uplink.queue_qos0
+
     def priority(self, topic: bytes) -> int:
         uplink = self._core.uplinks.of(self._session)
         if uplink is None or not self.prioritizes or topic.startswith(b"spBv1.0/"):  # overtaking would break seq
@@ -111,7 +115,7 @@ class UplinkPolicy(Policy):
         dead_letter(self._core, self._session, d, REFUSED if why else reason, why or reason)
         return ""
 
-    def on_accepted(self, d: Delivery) -> None:
+    def on_accepted(self, d: Delivery, now: i64) -> None:
         c = self._connection()
         isolation.accepted(self._core, self._session, c, _remote(c), d)
 
@@ -187,6 +191,8 @@ def set_up(core: Core, uplink: Uplink, now: i64) -> None:
     core.uplinks.configured[s.sid] = uplink
     if before is not None and before.key() != uplink.key():
         handshake.close_all(core, uplink.name, "its settings have changed", now)
+    if before is None or before.queue_qos0 != uplink.queue_qos0:
+        core.trie.generation += 1
     no_local = bool(uplink.in_rules())
     wanted: dict[str, Filter] = {}
     for rule in uplink.out_rules():

@@ -39,6 +39,7 @@ class DictStore:
         self.counters: dict[tuple[int, str], int] = {}
         self.meta: dict[str, int | str] = {}
         self.segments: dict[int, tuple[int, bytes, bytes]] = {}  # id -> last, targets, records
+        self._sizes: dict[int, int] = {}  # of the segments, as written
         self.numbers: list[int] = []
 
     def apply(self, batch: Batch) -> None:
@@ -66,15 +67,20 @@ class DictStore:
             self.counters[sid, name] = value
         self.meta.update(batch.meta)
         for segment, last, targets, records in batch.more_rows:
-            self.segments[segment] = last, targets, records
+            self._write(segment, last, targets, records)
         for segment in batch.dead_segments:
             self.segments.pop(segment, None)
+            self._sizes.pop(segment, None)
         for segment, last, targets, records in batch.compacted:
             assert segment in self.segments, "a deleted segment was written again"
-            self.segments[segment] = last, targets, records
+            self._write(segment, last, targets, records)
         if batch.segment_id:
             assert batch.segment_id not in self.segments, "sequence numbers were used twice"
-            self.segments[batch.segment_id] = batch.segment_last, batch.targets, batch.records
+            self._write(batch.segment_id, batch.segment_last, batch.targets, batch.records)
+
+    def _write(self, segment: int, last: int, targets: bytes, records: bytes) -> None:
+        self.segments[segment] = last, targets, records
+        self._sizes[segment] = len(targets) + len(records)
 
     def snapshot(self) -> Snapshot:
         made = Snapshot()
@@ -95,7 +101,7 @@ class DictStore:
         return [(segment, self.segments[segment][2]) for segment in ids if segment in self.segments]
 
     def used_bytes(self) -> int:
-        return sum(len(targets) + len(records) for _, targets, records in self.segments.values())
+        return sum(self._sizes.values())
 
 
 def entries(records: bytes) -> list[Entry]:

@@ -17,7 +17,7 @@ class TimedClient:
 
     def __init__(
         self, broker: MemoryBroker, client_id: str, version: int = 5, *, persistent: bool = True, clean: bool = False,
-        props: Props = (), keep_alive: int = 0,
+        props: Props = (), keep_alive: int = 0, user: str | None = None,
     ) -> None:  # fmt: skip
         self.broker, self.client_id, self.version = broker, client_id, version
         self.data = bytearray()
@@ -25,7 +25,7 @@ class TimedClient:
         self.link: MemoryLink = broker.open()
         asked = [(mqtt.SESSION_EXPIRY, EXPIRY_S)] if persistent and version == 5 else []
         first = clean if version == 5 else clean or not persistent
-        self.link.send(mqtt.connect(client_id, version, first, keep_alive, None, [*asked, *props]))
+        self.link.send(mqtt.connect(client_id, version, first, keep_alive, None, [*asked, *props], username=user))
         came = self.come()
         self.connack: Packet | None = came[0] if came else None
         self.early = came[1:]  # what came right behind it
