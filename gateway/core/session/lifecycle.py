@@ -213,9 +213,7 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
     if s is not None and s.policy.keeps_queue:
         expiry_s = least = NEVER
         if p.clean_start or s.incomplete:
-            session_ended(core, s, now)
-            s.policy.start_afresh(now)
-            stored_state.set_incomplete(core, s, True, now)
+            start_afresh(core, s, now)
     elif s is not None and p.clean_start:
         changed = s.durable
         log_clean_start(core, c, s, p)
@@ -249,6 +247,13 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
         core.wait(CONNACKED, c, s, 0, data)
     else:
         send_connack(core, c, data, now)
+
+
+def start_afresh(core: Core, s: Session, now: i64) -> None:
+    """End everything of a session but its kept queue, so that its client can get Session Present 0."""
+    session_ended(core, s, now)
+    s.policy.start_afresh(now)
+    stored_state.set_incomplete(core, s, True, now)
 
 
 def claim(core: Core, c: Channel, client_id: str, user: str) -> Session | None:
