@@ -15,9 +15,8 @@ from gateway.cli.common import logins
 from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
 from gateway.cli.common.remote import Remote, UnauthorizedError, first_reachable
 from gateway.cli.common.target import chosen_remote
-from gateway.cli.common.terminal import YesOption, bar, confirm, print_error, shown
+from gateway.cli.common.terminal import JsonOption, YesOption, bar, confirm, print_error, shown
 from gateway.cli.common.transfer import create, open_upload, require_new, with_progress
-from gateway.cli.monitor.status import JsonOption, size
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import backups as operations
 from gateway.settings.file import stamp
@@ -26,6 +25,7 @@ from gateway.store.admin.backup import Manifest, check, chunks, is_backup, opene
 from gateway.store.db.connection import DATABASE
 from gateway.system.impersonate import refuse_planted_links
 from gateway.util import pem, typed_toml
+from gateway.util.units import size
 
 _ROOT: Final = Path("/")
 _RESTORE_S: Final = 300.0  # and a second for each megabyte

@@ -4,10 +4,9 @@ import json
 
 import typer
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import gateway_at
-from gateway.cli.monitor.status import JsonOption, say, span
+from gateway.cli.common.command import Invocation, command
 from gateway.manage.operations import broker
+from gateway.util.units import span
 
 app = typer.Typer(
     help="Show or leave safe mode (last good settings, no uplinks), which follows repeated crashes.",
@@ -15,11 +14,11 @@ app = typer.Typer(
 )
 
 
-@app.command()
-def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app)
+def show(cli: Invocation) -> None:
     """Show whether the gateway is in safe mode. Exit code 1 if it is."""
-    found = gateway_at(config, data_dir).call(broker.status)["safe_mode"]
-    if as_json:
+    found = cli.call(broker.status)["safe_mode"]
+    if cli.as_json:
         typer.echo(json.dumps(found))
     elif found is None:
         typer.echo("not in safe mode")
@@ -31,8 +30,8 @@ def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: J
         raise typer.Exit(1)
 
 
-@app.command()
-def leave(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app)
+def leave(cli: Invocation) -> None:
     """Apply the current settings and reconnect the uplinks."""
-    gateway_at(config, data_dir).call(broker.leave_safe_mode)
-    say(as_json, "left safe mode", left=True)
+    cli.call(broker.leave_safe_mode)
+    cli.say("left safe mode", left=True)

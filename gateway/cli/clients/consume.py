@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from gateway.cli.common.options import UsageError
-from gateway.cli.monitor.status import say
+from gateway.cli.common.terminal import say
 
 if TYPE_CHECKING:
     from gateway.consumer.app import Consumer

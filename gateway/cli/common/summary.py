@@ -5,9 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TypeVar
 
 import typer
-from rich.table import Table
+from rich.console import RenderableType
 
-from gateway.cli.common.terminal import shown
+from gateway.cli.common.terminal import table
 from gateway.cli.common.watch import show
 from gateway.cli.fleet import Member
 from gateway.manage.errors import failure_of
@@ -49,17 +49,14 @@ def summarize(
             one["exit_code"] = one["exit_code"] or exit_code(one["result"])
         return outcomes
 
-    def draw(_: object) -> Table:
-        table = Table(box=None, pad_edge=False)
-        for title in ("gateway", *columns):
-            table.add_column(title, overflow="fold")
+    def draw(_: object) -> RenderableType:
+        rows = []
         for name, one in outcomes.items():
             if "error" in one:
-                cells = [*"-" * (len(columns) - 1), f"failed: {one['error']}"]
+                rows.append([name, *"-" * (len(columns) - 1), f"failed: {one['error']}"])
             else:
-                cells = [cell(one["result"]) for cell in columns.values()]
-            table.add_row(*map(shown, (name, *cells)))
-        return table
+                rows.append([name, *(cell(one["result"]) for cell in columns.values())])
+        return table(("gateway", *columns), rows)
 
     show(refresh, draw, as_json, every_s)
     raise typer.Exit(max(one["exit_code"] for one in outcomes.values()))

@@ -3,12 +3,12 @@
 import json
 import re
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
+from rich.console import Console, RenderableType
 
 from gateway.manage.errors import UsageError
 from gateway.util.safe_csv import utc_text
@@ -23,6 +23,23 @@ YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for con
 def stdout() -> Console:
     """Return a console for tables. Rows are not wrapped in a pipe or file, so that grep works."""
     return Console(highlight=False, markup=False, emoji=False, width=None if sys.stdout.isatty() else _PIPE_COLUMNS)
+
+
+def table(
+    headings: Sequence[str] | None, rows: Iterable[Iterable[object]], right: Container[str] = ()
+) -> RenderableType:
+    """Lay out rows, with control characters escaped. ``right`` names the columns to align right.
+
+    Without headings, each row is a name and its value.
+    """
+    from rich.table import Column, Table  # not every command needs it
+
+    columns = [Column(one, justify="right" if one in right else "left", overflow="fold") for one in headings or ()]
+    columns = columns or [Column(style="bold"), Column(overflow="fold")]
+    made = Table(*columns, show_header=bool(headings), box=None, pad_edge=False)
+    for row in rows:
+        made.add_row(*(shown(str(cell)) for cell in row))
+    return made
 
 
 def metric_value(metric: dict[str, Any]) -> str:

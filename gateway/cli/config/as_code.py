@@ -11,10 +11,11 @@ import typer
 
 from gateway.cli import fleet
 from gateway.cli.common import rollout
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import UsageError
 from gateway.cli.common.remote import Remote
-from gateway.cli.common.target import Local, Target, gateway_at
-from gateway.cli.common.terminal import JsonOption, YesOption, confirm, json_text, print_error, say, shown
+from gateway.cli.common.target import Local, Target
+from gateway.cli.common.terminal import YesOption, confirm, json_text, print_error, shown
 from gateway.cli.common.transfer import create
 from gateway.cli.config import edit
 from gateway.cli.fleet import PLACEHOLDER, Member
@@ -31,18 +32,17 @@ PruneOption = Annotated[
 ]
 
 
+@command()
 def export(
+    cli: Invocation,
     out: Annotated[Path | None, typer.Option("--out", "-o", help="File to create (default: stdout).")] = None,
     with_machine: Annotated[
         bool, typer.Option("--all", help="Include this machine's files and addresses, which are otherwise comments.")
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="With --out: overwrite an existing file.")] = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Print the settings, ACL rules and roles without secrets, for config diff and config apply."""
-    gateway = gateway_at(config, data_dir)
+    gateway = cli.gateway
     text = gateway.call(desired_state.export, with_machine)
     if out is not None:
         if force and out.is_file():
@@ -51,8 +51,8 @@ def export(
             raise RefusedError(f"{out}: already exists; use --force to overwrite")
         else:
             create(out, [text.encode()], 0o666)
-        say(as_json, f"{out}: written", file=out)
-    elif as_json:
+        cli.say(f"{out}: written", file=out)
+    elif cli.as_json:
         typer.echo(json_text(typed_toml.load(text.encode()), indent=2))
     else:
         typer.echo(text.encode(), nl=False)  # UTF-8 in any locale
@@ -69,17 +69,16 @@ def _overwrite(file: Path, text: str, gateway: Target) -> None:
         raise RefusedError(f"{file}: cannot be written: {error.strerror}") from None
 
 
+@command()
 def diff(
+    cli: Invocation,
     file: Annotated[Path | None, typer.Argument(help="Compare the keys in this file instead.")] = None,
     prune: PruneOption = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Show where the running gateway differs from its settings file, or from FILE; exit code 1 when it does."""
     if file is None and prune:
         raise UsageError("--prune: expected FILE as well")
-    (member,) = fleet.members(config, data_dir)
+    (member,) = fleet.members(cli.config, cli.data_dir)
     if file is None:
         found = member.target.call(operations.diff)
         lines = [f"- {name} = {one['running']}\n+ {name} = {one['file']}" for name, one in found.items()]
@@ -89,26 +88,25 @@ def diff(
         with contextlib.suppress(NoBrokerError):
             if pending := member.target.call(broker.status).get("restart_pending"):
                 print_error(f"saved, but not active until a restart: {', '.join(pending)}")
-    for line in [json.dumps(found, indent=2)] if as_json else lines:
+    for line in [json.dumps(found, indent=2)] if cli.as_json else lines:
         typer.echo(line)
     raise typer.Exit(1 if found else 0)
 
 
+@command()
 def apply(
+    cli: Invocation,
     file: Annotated[Path, typer.Argument(help="Settings as config export prints them; {gateway} stands for the name.")],
     prune: PruneOption = False,
     yes: YesOption = False,
     dry_run: edit.DryRunOption = False,
     wait: rollout.WaitOption = 60,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Show how the gateway differs from FILE, ask, and apply all of it or nothing.
 
     Several gateways are all checked first. They then change one at a time, until one is not healthy afterwards.
     """
-    members = fleet.members(config, data_dir)
+    members = fleet.members(cli.config, cli.data_dir)
     contents = {member.name: _read(Path(member.fill(str(file))), member) for member in members}
 
     def send(member: Member, dry_run: bool, digest: str = "") -> dict[str, Any]:
@@ -126,22 +124,22 @@ def apply(
             gateway = edit.confirm_listener(gateway, result)
         if result["fault"]:
             raise RefusedError(f"saved, but the running gateway refused it: {result['fault']}")
-        if plan["differences"] and not as_json:
+        if plan["differences"] and not cli.as_json:
             edit.print_outcome(result | {"file": member.name, "running": result.get("running", before is not None)})
         if before is not None or isinstance(gateway, Remote):
             rollout.require_healthy(gateway, before, wait)
         return result
 
-    plans = rollout.check_all(members, lambda member: send(member, True), as_json)
+    plans = rollout.check_all(members, lambda member: send(member, True), cli.as_json)
     _require_own_client_ids(plans, file)
     changing = [name for name, plan in plans.items() if plan["differences"]]
     for name, plan in plans.items():
         lines = [*difference_lines(plan["differences"]), *(f"warning: {line}" for line in plan["grants"])]
         for line in [f"== {name} =="] * (len(plans) > 1) + (lines or ["no differences"]):
-            typer.echo(shown(line), err=as_json)
+            typer.echo(shown(line), err=cli.as_json)
     if changing and not yes and not dry_run:
         confirm(f"Apply this to {', '.join(changing)}?")
-    rollout.roll_out(members, change, as_json)
+    rollout.roll_out(members, change, cli.as_json)
 
 
 def _read(file: Path, member: Member) -> bytes:

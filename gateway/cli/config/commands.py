@@ -11,10 +11,9 @@ from gateway.cli.common import completion
 from gateway.cli.common.discovery import FILE
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, UsageError, settings_from
 from gateway.cli.common.target import gateway_at, is_remote
-from gateway.cli.common.terminal import print_error
+from gateway.cli.common.terminal import JsonOption, print_error, say
 from gateway.cli.config import as_code, edit
 from gateway.cli.config.import_broker import import_settings
-from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.operations import config as operations
 from gateway.provisioning import card_check
 from gateway.settings.file import create

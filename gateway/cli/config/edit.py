@@ -13,7 +13,7 @@ from gateway.cli.common import completion, logins
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 from gateway.cli.common.remote import Remote, first_reachable
 from gateway.cli.common.target import chosen_remote, for_target, gateway_at, is_remote
-from gateway.cli.monitor.status import JsonOption, say
+from gateway.cli.common.terminal import JsonOption, say
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import config as operations
 from gateway.manage.operations import login

@@ -15,9 +15,9 @@ from typing import Annotated, Any, Final, NamedTuple
 import typer
 from rich.console import Console
 from rich.progress import Progress
-from rich.table import Table
 
 from gateway.cli.common import completion
+from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.mqtt_options import (
     HostOption,
     PortOption,
@@ -29,11 +29,19 @@ from gateway.cli.common.mqtt_options import (
     tls_with,
     while_open,
 )
-from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption
-from gateway.cli.common.target import for_target, gateway_at
-from gateway.cli.common.terminal import YesOption, confirm, json_text, print_error, shown, stdout
+from gateway.cli.common.options import PasswordFileOption
+from gateway.cli.common.target import for_target
+from gateway.cli.common.terminal import (
+    JsonOption,
+    YesOption,
+    confirm,
+    print_error,
+    say,
+    shown,
+    stdout,
+    table,
+)
 from gateway.cli.common.transfer import create, require_new, with_progress
-from gateway.cli.monitor.status import JsonOption, say, size
 from gateway.client import Client, RefusedError
 from gateway.core.base.commands import is_command
 from gateway.core.base.ingest_properties import PREFIX
@@ -42,6 +50,7 @@ from gateway.manage.operations import queues, sessions
 from gateway.mqtt.packets import Properties
 from gateway.store.admin.queue_reader import QueueError
 from gateway.util.safe_csv import utc_text
+from gateway.util.units import size
 
 _OURS: Final = PREFIX.decode()
 _REASON_KEYS: Final = ("dead-letter-reason", "uplink-refused")
@@ -82,34 +91,26 @@ PositionsOption = Annotated[
 ]
 
 
-@app.command()
+@command(app)
 def peek(
+    cli: Invocation,
     client_id: ClientArgument,
     count: Annotated[int, typer.Option("--count", "-n", min=1, help="Number of messages to show.")] = 20,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Show the oldest queued messages without removing them."""
-    download = gateway_at(config, data_dir).call(queues.export, client_id, count)
+    download = cli.call(queues.export, client_id, count)
     rows = [json.loads(line) for line in b"".join(download.chunks).splitlines()]
-    if as_json:
-        typer.echo(json_text(rows, indent=2))
+    if cli.printed_json(rows):
         return
-    table = Table(box=None, pad_edge=False)
-    for heading, justify in (("position", "right"), ("topic", "left"), ("qos", "right"), ("bytes", "right")):
-        table.add_column(heading, justify="right" if justify == "right" else "left", overflow="fold")
-    table.add_column("arrived", overflow="fold")
-    reasons = any(map(reason_of, rows))
-    for heading in ("reason", "payload") if reasons else ("payload",):
-        table.add_column(heading, overflow="fold")
+    reason = ["reason"] if any(map(reason_of, rows)) else []
+    lines = []
     for row in rows:
         payload = row["payload"] if "payload" in row else f"base64 {row['payload_base64']}"
         short = payload if len(payload) <= 120 else payload[:117] + "..."
-        last = [shown(reason_of(row)), shown(short)] if reasons else [shown(short)]
-        cells = [str(row["position"]), shown(row["topic"]), str(row["qos"]), size(row["bytes"])]
-        table.add_row(*cells, _arrival(row), *last)
-    stdout().print(table)
+        cells = [row["position"], row["topic"], row["qos"], size(row["bytes"]), _arrival(row)]
+        lines.append([*cells, reason_of(row), short] if reason else [*cells, short])
+    headings = ("position", "topic", "qos", "bytes", "arrived", *reason, "payload")
+    stdout().print(table(headings, lines, right=("position", "qos", "bytes")))
 
 
 def _arrival(row: dict[str, Any]) -> str:
@@ -124,22 +125,20 @@ def reason_of(row: dict[str, Any]) -> str:
     return next((str(value) for key, value in reversed(pairs) if key in _REASON_KEYS), "")
 
 
-@app.command()
+@command(app)
 def export(
+    cli: Invocation,
     client_id: ClientArgument,
     file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
     format: Annotated[
         Format | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
     ] = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Export queued messages without removing them: as JSON lines, or as CSV with one row per Sparkplug value."""
     chosen = _format_of(file, format)
     if file is not None:
         require_new(file)
-    download = gateway_at(config, data_dir).call(queues.export, client_id, None, str(chosen))
+    download = cli.call(queues.export, client_id, None, str(chosen))
     count = 0
 
     def counted() -> Iterator[bytes]:
@@ -151,7 +150,7 @@ def export(
     if file is not None:
         create(file, counted(), 0o666)
         count = _messages_in_csv(file) if chosen is Format.CSV else count
-        say(as_json, f"{file}: {count} messages", file=file, messages=count)
+        cli.say(f"{file}: {count} messages", file=file, messages=count)
         return
     try:
         for chunk in counted():
@@ -175,43 +174,33 @@ def _messages_in_csv(file: Path) -> int:
         return sum(1 for _ in groupby(row["id"] for row in csv.DictReader(text)))
 
 
-@app.command()
-def drop(
-    client_id: ClientArgument,
-    positions: PositionsOption = None,
-    yes: YesOption = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-) -> None:
+@command(app)
+def drop(cli: Invocation, client_id: ClientArgument, positions: PositionsOption = None, yes: YesOption = False) -> None:
     """Delete an offline session's queued messages. Keeps the session and its subscriptions.
 
     With --position, delete only those messages, even inflight ones or those of a connected client.
     """
-    gateway = gateway_at(config, data_dir)
-    row = gateway.call(sessions.show, client_id)
+    row = cli.call(sessions.show, client_id)
     if not yes:
         confirm(f"Permanently drop {len(positions) if positions else row['queue_messages']} messages of {client_id}?")
     if not positions:
-        dropped = gateway.call(queues.drop, client_id)
-    elif not (dropped := gateway.call(queues.drop_messages, client_id, positions)):
+        dropped = cli.call(queues.drop, client_id)
+    elif not (dropped := cli.call(queues.drop_messages, client_id, positions)):
         raise QueueError(f"{client_id}: no queued message at these positions: {for_target('see forebay queue peek')}")
-    say(as_json, f"{shown(client_id)}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
+    cli.say(f"{shown(client_id)}: {dropped} messages dropped", client_id=client_id, dropped=dropped)
 
 
-@app.command()
+@command(app)
 def requeue(
+    cli: Invocation,
     client_id: Annotated[
         str, typer.Argument(metavar="QUEUE", help="$dead/UPLINK or $dead/$engine.", autocompletion=completion.sessions)
     ],
     positions: PositionsOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Move dead letters back to the end of their uplink's or engine's queue."""
-    moved = gateway_at(config, data_dir).call(queues.requeue, client_id, positions or None)
-    say(as_json, f"{shown(client_id)}: {moved} messages queued again", client_id=client_id, requeued=moved)
+    moved = cli.call(queues.requeue, client_id, positions or None)
+    cli.say(f"{shown(client_id)}: {moved} messages queued again", client_id=client_id, requeued=moved)
 
 
 @app.command()

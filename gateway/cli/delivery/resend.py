@@ -4,29 +4,27 @@ from typing import Annotated
 
 import typer
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import gateway_at
-from gateway.cli.common.terminal import JsonOption, json_text, shown, time_of
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.terminal import json_text, shown, time_of
 from gateway.cli.monitor.report import period_arguments
 from gateway.manage.operations import resend as operations
 from gateway.status.report import RESTORE, GapRow
 from gateway.status.resend import Resend
 
 
+@command()
 def resend(
+    cli: Invocation,
     destination: Annotated[str, typer.Argument(help="A persistent session, collector, uplink or Sparkplug host.")],
     since: Annotated[
         str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
     ],
     until: Annotated[str, typer.Option(metavar="TIME", help="End, in the same forms; the default is now.")] = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Queue a period again from what the log keeps. Exit code 1 if part of it could not be queued."""
     times = period_arguments(since, until)
-    found = gateway_at(config, data_dir).call(operations.resend, destination, *times)
-    typer.echo(json_text(found, indent=2) if as_json else "\n".join(_lines(found)))
+    found = cli.call(operations.resend, destination, *times)
+    typer.echo(json_text(found, indent=2) if cli.as_json else "\n".join(_lines(found)))
     lacking = found["not_stored"] or any(map(_is_certain, found["gaps"]))
     if lacking or found["expired"] or found["unnamed"] or found["error"]:
         raise typer.Exit(1)

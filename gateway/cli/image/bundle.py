@@ -8,7 +8,7 @@ import typer
 from gateway import __version__
 from gateway.appliance.update_history import Version
 from gateway.cli.common.options import UsageError
-from gateway.cli.monitor.status import JsonOption, say
+from gateway.cli.common.terminal import JsonOption, say
 from gateway.manage.errors import RefusedError
 from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 

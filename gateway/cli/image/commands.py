@@ -8,9 +8,9 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.options import UsageError
+from gateway.cli.common.terminal import JsonOption, say
 from gateway.cli.image.bundle import bundle_command
 from gateway.cli.image.flash import flash_command
-from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import RefusedError
 
 app = typer.Typer(help="Build, verify and flash appliance images.", no_args_is_help=True)

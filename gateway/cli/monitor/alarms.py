@@ -4,24 +4,20 @@ from typing import Annotated
 
 import typer
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import gateway_at
-from gateway.cli.common.terminal import JsonOption, json_text, shown
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.terminal import shown
 from gateway.manage.operations import broker
 
 
+@command()
 def alarms(
+    cli: Invocation,
     test: Annotated[bool, typer.Option("--test", help="Send a test notice, and wait for the webhook.")] = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """List the active alarms. Exit code 1 if the webhook is not usable or has not accepted every notice."""
-    found = gateway_at(config, data_dir).call(broker.test_alarm if test else broker.alarms)
+    found = cli.call(broker.test_alarm if test else broker.alarms)
     webhook = found["webhook"]
-    if as_json:
-        typer.echo(json_text(found, indent=2))
-    else:
+    if not cli.printed_json(found):
         for line in [f"{row['alarm']}: {shown(row['text'])}" for row in found["active"]] or ["no active alarms"]:
             typer.echo(line)
         if webhook is None:

@@ -3,15 +3,15 @@
 from typing import Annotated, Any, Final
 
 import typer
-from rich.table import Table
 
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.common.target import for_target, gateway_at
-from gateway.cli.common.terminal import json_text, shown, stdout
-from gateway.cli.monitor.status import JsonOption, span
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import UsageError
+from gateway.cli.common.target import for_target
+from gateway.cli.common.terminal import shown, stdout, table
 from gateway.doctor.snapshot import Ask
 from gateway.manage.operations import broker
 from gateway.settings.kinds import Duration
+from gateway.util.units import span
 
 CODES: Final = {"error": 4, "warning": 1}  # exit codes; the worst counts
 BUFFERED: Final = {"yes": "yes", "no": "no", "only_while": "only while"}
@@ -30,7 +30,9 @@ def seconds_of(option: str, text: str) -> int:
         raise UsageError(f"{option} {text}: expected {_SPAN.allowed}") from None
 
 
+@command()
 def doctor(
+    cli: Invocation,
     outage: OutageOption = "8h",
     unacked: Annotated[
         str, typer.Option("--unacked", metavar="TIME", help="Warn about messages unacknowledged for longer than this.")
@@ -38,9 +40,6 @@ def doctor(
     keep_alive: Annotated[
         str, typer.Option("--keep-alive", metavar="TIME", help="Warn about a keep alive longer than this.")
     ] = "2m",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Check that each flow is buffered from publisher to collector, and suggest fixes.
 
@@ -53,10 +52,8 @@ def doctor(
         unacked_s=seconds_of("--unacked", unacked),
         keep_alive_s=seconds_of("--keep-alive", keep_alive),
     )
-    report = report_of(gateway_at(config, data_dir).call(broker.facts), wanted)
-    if as_json:
-        typer.echo(json_text(report, indent=2))
-    else:
+    report = report_of(cli.call(broker.facts), wanted)
+    if not cli.printed_json(report):
         _print(report)
     code = next((code for severity, code in CODES.items() if report["counts"][severity]), 0)
     if code:
@@ -66,12 +63,8 @@ def doctor(
 def _print(report: dict[str, Any]) -> None:
     console = stdout()
     if report["flows"]:
-        table = Table(box=None, pad_edge=False)
-        for heading in ("publisher", "topics", "collector", "QoS", "buffered", "because"):
-            table.add_column(heading, overflow="fold")
-        for flow in report["flows"]:
-            table.add_row(*_flow(flow))
-        console.print(table)
+        headings = ("publisher", "topics", "collector", "QoS", "buffered", "because")
+        console.print(table(headings, map(_flow, report["flows"])))
     elif report["topics_seen"]:
         console.print("No flows: messages were published, but no collector is subscribed to them.")
     else:
@@ -96,10 +89,10 @@ def _flow(flow: dict[str, Any]) -> list[str]:
     )
     published = "/".join(map(str, flow["publish_qos"]))
     return [
-        shown(flow["publisher"]),
-        shown(topics),
-        shown(flow["collector"]),
+        flow["publisher"],
+        topics,
+        flow["collector"],
         f"{published} -> {flow['subscription_qos']} = {flow['qos']}",
         BUFFERED[flow["buffered"]],
-        shown(flow["because"].removeprefix("only while ")),
+        flow["because"].removeprefix("only while "),
     ]

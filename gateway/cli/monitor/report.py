@@ -7,10 +7,10 @@ from typing import Annotated, Final, TypeVar
 import typer
 
 from gateway.cli import fleet
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import UsageError
 from gateway.cli.common.summary import summarize
-from gateway.cli.common.target import gateway_at
-from gateway.cli.common.terminal import JsonOption, json_text, shown, time_of
+from gateway.cli.common.terminal import json_text, shown, time_of
 from gateway.manage.operations import report as operations
 from gateway.status.report import (
     COMPLETE,
@@ -62,7 +62,9 @@ def time_argument(text: str) -> str:
         raise UsageError(str(error)) from None
 
 
+@command()
 def report(
+    cli: Invocation,
     since: Annotated[
         str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
     ] = "7d",
@@ -73,19 +75,16 @@ def report(
     hours: Annotated[bool, typer.Option("--hours", help="Add the totals of each hour.")] = False,
     as_csv: Annotated[bool, typer.Option("--csv", help="Print the result as CSV.")] = False,
     summary: Annotated[bool, typer.Option("--summary", help="Print one row per gateway.")] = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Tell whether the data is complete, and what is missing. Exit code 1 unless all was sent or acknowledged."""
-    if as_csv and (as_json or hours or summary):
+    if as_csv and (cli.as_json or hours or summary):
         raise UsageError("--csv: expected none of --json, --hours and --summary")
     query = (*period_arguments(since, until), destination, source, strict, hours)
     if summary:
-        members = fleet.members(config, data_dir)
-        summarize(members, lambda one: one.target.call(operations.report, *query), _COLUMNS, as_json, 0, _exit_code)
-    found = gateway_at(config, data_dir).call(operations.report, *query)
-    if as_json:
+        members = fleet.members(cli.config, cli.data_dir)
+        summarize(members, lambda one: one.target.call(operations.report, *query), _COLUMNS, cli.as_json, 0, _exit_code)
+    found = cli.call(operations.report, *query)
+    if cli.as_json:
         typer.echo(json_text(found, indent=2))
     elif as_csv:
         typer.echo(b"".join(operations.csv_lines(found)), nl=False)

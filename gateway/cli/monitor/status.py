@@ -4,16 +4,14 @@ from collections.abc import Callable
 from typing import Annotated, Any, Final
 
 import typer
-from rich.table import Table
 
 from gateway.cli import fleet
-from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.rollout import faults
 from gateway.cli.common.summary import summarize
-from gateway.cli.common.target import gateway_at
 from gateway.cli.common.terminal import JsonOption as JsonOption
 from gateway.cli.common.terminal import say as say
-from gateway.cli.common.terminal import shown
+from gateway.cli.common.terminal import table
 from gateway.cli.common.watch import WatchOption, show
 from gateway.doctor.pacing import check as pacing_findings
 from gateway.doctor.store import check as store_findings
@@ -28,19 +26,18 @@ from gateway.util.units import size as size
 from gateway.util.units import span as span
 
 
+@command()
 def status(
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    cli: Invocation,
+    *,
     watch: WatchOption = 0,
     summary: Annotated[bool, typer.Option("--summary", help="Print one row per gateway.")] = False,
 ) -> None:
     """Show the running broker's sessions, queues, storage and dropped messages."""
     if summary:
-        members = fleet.members(config, data_dir)
-        summarize(members, lambda member: _summary(member.target.call(broker.status)), _COLUMNS, as_json, watch)
-    gateway = gateway_at(config, data_dir)
-    show(lambda: gateway.call(broker.status), _table, as_json, watch)
+        members = fleet.members(cli.config, cli.data_dir)
+        summarize(members, lambda member: _summary(member.target.call(broker.status)), _COLUMNS, cli.as_json, watch)
+    show(lambda: cli.call(broker.status), lambda answer: table(None, _rows(answer)), cli.as_json, watch)
 
 
 def _summary(answer: Status) -> dict[str, Any]:
@@ -66,15 +63,6 @@ _COLUMNS: Final[dict[str, Callable[[dict[str, Any]], str]]] = {
     "dropped": lambda row: str(row["dropped"]),
     "state": lambda row: "; ".join(row["problems"]) or "ok",
 }
-
-
-def _table(answer: Status) -> Table:
-    table = Table(show_header=False, box=None, pad_edge=False)
-    table.add_column(style="bold")
-    table.add_column(overflow="fold")
-    for name, text in _rows(answer):
-        table.add_row(shown(name), shown(text))
-    return table
 
 
 def _rows(answer: Status) -> list[tuple[str, str]]:

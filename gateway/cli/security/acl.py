@@ -1,15 +1,11 @@
 """``forebay acl``: publish and subscribe permissions."""
 
-import json
 from typing import Annotated
 
 import typer
-from rich.table import Table
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import gateway_at
-from gateway.cli.common.terminal import stdout
-from gateway.cli.monitor.status import JsonOption, say
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.terminal import stdout, table
 from gateway.manage.operations import acl
 from gateway.settings.rule_kinds import AclRules
 
@@ -24,76 +20,56 @@ RoleOption = Annotated[str, typer.Option("--role", help="Only users with this ro
 _KIND = AclRules()
 
 
-@app.command()
+@command(app)
 def allow(
-    access: str,
-    topic: str,
-    user: UserOption = "",
-    client_id: ClientOption = "",
-    role: RoleOption = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    cli: Invocation, access: str, topic: str, user: UserOption = "", client_id: ClientOption = "", role: RoleOption = ""
 ) -> None:
     """Allow ACCESS (read, write, readwrite) to TOPIC, a filter in which %u and %c stand for user and client id."""
-    rule = gateway_at(config, data_dir).call(acl.add, "allow", access, topic, user, client_id, role)
-    say(as_json, _KIND.show_one(_KIND.one(rule)), **rule)
+    rule = cli.call(acl.add, "allow", access, topic, user, client_id, role)
+    cli.say(_KIND.show_one(_KIND.one(rule)), **rule)
 
 
-@app.command()
+@command(app)
 def deny(
-    access: str,
-    topic: str,
-    user: UserOption = "",
-    client_id: ClientOption = "",
-    role: RoleOption = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    cli: Invocation, access: str, topic: str, user: UserOption = "", client_id: ClientOption = "", role: RoleOption = ""
 ) -> None:
     """Deny ACCESS (read, write, readwrite) to TOPIC. Deny rules override allow rules."""
-    rule = gateway_at(config, data_dir).call(acl.add, "deny", access, topic, user, client_id, role)
-    say(as_json, _KIND.show_one(_KIND.one(rule)), **rule)
+    rule = cli.call(acl.add, "deny", access, topic, user, client_id, role)
+    cli.say(_KIND.show_one(_KIND.one(rule)), **rule)
 
 
-@app.command("list")
-def list_rules(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app, "list")
+def list_rules(cli: Invocation) -> None:
     """List the ACL rules from the settings file, from this command (numbered) and from roles."""
-    rows = gateway_at(config, data_dir).call(acl.list_)
-    if as_json:
-        typer.echo(json.dumps(rows, indent=2, ensure_ascii=False))
+    rows = cli.call(acl.list_)
+    if cli.printed_json(rows):
         return
-    table = Table(box=None, pad_edge=False)
-    for heading in ("number", "from", "rule", "topic", "user", "client id", "role"):
-        table.add_column(heading, overflow="fold")
+    lines = []
     for row in rows:
         rule = f"allow {row['allow']}" if "allow" in row else f"deny {row['deny']}"
-        cells = [row.get(name, "") for name in ("username", "client_id", "role")]
-        table.add_row(str(row.get("number", "")), str(row["from"]), rule, str(row["topic"]), *map(str, cells))
-    stdout().print(table)
+        who = [row.get(name, "") for name in ("username", "client_id", "role")]
+        lines.append([row.get("number", ""), row["from"], rule, row["topic"], *who])
+    stdout().print(table(("number", "from", "rule", "topic", "user", "client id", "role"), lines))
 
 
-@app.command()
-def remove(
-    number: int, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
-) -> None:
+@command(app)
+def remove(cli: Invocation, number: int) -> None:
     """Remove a rule by its number in the list."""
-    rule = gateway_at(config, data_dir).call(acl.remove, number)
-    say(as_json, f"{_KIND.show_one(_KIND.one(rule))}: removed", **rule, removed=True)
+    rule = cli.call(acl.remove, number)
+    cli.say(f"{_KIND.show_one(_KIND.one(rule))}: removed", **rule, removed=True)
 
 
-@app.command()
+@command(app)
 def check(
+    cli: Invocation,
     access: str,
     topic: str,
     user: Annotated[str, typer.Option("--user", help="User name (default: anonymous).")] = "",
     client_id: Annotated[str, typer.Option("--client-id", help="The client id.")] = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    *,
     realm: Annotated[str, typer.Option("--realm", help="The realm of the client's listener, if any.")] = "",
 ) -> None:
     """Check whether a client may read a filter or write a topic, and show the deciding rule. Exit code 1 if denied."""
-    verdict = gateway_at(config, data_dir).call(acl.check, access, topic, user, client_id, realm)
-    say(as_json, f"{'allowed' if verdict['allowed'] else 'denied'}: {verdict['why']}", **verdict)
+    verdict = cli.call(acl.check, access, topic, user, client_id, realm)
+    cli.say(f"{'allowed' if verdict['allowed'] else 'denied'}: {verdict['why']}", **verdict)
     raise typer.Exit(0 if verdict["allowed"] else 1)

@@ -7,14 +7,13 @@ from pathlib import Path
 from typing import Annotated, Any, BinaryIO
 
 import typer
-from rich.table import Table
 
 from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Issued
-from gateway.cli.common.options import ConfigOption, DataDirOption, read_password
-from gateway.cli.common.target import Local, Target, gateway_at, is_remote
-from gateway.cli.common.terminal import json_text, stdout
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import read_password
+from gateway.cli.common.target import Local, Target, is_remote
+from gateway.cli.common.terminal import json_text, say, stdout, table
 from gateway.cli.common.transfer import create, open_upload, require_new
-from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import UsageError
 from gateway.manage.operations import certificates
 from gateway.util import pem
@@ -36,8 +35,8 @@ OutOption = Annotated[
 ]
 
 
-def _gateway(folder: Path | None, config: Path | None, data_dir: str | None) -> Target:
-    target = gateway_at(config, data_dir)
+def _gateway(cli: Invocation, folder: Path | None) -> Target:
+    target = cli.gateway
     if isinstance(target, Local):
         target.gateway.ca_folder = folder
     elif folder is not None:
@@ -45,40 +44,38 @@ def _gateway(folder: Path | None, config: Path | None, data_dir: str | None) -> 
     return target
 
 
-@app.command()
+@command(app)
 def init(
+    cli: Invocation,
     name: Annotated[str, typer.Option("--name", help="Common name of the CA.")] = "Forebay plant authority",
     days: DaysOption = AUTHORITY_DAYS,
     folder: FolderOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    *,
     rsa: RsaOption = False,
 ) -> None:
     """Create the CA's key, certificate and an empty revocation list."""
-    made = _gateway(folder, config, data_dir).call(certificates.create_ca, name, days, rsa)
-    say(as_json, f'tls.client_ca = "{made["certificate"]}"\ntls.crl = "{made["revocations"]}"', **made)
+    made = _gateway(cli, folder).call(certificates.create_ca, name, days, rsa)
+    cli.say(f'tls.client_ca = "{made["certificate"]}"\ntls.crl = "{made["revocations"]}"', **made)
 
 
-@app.command()
+@command(app)
 def ca(
+    cli: Invocation,
     file: Annotated[Path | None, typer.Argument(help="Output file (default: stdout).", show_default=False)] = None,
     folder: FolderOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Download the CA certificate that clients need to verify the gateway, and show its fingerprint."""
-    found = _gateway(folder, config, data_dir).call(certificates.ca)
+    found = _gateway(cli, folder).call(certificates.ca)
     if file is not None:
         create(file, [found["certificate"].encode()], 0o666)
-        say(as_json, f"{file}: fingerprint {found['fingerprint']}", file=file, **found)
+        cli.say(f"{file}: fingerprint {found['fingerprint']}", file=file, **found)
     else:
-        say(as_json, f"Fingerprint {found['fingerprint']}\n{found['certificate'].rstrip()}", **found)
+        cli.say(f"Fingerprint {found['fingerprint']}\n{found['certificate'].rstrip()}", **found)
 
 
-@app.command()
+@command(app)
 def issue(
+    cli: Invocation,
     name: str,
     server: Annotated[bool, typer.Option("--server", help="Issue a server certificate for the gateway.")] = False,
     hosts: Annotated[
@@ -87,62 +84,51 @@ def issue(
     days: DaysOption = DAYS,
     out: OutOption = None,
     folder: FolderOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    *,
     rsa: RsaOption = False,
 ) -> None:
     """Issue a certificate. A client that presents it authenticates as the user NAME."""
-    gateway, copies = _gateway(folder, config, data_dir), _copies(name, out, not server)
-    _report(gateway, name, gateway.call(certificates.issue, name, server, hosts, days, rsa), copies, as_json)
+    gateway, copies = _gateway(cli, folder), _copies(name, out, not server)
+    _report(gateway, name, gateway.call(certificates.issue, name, server, hosts, days, rsa), copies, cli.as_json)
 
 
-@app.command()
+@command(app)
 def renew(
-    name: str,
-    days: DaysOption = DAYS,
-    out: OutOption = None,
-    folder: FolderOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    cli: Invocation, name: str, days: DaysOption = DAYS, out: OutOption = None, folder: FolderOption = None
 ) -> None:
     """Reissue NAME's certificate with a new key. The old one stays valid until it expires."""
-    gateway = _gateway(folder, config, data_dir)
+    gateway = _gateway(cli, folder)
     is_client = is_remote() and any(
         row["name"] == name and not row["server"] for row in gateway.call(certificates.list_)
     )
     copies = _copies(name, out, is_client)
-    _report(gateway, name, gateway.call(certificates.renew, name, days), copies, as_json)
+    _report(gateway, name, gateway.call(certificates.renew, name, days), copies, cli.as_json)
 
 
-@app.command()
+@command(app)
 def download(
+    cli: Invocation,
     name: str,
     out: Annotated[Path, typer.Option("--out", metavar="FOLDER", help="Folder for the two files.")] = Path(),
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Download the certificate and private key that the CA issued for NAME, as NAME.crt and NAME.key."""
-    _report(gateway_at(config, data_dir), name, {"server": False}, _copies(name, out, True), as_json)
+    _report(cli.gateway, name, {"server": False}, _copies(name, out, True), cli.as_json)
 
 
-@app.command()
+@command(app)
 def upload(
+    cli: Invocation,
     file: Annotated[Path, typer.Argument(help="Certificates, a private key or CRLs: PEM, DER, PKCS#7 or PKCS#12.")],
     name: Annotated[str, typer.Option("--name", help="File name on the gateway (default: the same).")] = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    *,
     passphrase_file: Annotated[
         Path | None, typer.Option("--passphrase-file", help="File with the passphrase of the key or PFX; - = stdin.")
     ] = None,
 ) -> None:
     """Copy a file to the gateway as PEM, replacing one of the same name, and print its path for use in settings."""
     with open_upload(file) if passphrase_file is None else _decrypted(file, passphrase_file) as source:
-        stored = gateway_at(config, data_dir).call(certificates.upload, name or file.name, source)
-    say(as_json, stored["path"], **stored)
+        stored = cli.call(certificates.upload, name or file.name, source)
+    cli.say(stored["path"], **stored)
 
 
 def _decrypted(file: Path, passphrase_file: Path) -> BinaryIO:
@@ -155,52 +141,38 @@ def _decrypted(file: Path, passphrase_file: Path) -> BinaryIO:
         raise UsageError(f"{file}: {error}") from None
 
 
-@app.command()
+@command(app)
 def uploads(
+    cli: Invocation,
     delete: Annotated[str, typer.Option("--delete", metavar="NAME", help="Delete this file first.")] = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """List the uploaded files."""
-    gateway = gateway_at(config, data_dir)
     if delete:
-        gateway.call(certificates.delete_upload, delete)
-    rows = gateway.call(certificates.uploads)
-    typer.echo(json_text(rows, indent=2) if as_json else "\n".join(row["path"] for row in rows) or "no uploaded files")
+        cli.call(certificates.delete_upload, delete)
+    rows = cli.call(certificates.uploads)
+    typer.echo(
+        json_text(rows, indent=2) if cli.as_json else "\n".join(row["path"] for row in rows) or "no uploaded files"
+    )
 
 
-@app.command()
-def revoke(
-    name: str,
-    folder: FolderOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-) -> None:
+@command(app)
+def revoke(cli: Invocation, name: str, folder: FolderOption = None) -> None:
     """Revoke NAME's valid certificates. Existing connections stay open; use forebay user ban to close them."""
-    count = _gateway(folder, config, data_dir).call(certificates.revoke, name)["revoked"]
-    say(as_json, f"{name}: {count} certificate{'' if count == 1 else 's'} revoked", name=name, revoked=count)
+    count = _gateway(cli, folder).call(certificates.revoke, name)["revoked"]
+    cli.say(f"{name}: {count} certificate{'' if count == 1 else 's'} revoked", name=name, revoked=count)
 
 
-@app.command("list")
-def list_certificates(
-    folder: FolderOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-) -> None:
+@command(app, "list")
+def list_certificates(cli: Invocation, folder: FolderOption = None) -> None:
     """List issued certificates and their expiry dates."""
-    rows = [Issued(**row) for row in _gateway(folder, config, data_dir).call(certificates.list_)]
-    if as_json:
+    rows = [Issued(**row) for row in _gateway(cli, folder).call(certificates.list_)]
+    if cli.as_json:
         typer.echo(json.dumps([one._asdict() for one in rows], indent=2))
         return
-    table = Table(box=None, pad_edge=False)
-    for heading in ("name", "for", "hosts", "until", "serial"):
-        table.add_column(heading, overflow="fold")
-    for one in rows:
-        table.add_row(one.name, "server" if one.server else "client", ", ".join(one.hosts), _until(one), one.serial)
-    stdout().print(table)
+    lines = [
+        (one.name, "server" if one.server else "client", ", ".join(one.hosts), _until(one), one.serial) for one in rows
+    ]
+    stdout().print(table(("name", "for", "hosts", "until", "serial"), lines))
 
 
 def _until(one: Issued) -> str:

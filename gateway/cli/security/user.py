@@ -7,20 +7,19 @@ import typer
 
 from gateway.auth.policy import ADMIN
 from gateway.cli.common import completion
+from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import (
-    ConfigOption,
-    DataDirOption,
     PasswordFileOption,
     UsageError,
     read_password,
 )
-from gateway.cli.common.target import Local, for_target, gateway_at
+from gateway.cli.common.target import Local, for_target
 from gateway.cli.common.terminal import json_text, print_error, shown
-from gateway.cli.monitor.status import JsonOption, say, span
 from gateway.core.base.acl import ROLES
 from gateway.manage.operations import users
 from gateway.manage.operations.login import PASSWORD_CHARS_MIN
 from gateway.settings.sources import Sources
+from gateway.util.units import span
 
 app = typer.Typer(help="Manage users, roles and bans. Changes apply immediately.", no_args_is_help=True)
 
@@ -31,20 +30,18 @@ ClientIdOption = Annotated[str, typer.Option("--client-id", help="Client id. Sup
 AddressOption = Annotated[str, typer.Option("--address", help="An address or network, such as 10.0.0.0/24.")]
 
 
-@app.command()
+@command(app)
 def add(
+    cli: Invocation,
     name: NameArgument,
     password_file: PasswordFileOption = None,
     role: RoleOption = None,
     generate: Annotated[
         bool, typer.Option("--generate", help="Generate and print the password. Devices then log in much faster.")
     ] = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Add a user or change the password, which comes from --password-file, FOREBAY_PASSWORD or the terminal."""
-    gateway = gateway_at(config, data_dir)
+    gateway = cli.gateway
     if generate and password_file is not None:
         raise UsageError("expected either --password-file or --generate")
     password = b"" if generate else read_password(password_file, f"Password for {name}", twice=True)
@@ -58,49 +55,41 @@ def add(
             f"no settings file or running gateway was found: using {gateway.gateway.settings.passwords.absolute()}"
         )
     password_text = f", password {result['password']} (shown only once)" if generate else ""
-    say(as_json, f"{name}: {'added' if result['added'] else 'password changed'}{password_text}", **result)
+    cli.say(f"{name}: {'added' if result['added'] else 'password changed'}{password_text}", **result)
 
 
-@app.command()
-def remove(
-    name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
-) -> None:
+@command(app)
+def remove(cli: Invocation, name: NameArgument) -> None:
     """Remove a user and close its connections. Its sessions keep their queues but receive no new messages."""
-    result = gateway_at(config, data_dir).call(users.remove, name)
+    result = cli.call(users.remove, name)
     sessions = result["sessions"]
-    say(as_json, f"{name}: removed", **result)
+    cli.say(f"{name}: removed", **result)
     for client_id in sessions or ():
         print_error(f"session {client_id} keeps its queue but receives no new messages")
     if sessions:
         print_error(for_target("use forebay sessions reassign CLIENT_ID USER, or forebay sessions remove CLIENT_ID"))
 
 
-@app.command("list")
-def list_users(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app, "list")
+def list_users(cli: Invocation) -> None:
     """List users and their roles. Users without a password authenticate by certificate."""
-    rows = gateway_at(config, data_dir).call(users.list_)
-    if as_json:
-        typer.echo(json_text(rows, indent=2))
+    rows = cli.call(users.list_)
+    if cli.printed_json(rows):
         return
     for row in rows:
         typer.echo(f"{row['user']} ({row['role']})" if row["role"] else row["user"])
 
 
-@app.command("role")
-def give_role(
-    name: NameArgument,
-    role: Annotated[str, typer.Argument(help=ROLE_HELP)],
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-) -> None:
+@command(app, "role")
+def give_role(cli: Invocation, name: NameArgument, role: Annotated[str, typer.Argument(help=ROLE_HELP)]) -> None:
     """Set the role of a password or certificate user."""
-    result = gateway_at(config, data_dir).call(users.set_role, name, role)
-    say(as_json, f"{name}: {result['role'] or 'no role'}", **result)
+    result = cli.call(users.set_role, name, role)
+    cli.say(f"{name}: {result['role'] or 'no role'}", **result)
 
 
-@app.command()
+@command(app)
 def ban(
+    cli: Invocation,
     name: Annotated[
         str,
         typer.Argument(
@@ -109,35 +98,30 @@ def ban(
     ] = "",
     client_id: ClientIdOption = "",
     address: AddressOption = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Ban a user, client id or address until it is unbanned, and disconnect matching clients."""
-    result = gateway_at(config, data_dir).call(users.ban, name, client_id, address)
-    say(as_json, f"{next(iter(result.values()))}: banned", **result)
+    result = cli.call(users.ban, name, client_id, address)
+    cli.say(f"{next(iter(result.values()))}: banned", **result)
 
 
-@app.command()
+@command(app)
 def unban(
+    cli: Invocation,
     name: Annotated[str, typer.Argument(help="User name or pattern, exactly as banned.", show_default=False)] = "",
     client_id: ClientIdOption = "",
     address: AddressOption = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Remove a ban, including automatic flapping bans."""
-    result = gateway_at(config, data_dir).call(users.unban, name, client_id, address)
-    say(as_json, f"{next(iter(result.values()))}: no longer banned", **result)
+    result = cli.call(users.unban, name, client_id, address)
+    cli.say(f"{next(iter(result.values()))}: no longer banned", **result)
 
 
-@app.command()
-def bans(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app)
+def bans(cli: Invocation) -> None:
     """List bans, including temporary flapping bans."""
-    running = gateway_at(config, data_dir).call(users.bans)
+    running = cli.call(users.bans)
     rows = running["bans"]
-    if as_json:
+    if cli.as_json:
         typer.echo(json_text(rows + running["flapping"], indent=2))
         return
     for row in rows:

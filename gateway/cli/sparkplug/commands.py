@@ -5,10 +5,9 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.table import Table
 
 from gateway.cli.common.options import UsageError
-from gateway.cli.common.terminal import json_text, metric_value, shown, stdout, time_of
+from gateway.cli.common.terminal import json_text, metric_value, shown, stdout, table, time_of
 from gateway.cli.sparkplug.check import check
 from gateway.cli.sparkplug.ladder import ladder, upgrade
 from gateway.cli.sparkplug.nodes import nodes, rebirth
@@ -98,18 +97,10 @@ def _print(payload: Payload) -> None:
     typer.echo(", ".join(head))
     if not payload.metrics:
         return
-    table = Table(box=None, pad_edge=False)
-    for heading in ("metric", "alias", "datatype", "value", "time", ""):
-        table.add_column(heading, overflow="fold")
+    rows = []
     for metric in plain(payload)["metrics"]:
         flags = [name.removeprefix("is_") for name in ("is_historical", "is_transient") if name in metric]
         flags += [name for name in ("metadata", "properties") if name in metric]
-        table.add_row(
-            shown(metric.get("name", "-")),
-            metric.get("alias", "-"),
-            str(metric.get("datatype", "-")),
-            metric_value(metric),
-            time_of(metric.get("timestamp")),
-            " ".join(flags),
-        )
-    stdout().print(table)
+        cells = [metric.get(key, "-") for key in ("name", "alias", "datatype")]
+        rows.append([*cells, metric_value(metric), time_of(metric.get("timestamp")), " ".join(flags)])
+    stdout().print(table(("metric", "alias", "datatype", "value", "time", ""), rows))

@@ -5,12 +5,10 @@ import time
 from typing import Annotated, Any
 
 import typer
-from rich.table import Table
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import Target, for_target, gateway_at
-from gateway.cli.common.terminal import confirm, json_text, shown, stdout
-from gateway.cli.monitor.status import JsonOption, say
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.target import Target, for_target
+from gateway.cli.common.terminal import confirm, shown, stdout, table
 from gateway.commission.guarantee_levels import outcome
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import nodes
@@ -19,59 +17,45 @@ from gateway.services.nodes.facts import NodeFacts
 POLL_S = 1.0
 
 
+@command()
 def ladder(
-    node: Annotated[str, typer.Argument(help="Show details of one node: GROUP/EDGE_NODE.")] = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    cli: Invocation, node: Annotated[str, typer.Argument(help="Show details of one node: GROUP/EDGE_NODE.")] = ""
 ) -> None:
     """Show each node's level of protection against data loss, and how to improve it."""
-    rows = gateway_at(config, data_dir).call(nodes.ladder, node)
-    if as_json:
-        typer.echo(json_text(rows, indent=2))
+    rows = cli.call(nodes.ladder, node)
+    if cli.printed_json(rows):
         return
-    table = Table(box=None, pad_edge=False, show_header=not node)
-    if node:
-        table.add_column(style="bold")
-        table.add_column(overflow="fold")
-        for name, text in _full(rows[0]):
-            table.add_row(name, shown(text))
-    else:
-        for heading in ("node", "step", "verdict", "from", "profile", "may still be lost"):
-            table.add_column(heading, overflow="fold")
-        for row in rows:
-            cells = ("node", "step", "verdict", "source", "profile", "remains")
-            table.add_row(*(shown(row[name]) for name in cells))
-    stdout().print(table)
+    lines = [(row["node"], row["step"], row["verdict"], row["source"], row["profile"], row["remains"]) for row in rows]
+    headings = ("node", "step", "verdict", "from", "profile", "may still be lost")
+    stdout().print(table(None, _full(rows[0])) if node else table(headings, lines))
 
 
+@command()
 def upgrade(
+    cli: Invocation,
     node: Annotated[str, typer.Argument(metavar="GROUP/EDGE_NODE", show_default=False)],
     yes: Annotated[bool, typer.Option("--yes", help="Write to the device without asking.")] = False,
     messages: Annotated[
         int, typer.Option("--messages", min=1, help="Data messages that must arrive at QoS 1 or 2.")
     ] = 10,
     wait: Annotated[float, typer.Option("--wait", metavar="SECONDS", min=1, help="Timeout in seconds.")] = 120.0,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Switch a node to QoS 1 with the command from its profile and verify it, or print manual instructions.
 
     Exit code 0: data arrives at QoS 1. 1: it does not, or the node needs manual configuration.
     """
-    gateway = gateway_at(config, data_dir)
+    gateway = cli.gateway
     planned = gateway.call(nodes.upgrade, node, dry_run=True)
-    command, why = planned["command"], planned["why"]
-    if command is None:
-        say(as_json, f"{node}: {why}", node=node, done=False, why=why)
+    write, why = planned["command"], planned["why"]
+    if write is None:
+        cli.say(f"{node}: {why}", node=node, done=False, why=why)
         raise typer.Exit(1)
-    told = f"{shown(node)}: write {json.dumps(command['value'])} to its metric {shown(command['metric'])}"
+    told = f"{shown(node)}: write {json.dumps(write['value'])} to its metric {shown(write['metric'])}"
     if not yes:
         confirm(f"{told}?")
     before = _facts(gateway, node)
     gateway.call(nodes.upgrade, node)
-    typer.echo(told, err=as_json)
+    typer.echo(told, err=cli.as_json)
     end, switching = time.monotonic() + wait, True
     while True:
         now = _facts(gateway, node)
@@ -87,7 +71,7 @@ def upgrade(
     rest = for_target(f"to test retransmission, run: forebay sparkplug probe {node}")
     if not done:
         rest = f"stays at {after['step']}: {'; '.join(after['why'])}"
-    say(as_json, f"{node}: {why}\n{node}: {rest}", node=node, done=bool(done), why=why, step=after["step"])
+    cli.say(f"{node}: {why}\n{node}: {rest}", node=node, done=bool(done), why=why, step=after["step"])
     if not done:
         raise typer.Exit(1)
 

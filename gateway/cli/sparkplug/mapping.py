@@ -4,11 +4,10 @@ import sys
 from typing import Annotated, Any
 
 import typer
-from rich.table import Table
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import for_target, gateway_at
-from gateway.cli.common.terminal import JsonOption, json_text, say, shown, stdout, time_of
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.target import for_target
+from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
 from gateway.cli.monitor.status import mapping_summary
 from gateway.core.base.uplink_config import DEAD_PREFIX, MAPPING_ID
 from gateway.manage.errors import UsageError
@@ -37,8 +36,9 @@ TypesOption = Annotated[
 ]
 
 
-@app.command()
+@command(app)
 def add(
+    cli: Invocation,
     name: Annotated[str, typer.Argument(help="Name of the mapping.")],
     topic: Annotated[str, _FILTER],
     group: Annotated[str, _GROUP],
@@ -52,38 +52,33 @@ def add(
     ] = "5m",
     max_nodes: Annotated[int, typer.Option(help="Most edge nodes that the mapping creates.")] = 100,
     max_metrics: Annotated[int, typer.Option(help="Most metrics in all its nodes and devices.")] = 10_000,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Publish the JSON fields or bare values of a topic filter as Sparkplug metrics too."""
-    table = _table(
+    keys = _keys(
         types, name=name, topic=topic, group=group, node=node, device=device, metric=metric, time_field=time_field,
         silence=silence, max_nodes=max_nodes, max_metrics=max_metrics,
     )  # fmt: skip
-    added = gateway_at(config, data_dir).call(mappings.add, table)
+    added = cli.call(mappings.add, keys)
     since = "now on" if added["running"] else "the gateway's next start"
-    say(as_json, f"{added['file']}: mapping {name} added; it maps {shown(topic)} from {since}", **added)
+    cli.say(f"{added['file']}: mapping {name} added; it maps {shown(topic)} from {since}", **added)
 
 
-@app.command("list")
-def list_mappings(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app, "list")
+def list_mappings(cli: Invocation) -> None:
     """List the mappings, with their counters and the last reason for a dead letter."""
-    found = gateway_at(config, data_dir).call(mappings.list_)
-    if as_json:
-        typer.echo(json_text(found, indent=2))
+    found = cli.call(mappings.list_)
+    if cli.printed_json(found):
         return
     status = found["status"]
     uses = {use["name"]: use for use in status["mappings"]} if status else {}
     counts = ("nodes", "metrics", "mapped", "refused")
-    table = Table(box=None, pad_edge=False)
-    for heading in ("name", "topic", "becomes", "time", "silence", *counts):
-        table.add_column(heading, justify="right" if heading in counts else "left", overflow="fold")
+    lines = []
     for row in found["mappings"]:
         becomes = "/".join(filter(None, (row["group"], row["node"], row["device"])))
-        cells = (row["name"], row["topic"], becomes, row["time_field"] or "arrival", row["silence"])
-        table.add_row(*map(shown, cells), *(str(uses.get(row["name"], {}).get(key, "-")) for key in counts))
-    stdout().print(table)
+        use = uses.get(row["name"])
+        numbers = [use.get(key, "-") if use else "-" for key in counts]
+        lines.append([row["name"], row["topic"], becomes, row["time_field"] or "arrival", row["silence"], *numbers])
+    stdout().print(table(("name", "topic", "becomes", "time", "silence", *counts), lines, right=counts))
     for name, use in uses.items():
         if use["last_refusal"]:
             typer.echo(f"{name}: last refused {shown(use['last_refusal'])}")
@@ -92,32 +87,26 @@ def list_mappings(config: ConfigOption = None, data_dir: DataDirOption = None, a
         typer.echo(mapping_summary(status) + for_target(hint))
 
 
-@app.command()
-def remove(
-    name: Annotated[str, typer.Argument(help="Name of the mapping.")],
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-) -> None:
+@command(app)
+def remove(cli: Invocation, name: Annotated[str, typer.Argument(help="Name of the mapping.")]) -> None:
     """Remove a mapping. Its nodes and devices die, and their metrics are forgotten."""
-    say(as_json, f"{shown(name)}: removed", **gateway_at(config, data_dir).call(mappings.remove, name))
+    cli.say(f"{shown(name)}: removed", **cli.call(mappings.remove, name))
 
 
-@app.command()
+@command(app)
 def reclaim(
+    cli: Invocation,
     node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="The id of a real edge node that is gone.")],
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Let the mappings use an id that a client has published for."""
-    done = gateway_at(config, data_dir).call(mappings.reclaim, node)
+    done = cli.call(mappings.reclaim, node)
     hint = for_target(f"forebay queue requeue '{DEAD_PREFIX}{MAPPING_ID}'")
-    say(as_json, f"{shown(node)}: reclaimed; to map its dead letters: {hint}", **done)
+    cli.say(f"{shown(node)}: reclaimed; to map its dead letters: {hint}", **done)
 
 
-@app.command("test")
+@command(app, "test")
 def try_sample(
+    cli: Invocation,
     sample_topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Topic of the sample message.")],
     payload: Annotated[str, typer.Argument(help="Its payload; - reads stdin.")],
     topic: Annotated[str | None, _FILTER] = None,
@@ -127,24 +116,19 @@ def try_sample(
     metric: MetricOption = None,
     time_field: TimeOption = None,
     types: TypesOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Show the metrics that a sample becomes, without publishing. Exit code 1 if it would be a dead letter.
 
     It uses the configured mappings, or the one that the options describe.
     """
-    table = _table(types, topic=topic, group=group, node=node, device=device, metric=metric, time_field=time_field)
-    if table and not (group and node):
+    keys = _keys(types, topic=topic, group=group, node=node, device=device, metric=metric, time_field=time_field)
+    if keys and not (group and node):
         raise UsageError("a mapping to try needs --group and --node; without any options, the configured ones apply")
     if payload == "-":
         payload = sys.stdin.buffer.read().decode(errors="surrogateescape")
-    trial = {"name": "test", "topic": sample_topic, **table} if table else None
-    result = gateway_at(config, data_dir).call(mappings.try_, sample_topic, payload, trial)
-    if as_json:
-        typer.echo(json_text(result, indent=2))
-    else:
+    trial = {"name": "test", "topic": sample_topic, **keys} if keys else None
+    result = cli.call(mappings.try_, sample_topic, payload, trial)
+    if not cli.printed_json(result):
         _show(result)
     if result["dead_letter"]:
         raise typer.Exit(1)
@@ -154,15 +138,15 @@ def _show(result: dict[str, Any]) -> None:
     if result["metrics"]:
         ids = ", ".join(f"{key} {result[key]}" for key in ("mapping", "group", "node", "device") if result[key])
         typer.echo(shown(ids))
-        table = Table("metric", "type", "value", "time", box=None, pad_edge=False)
-        for one in result["metrics"]:
-            table.add_row(shown(one["name"]), one["type"], shown(json_text(one["value"])), time_of(one["timestamp"]))
-        stdout().print(table)
+        rows = [
+            (one["name"], one["type"], json_text(one["value"]), time_of(one["timestamp"])) for one in result["metrics"]
+        ]
+        stdout().print(table(("metric", "type", "value", "time"), rows))
     if result["dead_letter"]:
         typer.echo(f"dead letter: {shown(result['dead_letter'])}")
 
 
-def _table(types: list[str] | None, **keys: object) -> dict[str, Any]:
+def _keys(types: list[str] | None, **keys: object) -> dict[str, Any]:
     """Return the options that were given as the keys of a ``[[mapping]]``."""
     for pair in types or ():
         if "=" not in pair:

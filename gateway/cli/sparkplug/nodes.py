@@ -1,80 +1,50 @@
 """``forebay sparkplug nodes`` and ``rebirth``."""
 
 import typer
-from rich.table import Table
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import gateway_at
-from gateway.cli.common.terminal import json_text, shown, stdout, time_of
-from gateway.cli.monitor.status import JsonOption, say
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
 from gateway.manage.operations import nodes as operations
 from gateway.status.sparkplug import NodeRow
 
 
-def nodes(
-    node: str = typer.Argument("", help="Show details of one node: GROUP/EDGE_NODE."),
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-) -> None:
+@command()
+def nodes(cli: Invocation, node: str = typer.Argument("", help="Show details of one node: GROUP/EDGE_NODE.")) -> None:
     """List Sparkplug nodes with their connection details, QoS and possible data loss."""
-    rows = gateway_at(config, data_dir).call(operations.list_)
+    rows = cli.call(operations.list_)
     if node:
         rows = [row for row in rows if row["node"] == node]
         if not rows:
             typer.echo(f"forebay: {shown(node)} is not a known node", err=True)
             raise typer.Exit(1)
-    if as_json:
+    if cli.as_json:
         typer.echo(json_text(rows, indent=2))
     elif node:
-        _show(rows[0])
+        stdout().print(table(None, _facts(rows[0])))
     else:
-        _list(rows)
+        numbers = ("data QoS", "keep alive", "devices", "gaps", "rebirths", "loss windows")
+        stdout().print(table(("node", "state", "client id", *numbers), map(_cells, rows), right=numbers))
 
 
-def rebirth(
-    node: str, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
-) -> None:
+@command()
+def rebirth(cli: Invocation, node: str) -> None:
     """Ask a node (GROUP/EDGE_NODE) to publish its births again."""
-    gateway_at(config, data_dir).call(operations.rebirth, node)
-    say(as_json, f"{node}: rebirth requested", node=node, asked=True)
+    cli.call(operations.rebirth, node)
+    cli.say(f"{node}: rebirth requested", node=node, asked=True)
 
 
-def _list(rows: list[NodeRow]) -> None:
-    table = Table(box=None, pad_edge=False)
-    for heading in ("node", "state", "client id"):
-        table.add_column(heading, overflow="fold")
-    for heading in ("data QoS", "keep alive", "devices", "gaps", "rebirths", "loss windows"):
-        table.add_column(heading, justify="right")
-    for row in rows:
-        table.add_row(
-            shown(row["node"]),
-            _state(row),
-            shown(row["client_id"]),
-            _data_qos(row["qos"]),
-            "-" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s",
-            str(len(row["devices"])),
-            str(row["seq_gaps"]),
-            f"{row['rebirths_answered']}/{row['rebirths_asked']}",
-            str(len(row["loss_windows"])),
-        )
-    stdout().print(table)
-
-
-def _show(row: NodeRow) -> None:
-    table = Table(show_header=False, box=None, pad_edge=False)
-    table.add_column(style="bold")
-    table.add_column(overflow="fold")
-    for name, text in _facts(row):
-        table.add_row(name, text)
-    for device, types in {"": row["qos"], **row["devices"]}.items():
-        counts = ", ".join(f"{kind} {'/'.join(map(str, n))}" for kind, n in sorted(types.items()))
-        table.add_row(f"device {shown(device)}" if device else "at QoS 0/1/2", counts or "Device buffering not tested")
-    for window in row["loss_windows"]:
-        count = "" if window["messages"] is None else f", {window['messages']} messages"
-        span = f"{time_of(window['from_ms'])} to {time_of(window['to_ms'])}"
-        table.add_row("may be lost", f"{span}: {window['why']}{count}")
-    stdout().print(table)
+def _cells(row: NodeRow) -> list[object]:
+    return [
+        row["node"],
+        _state(row),
+        row["client_id"],
+        _data_qos(row["qos"]),
+        "-" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s",
+        len(row["devices"]),
+        row["seq_gaps"],
+        f"{row['rebirths_answered']}/{row['rebirths_asked']}",
+        len(row["loss_windows"]),
+    ]
 
 
 def _facts(row: NodeRow) -> list[tuple[str, str]]:
@@ -105,6 +75,13 @@ def _facts(row: NodeRow) -> list[tuple[str, str]]:
         facts.append(("in doubt", f"the evidence for its current birth conflicted {row['doubts']} times{now}"))
     if open_loss is not None:
         facts.append(("may be lost", f"since {time_of(open_loss['from_ms'])}: {open_loss['why']}"))
+    for device, types in {"": row["qos"], **row["devices"]}.items():
+        counts = ", ".join(f"{kind} {'/'.join(map(str, n))}" for kind, n in sorted(types.items()))
+        facts.append((f"device {device}" if device else "at QoS 0/1/2", counts or "Device buffering not tested"))
+    for window in row["loss_windows"]:
+        count = "" if window["messages"] is None else f", {window['messages']} messages"
+        span = f"{time_of(window['from_ms'])} to {time_of(window['to_ms'])}"
+        facts.append(("may be lost", f"{span}: {window['why']}{count}"))
     return facts
 
 

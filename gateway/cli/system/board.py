@@ -5,12 +5,10 @@ import json
 from typing import Annotated, Any
 
 import typer
-from rich.table import Table
 
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from
 from gateway.cli.common.target import gateway_at, is_remote
-from gateway.cli.common.terminal import stdout
-from gateway.cli.monitor.status import JsonOption, say, size
+from gateway.cli.common.terminal import JsonOption, say, stdout, table
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import machine
 from gateway.settings.groups.board import defaults_of
@@ -18,6 +16,7 @@ from gateway.settings.table import Settings
 from gateway.system.boards import CLASSES, NONE, Board, board, names
 from gateway.system.disk_info import disk_of
 from gateway.system.flash_wear import SMART_DISKS, ask_smart
+from gateway.util.units import size
 
 _RTC = {
     "none": "no RTC: the clock stops without power",
@@ -59,12 +58,7 @@ def board_command(
     if as_json:
         typer.echo(json.dumps(told, indent=2))
         return
-    table = Table(show_header=False, box=None, pad_edge=False)
-    table.add_column(style="bold")
-    table.add_column(overflow="fold")
-    for row in _lines(told):
-        table.add_row(*row)
-    stdout().print(table)
+    stdout().print(table(None, _lines(told)))
 
 
 def _ask_smart(settings: Settings, as_json: bool) -> None:

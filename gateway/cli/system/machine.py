@@ -7,9 +7,9 @@ from typing import Annotated, Final
 
 import typer
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import Target, gateway_at
-from gateway.cli.common.terminal import JsonOption, YesOption, confirm, say, time_of
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.target import Target
+from gateway.cli.common.terminal import YesOption, confirm, time_of
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.operations import broker, machine
 from gateway.net.control_path import NOT_STARTED
@@ -22,39 +22,36 @@ _STOP_S: Final = 25.0  # by then, systemd has ended the old process
 app = typer.Typer(help="Show and set the gateway's clock.", no_args_is_help=True)
 
 
-def reboot(
-    yes: YesOption = False, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
-) -> None:
+@command()
+def reboot(cli: Invocation, yes: YesOption = False) -> None:
     """Reboot a flashed gateway. Queued messages are kept."""
     if not yes:
         confirm("Reboot the gateway?")
-    say(as_json, "rebooting", **gateway_at(config, data_dir).call(machine.reboot))
+    cli.say("rebooting", **cli.call(machine.reboot))
 
 
+@command()
 def restart(
-    wait: Annotated[bool, typer.Option(help="Wait until the new process answers.")] = True,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    cli: Invocation, wait: Annotated[bool, typer.Option(help="Wait until the new process answers.")] = True
 ) -> None:
     """Restart the gateway service, for settings that need it. Queued messages are kept.
 
     Exit code 1 if the broker cannot start, or starts only after a change was undone.
     """
-    gateway, known = gateway_at(config, data_dir), []
+    gateway, known = cli.gateway, []
     with contextlib.suppress(NoBrokerError, RefusedError, SettingsError):
         known = gateway.call(broker.status).get("settings_faults", [])
     began = time.monotonic()
     result = gateway.call(machine.restart)
     if not wait:
-        say(as_json, "restarting", **result)
+        cli.say("restarting", **result)
         return
-    if not as_json:
+    if not cli.as_json:
         typer.echo("restarting")
     faults = restarted(gateway, began).get("settings_faults", [])
     if new := [row["text"] for row in faults if row not in known]:
         raise RefusedError(f"restarted, but {'; '.join(new)}")
-    say(as_json, "restarted", **result, restarted=True)
+    cli.say("restarted", **result, restarted=True)
 
 
 def restarted(gateway: Target, began: float) -> Status:
@@ -75,26 +72,24 @@ def restarted(gateway: Target, began: float) -> Status:
     raise NoBrokerError(f"the gateway has not come back within {RESTART_S:g} s: {why}")
 
 
-@app.command()
-def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app)
+def show(cli: Invocation) -> None:
     """Show the gateway's time, and whether it is synchronised."""
-    clock = gateway_at(config, data_dir).call(machine.clock)
+    clock = cli.call(machine.clock)
     state = "set by hand, not synchronised" if clock.get("set_by_hand") else "not synchronised"
-    say(as_json, f"{time_of(clock['time_ms'])}, {'synchronised' if clock['synchronised'] else state}", **clock)
+    cli.say(f"{time_of(clock['time_ms'])}, {'synchronised' if clock['synchronised'] else state}", **clock)
 
 
-@app.command("set")
+@command(app, "set")
 def set_(
+    cli: Invocation,
     when: Annotated[
         str, typer.Argument(metavar="TIME", help="Such as 2027-01-31T14:30:00+01:00 (default: this machine's time).")
     ] = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Set the clock of a flashed gateway that has no time server. A time without an offset is local to this machine."""
     try:
         time_ms = round(datetime.fromisoformat(when).timestamp() * 1000) if when else time.time_ns() // 1_000_000
     except (ValueError, OverflowError, OSError):
         raise UsageError(f"{when}: expected a time such as 2027-01-31T14:30:00Z") from None
-    say(as_json, f"set to {time_of(time_ms)}", **gateway_at(config, data_dir).call(machine.set_time, time_ms))
+    cli.say(f"set to {time_of(time_ms)}", **cli.call(machine.set_time, time_ms))

@@ -6,28 +6,30 @@ from typing import Annotated, Any
 import typer
 
 from gateway.cli.common import logins
-from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, read_password
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import PasswordFileOption, read_password
 from gateway.cli.common.remote import Remote, first_reachable
-from gateway.cli.common.target import for_target, gateway_at
-from gateway.cli.common.terminal import JsonOption, json_text, print_error, say, shown
+from gateway.cli.common.target import for_target
+from gateway.cli.common.terminal import json_text, print_error, shown
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.operations import machine
 
 app = typer.Typer(help="Show and change the host name and network of a flashed gateway.", no_args_is_help=True)
 
 
-@app.command()
-def show(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app)
+def show(cli: Invocation) -> None:
     """Show the host name, the network settings and the current addresses."""
-    found = gateway_at(config, data_dir).call(machine.network)
-    if as_json:
+    found = cli.call(machine.network)
+    if cli.as_json:
         typer.echo(json_text(found, indent=2))
-    for name, value in () if as_json else found.items():
+    for name, value in () if cli.as_json else found.items():
         typer.echo(f"{name:<10} {shown(value) if isinstance(value, str) else json_text(value)}")
 
 
-@app.command("set")
+@command(app, "set")
 def set_(
+    cli: Invocation,
     hostname: Annotated[str, typer.Option(help="New host name.")] = "",
     address: Annotated[str, typer.Option(help="dhcp, or an address such as 192.168.1.5/24.")] = "",
     interface: Annotated[str, typer.Option(help="Port to change or add, such as eth0.")] = "",
@@ -49,16 +51,13 @@ def set_(
     revert_after: Annotated[
         int, typer.Option(metavar="SECONDS", min=20, max=3600, help="Revert unless confirmed within this time.")
     ] = 120,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Change the given values of one port or VLAN. They revert unless the gateway is reachable afterwards.
 
     This command reconnects and confirms the change. If it cannot know the new address, as with DHCP, log in there and
     run forebay network confirm.
     """
-    gateway = gateway_at(config, data_dir)
+    gateway = cli.gateway
     given = _set({"address": address, "gateway": router, "dns": dns, "ntp": ntp})
     if allow is not None:
         given["allow"] = [] if allow == "none" else allow
@@ -77,16 +76,16 @@ def set_(
     trial = gateway.call(machine.set_network, changes, revert_after)
     if not isinstance(gateway, Remote):
         line = f"changed; it reverts in {revert_after} s unless you run forebay network confirm"
-        say(as_json, line, **trial, confirmed=False)
+        cli.say(line, **trial, confirmed=False)
         return
     reached = _confirm(gateway, trial["id"], hostname, address, revert_after)
-    say(as_json, f"changed and confirmed at {reached.url}", **trial, confirmed=True)
+    cli.say(f"changed and confirmed at {reached.url}", **trial, confirmed=True)
 
 
-@app.command()
-def confirm(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app)
+def confirm(cli: Invocation) -> None:
     """Keep a network change that would otherwise revert."""
-    say(as_json, "confirmed", **gateway_at(config, data_dir).call(machine.confirm_network))
+    cli.say("confirmed", **cli.call(machine.confirm_network))
 
 
 def _set(values: dict[str, Any]) -> dict[str, Any]:

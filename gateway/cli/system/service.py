@@ -20,7 +20,7 @@ from gateway.appliance.service_install import (
     install,
     uninstall,
 )
-from gateway.cli.monitor.status import JsonOption, say
+from gateway.cli.common.terminal import JsonOption, say
 from gateway.net.control_path import NOT_STARTED
 from gateway.settings.table import Sources, load
 

@@ -13,12 +13,12 @@ import typer
 from gateway.appliance.update_history import CONFIRMED
 from gateway.cli import fleet
 from gateway.cli.common import rollout
+from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.target import chosen_remote
-from gateway.cli.common.terminal import bar, shown
+from gateway.cli.common.terminal import JsonOption, bar, shown
 from gateway.cli.common.transfer import open_upload
-from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.operations import broker, machine, updates
 
@@ -41,21 +41,15 @@ NoRollbackOption = Annotated[
 RebootOption = Annotated[bool, typer.Option("--reboot", help="Reboot immediately.")]
 
 
-@app.command()
-def check(
-    source: SourceArgument = "",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-    root: RootOption = ROOT,
-) -> None:
+@command(app)
+def check(cli: Invocation, source: SourceArgument = "", *, root: RootOption = ROOT) -> None:
     """Show the available update without installing it. Exit code 1 if it cannot be installed."""
     if (remote := chosen_remote()) is not None:
         found = _send(remote, source, updates.check, updates.check_upload)
     else:
-        with _local(root, config, data_dir) as updater, bar("checking") as show:
+        with _local(root, cli.config, cli.data_dir) as updater, bar("checking") as show:
             found = dict(updater.check(source, show))
-    if as_json:
+    if cli.as_json:
         typer.echo(json.dumps(found))
     else:
         note = "already running" if found["same"] else f"this system runs {found['running']}"
@@ -64,8 +58,9 @@ def check(
         raise typer.Exit(1)
 
 
-@app.command()
+@command(app)
 def install(
+    cli: Invocation,
     source: SourceArgument = "",
     no_rollback: NoRollbackOption = False,
     reboot: RebootOption = False,
@@ -73,9 +68,7 @@ def install(
         bool, typer.Option("--rolling", help="Update and reboot one gateway at a time; stop if one is not healthy.")
     ] = False,
     wait: rollout.WaitOption = 120,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    *,
     root: RootOption = ROOT,
 ) -> None:
     """Install a bundle in the inactive slot, to be tried at the next boot.
@@ -84,13 +77,13 @@ def install(
     healthy after the boot (forebay update confirm); otherwise it is rolled back automatically.
     """
     if rolling:
-        _roll(source, no_rollback, wait, as_json)
+        _roll(source, no_rollback, wait, cli.as_json)
     if (remote := chosen_remote()) is not None:
         version = _send(remote, source, updates.install, updates.install_upload, no_rollback=no_rollback)["boots_next"]
     else:
-        with _local(root, config, data_dir) as updater, bar("installing") as show:
+        with _local(root, cli.config, cli.data_dir) as updater, bar("installing") as show:
             version = updater.install(source, no_rollback, show)["boots_next"]
-    say(as_json, f"version {version} boots next, and stays if it is healthy", boots_next=version)
+    cli.say(f"version {version} boots next, and stays if it is healthy", boots_next=version)
     if reboot:
         _reboot(root)
 
@@ -118,21 +111,15 @@ def status(as_json: JsonOption = False, root: RootOption = ROOT) -> None:
         typer.echo(f"{row['at']}  {row['version']}: {row['outcome']}: {shown(row['reason'])}")
 
 
-@app.command()
-def rollback(
-    reboot: RebootOption = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-    root: RootOption = ROOT,
-) -> None:
+@command(app)
+def rollback(cli: Invocation, reboot: RebootOption = False, *, root: RootOption = ROOT) -> None:
     """Boot the version in the other slot next. Data is not changed."""
     if (remote := chosen_remote()) is not None:
         version = remote.call(updates.rollback)["boots_next"]
     else:
-        with _local(root, config, data_dir) as updater:
+        with _local(root, cli.config, cli.data_dir) as updater:
             version = updater.rollback()["boots_next"]
-    say(as_json, f"version {version} boots next", boots_next=version)
+    cli.say(f"version {version} boots next", boots_next=version)
     if reboot:
         _reboot(root)
 

@@ -8,9 +8,10 @@ from typing import Annotated, Any
 
 import typer
 
+from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.mqtt_options import password_of
-from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, UsageError
-from gateway.cli.common.target import Target, gateway_at
+from gateway.cli.common.options import PasswordFileOption, UsageError
+from gateway.cli.common.target import Target
 from gateway.cli.common.terminal import shown
 from gateway.cli.common.timestamp_options import (
     Timestamp,
@@ -20,7 +21,6 @@ from gateway.cli.common.timestamp_options import (
     timestamp_keys,
 )
 from gateway.cli.common.transfer import open_upload
-from gateway.cli.monitor.status import JsonOption, say
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import certificates, uplinks
 from gateway.settings.groups.replay import KEYS
@@ -36,7 +36,9 @@ def _pem_option(name: str, help: str) -> Any:
     return typer.Option(name, metavar="FILE", help=f"{help} (PEM); copied to the gateway.", show_default=False)
 
 
+@command()
 def add(
+    cli: Invocation,
     name: Annotated[str, typer.Argument(help="Name of the uplink.", show_default=False)],
     addresses: Annotated[
         list[str],
@@ -71,9 +73,7 @@ def add(
     sets: Annotated[
         list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Set another uplink key; may be repeated.")
     ] = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
+    *,
     timestamp: Timestamp = False,
     timestamp_property: TimestampProperty = False,
     timestamp_field: TimestampField = "",
@@ -105,11 +105,11 @@ def add(
         row["password"] = password.decode(errors="surrogateescape")
     if user:
         row["user"] = user
-    gateway = gateway_at(config, data_dir)
+    gateway = cli.gateway
     with _uploaded(gateway, {"ca": ca, "cert": cert, "key": key}) as paths:
         added = gateway.call(uplinks.add, row | paths)
     but = "but " if added["state"].startswith("the running broker") else ""
-    say(as_json, shown(f"{name}: added to {added['file']}, {but}{added['state']}"), **added)
+    cli.say(shown(f"{name}: added to {added['file']}, {but}{added['state']}"), **added)
 
 
 @contextlib.contextmanager

@@ -5,13 +5,12 @@ from typing import Annotated
 
 import typer
 from rich.console import Console
-from rich.table import Table
 
 from gateway.cli.common import completion
+from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.target import Target, gateway_at
-from gateway.cli.common.terminal import json_text, shown, stdout
-from gateway.cli.monitor.status import JsonOption, say, size, span
+from gateway.cli.common.terminal import JsonOption, say, shown, stdout, table
 from gateway.cli.uplink.add import add
 from gateway.cli.uplink.check import check_uplink
 from gateway.cli.uplink.dead_letters import list_dead_letters, replay
@@ -20,6 +19,7 @@ from gateway.manage.errors import RefusedError
 from gateway.manage.operations import uplinks
 from gateway.status.sparkplug import ReplayRow
 from gateway.status.uplinks import ListedUplink
+from gateway.util.units import size, span
 
 app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)
 app.command("add")(add)
@@ -35,22 +35,19 @@ NameArgument = Annotated[
 ]
 
 
-@app.command("list")
-def list_uplinks(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app, "list")
+def list_uplinks(cli: Invocation) -> None:
     """List the running broker's uplinks with state, address, backlog and rate."""
-    rows = gateway_at(config, data_dir).call(uplinks.list_)
-    if as_json:
-        typer.echo(json_text(rows, indent=2))
+    rows = cli.call(uplinks.list_)
+    if cli.printed_json(rows):
         return
-    table = Table(box=None, pad_edge=False)
-    for heading in ("name", "state", "address", "queued", "bytes", "in flight", "rate", "empty in", "dropped", "error"):
-        right = heading in ("queued", "bytes", "in flight", "rate", "empty in", "dropped")
-        table.add_column(heading, justify="right" if right else "left", overflow="fold")
+    lines = []
     for row in rows:
-        table.add_row(*map(shown, _cells(row)))
+        lines.append(_cells(row))
         if sparkplug := row.get("sparkplug"):
-            table.add_row(*map(shown, _sparkplug_cells(sparkplug)))
-    stdout().print(table)
+            lines.append(_sparkplug_cells(sparkplug))
+    numbers = ("queued", "bytes", "in flight", "rate", "empty in", "dropped")
+    stdout().print(table(("name", "state", "address", *numbers, "error"), lines, right=numbers))
 
 
 def _cells(row: ListedUplink) -> list[str]:
@@ -75,49 +72,41 @@ def _sparkplug_cells(replay: ReplayRow) -> list[str]:
     return ["  Sparkplug", state, nodes, str(replay["backlog"]), "", "", "", "", lost, replay["error"] or ""]
 
 
-@app.command()
+@command(app)
 def remove(
+    cli: Invocation,
     name: NameArgument,
     discard: Annotated[bool, typer.Option("--discard", help="Also delete messages that are still queued.")] = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Remove an uplink from the settings file, or an orphaned backlog. Refused while it has queued messages."""
-    removed = gateway_at(config, data_dir).call(uplinks.remove, name, discard)
+    removed = cli.call(uplinks.remove, name, discard)
     lost = f", {removed['discarded']} messages discarded" if removed["discarded"] else ""
-    say(as_json, f"{name}: removed{lost}", **removed)
+    cli.say(f"{name}: removed{lost}", **removed)
 
 
-@app.command()
+@command(app)
 def rename(
+    cli: Invocation,
     name: NameArgument,
     to: Annotated[str, typer.Argument(help="New name of the uplink.", show_default=False)],
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Rename an uplink and keep its queue, or move an orphaned backlog to an existing uplink."""
-    renamed = gateway_at(config, data_dir).call(uplinks.rename, name, to)
-    say(as_json, f"{name}: renamed to {to}, with {renamed['moved']} queued messages", **renamed)
+    renamed = cli.call(uplinks.rename, name, to)
+    cli.say(f"{name}: renamed to {to}, with {renamed['moved']} queued messages", **renamed)
 
 
-@app.command()
-def pause(
-    name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
-) -> None:
+@command(app)
+def pause(cli: Invocation, name: NameArgument) -> None:
     """Disconnect an uplink until it is resumed, even across restarts. Outgoing messages are queued."""
-    gateway_at(config, data_dir).call(uplinks.pause, name)
-    say(as_json, f"{name}: paused", name=name, paused=True)
+    cli.call(uplinks.pause, name)
+    cli.say(f"{name}: paused", name=name, paused=True)
 
 
-@app.command()
-def resume(
-    name: NameArgument, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False
-) -> None:
+@command(app)
+def resume(cli: Invocation, name: NameArgument) -> None:
     """Reconnect a paused uplink."""
-    gateway_at(config, data_dir).call(uplinks.resume, name)
-    say(as_json, f"{name}: resumed", name=name, paused=False)
+    cli.call(uplinks.resume, name)
+    cli.say(f"{name}: resumed", name=name, paused=False)
 
 
 @app.command()

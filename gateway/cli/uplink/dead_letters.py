@@ -5,61 +5,49 @@ import re
 from typing import Annotated
 
 import typer
-from rich.table import Table
 
 from gateway.cli.common import completion
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import Target, gateway_at
-from gateway.cli.common.terminal import JsonOption, json_text, say, shown, stdout
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.target import Target
+from gateway.cli.common.terminal import shown, stdout, table
 from gateway.cli.delivery.queue import PositionsOption, reason_of
-from gateway.cli.monitor.status import size
 from gateway.core.base.uplink_config import DEAD_PREFIX, STREAM_PREFIX
 from gateway.manage.errors import NoBrokerError
 from gateway.manage.operations import queues, sessions, uplinks
 from gateway.mqtt.reasons import reason_name
 from gateway.store.admin.queue_reader import QueueError
+from gateway.util.units import size
 
 NameArgument = Annotated[
     str, typer.Argument(help="Name of the uplink.", show_default=False, autocompletion=completion.uplinks)
 ]
 
 
+@command()
 def list_dead_letters(
+    cli: Invocation,
     name: NameArgument,
     count: Annotated[int, typer.Option("--count", "-n", min=1, help="Number of messages to show.")] = 100,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """List an uplink's oldest dead letters, with the reason for each."""
-    gateway = gateway_at(config, data_dir)
+    gateway = cli.gateway
     rows = [
         row | {"reason": reason_of(row)}
         for queue in _queues(gateway, name)
         for row in map(json.loads, b"".join(gateway.call(queues.export, queue, count).chunks).splitlines())
     ][:count]
-    if as_json:
-        typer.echo(json_text(rows, indent=2))
+    if cli.printed_json(rows):
         return
-    table = Table(box=None, pad_edge=False)
-    for heading in ("position", "topic", "bytes", "reason"):
-        table.add_column(heading, justify="right" if heading in ("position", "bytes") else "left", overflow="fold")
-    for row in rows:
-        table.add_row(str(row["position"]), shown(row["topic"]), size(row["bytes"]), shown(_named(row["reason"])))
-    stdout().print(table)
+    lines = [(row["position"], row["topic"], size(row["bytes"]), _named(row["reason"])) for row in rows]
+    stdout().print(table(("position", "topic", "bytes", "reason"), lines, right=("position", "bytes")))
 
 
-def replay(
-    name: NameArgument,
-    positions: PositionsOption = None,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
-) -> None:
+@command()
+def replay(cli: Invocation, name: NameArgument, positions: PositionsOption = None) -> None:
     """Move an uplink's dead letters back to its queue. Local subscribers do not get them a second time."""
-    gateway = gateway_at(config, data_dir)
+    gateway = cli.gateway
     moved = sum(gateway.call(queues.requeue, queue, positions or None) for queue in _queues(gateway, name))
-    say(as_json, f"{shown(name)}: {moved} dead letters queued again", name=name, requeued=moved)
+    cli.say(f"{shown(name)}: {moved} dead letters queued again", name=name, requeued=moved)
 
 
 def _queues(gateway: Target, name: str) -> list[str]:
