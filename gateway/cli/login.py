@@ -7,7 +7,7 @@ import ssl
 import sys
 import tempfile
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -121,7 +121,7 @@ def _chain(remote: Remote) -> list[bytes]:
         raise NoBrokerError(f"{remote.url}: {reason(error)}") from None
 
 
-def _authenticate(remote: Remote, user: str, code: str, password_file: Path | None) -> dict[str, Any]:
+def _authenticate(remote: Remote, user: str, code: str, password_file: Path | None) -> operations.Login:
     if not user and not code:
         user = answer("User name, or the setup code of a new gateway:", "--user or --setup-code")
         if re.fullmatch(r"(\w{4}-){2}\w{4}", user):

@@ -3,7 +3,7 @@
 import dataclasses
 import shlex
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from gateway.core.base.topics import check_filter, matches, split_share
 from gateway.core.base.uplink_config import SESSION_PREFIX
@@ -20,6 +20,7 @@ from gateway.doctor.finding import (
     NOTE,
     WARNING,
     Finding,
+    Scope,
 )
 from gateway.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
 from gateway.doctor.snapshot_index import REFUSED, Case, replayed, setting_span, span
@@ -342,8 +343,8 @@ def _role(case: Case, client: Client) -> str:
     return COLLECTOR if client.client_id in case.names else "publisher"
 
 
-def _side(case: Case, client: Client) -> dict[str, Any]:
-    return {_role(case, client): client.client_id}
+def _side(case: Case, client: Client) -> Scope:
+    return {"collector": client.client_id} if client.client_id in case.names else {"publisher": client.client_id}
 
 
 def check_declared(case: Case) -> Iterator[Finding]:

@@ -1,11 +1,11 @@
 """Findings, flows and the report.
 
-``as_dict`` defines the ``--json`` output and the web page's input. Fields may be added but never change meaning.
+``as_dict`` defines the ``--json`` output. Fields may be added but never change meaning.
 """
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any, Final, final
+from typing import Any, Final, TypedDict, final
 
 ERROR: Final = "error"  # messages are lost in an outage to plan for
 WARNING: Final = "warning"  # lost in rarer cases, or late, twice, or at a cost
@@ -30,6 +30,13 @@ DEAD_LINK: Final = "dead_link"  # sent before a link failure is detected
 YES: Final = "yes"
 NO: Final = "no"
 ONLY_WHILE: Final = "only_while"
+
+
+class Scope(TypedDict, total=False):
+    """The client that a finding is about."""
+
+    publisher: str
+    collector: str
 
 
 @final

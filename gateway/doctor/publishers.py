@@ -1,7 +1,7 @@
 """Check publishers: their QoS and their buffering while offline."""
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from gateway.core.base.commands import is_command
 from gateway.core.base.uplink_config import MAPPING_ID
@@ -19,6 +19,7 @@ from gateway.doctor.finding import (
     PUBLISHER,
     WARNING,
     Finding,
+    Scope,
 )
 from gateway.doctor.products import CLEAN, CLIENT_ID, DROPS, KEEP_ALIVE, KEEPS, QOS
 from gateway.doctor.snapshot_index import Case, span
@@ -130,7 +131,7 @@ def _sparkplug_qos0(case: Case, client: Client, routes: list[Route]) -> Finding:
 def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Iterator[Finding]:
     """Check what happens to messages produced while the publisher is offline."""
     product, machine = case.product(client.client_id), case.machine(client.client_id)
-    common: dict[str, Any] = {"publisher": client.client_id}
+    common: Scope = {"publisher": client.client_id}
     expiry_s = min((found for found in map(case.expiry_of, routes) if found is not None), default=None)
     if expiry_s is not None and expiry_s < case.ask.outage_s:
         yield Finding(
@@ -197,7 +198,7 @@ def _keep_alives(case: Case) -> Iterator[Finding]:
             continue
         gap = client.keep_alive_s * case.gateway.keep_alive_percent / 100
         where = COLLECTOR if name in collecting else PUBLISHER
-        common: dict[str, Any] = {"collector" if name in collecting else "publisher": name}
+        common: Scope = {"collector": name} if name in collecting else {"publisher": name}
         word, machine = case.product(name).word(KEEP_ALIVE), case.machine(name)
         if client.keep_alive_s == 0:
             yield Finding(

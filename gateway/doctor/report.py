@@ -8,13 +8,14 @@ from typing import Any
 from gateway.commission.node_level import standing
 from gateway.commission.profiles import Profile, load
 from gateway.doctor.doctor import examine
+from gateway.doctor.finding import Report
 from gateway.doctor.snapshot import Ask, Gateway, Node, Snapshot
 from gateway.services.nodes.facts import NodeFacts
 from gateway.settings.groups.collector import CollectorRule, with_options
 from gateway.status.diagnostics import Client, Route, Session
 
 
-def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
+def report(told: Mapping[str, Any], ask: Ask) -> Report:
     """Analyse a decoded response to the ``doctor`` control command, which may come from an earlier release."""
     gateway, options = dict(told["gateway"]), told.get("collector_options", {})
     gateway["collectors"] = tuple(
@@ -44,7 +45,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> dict[str, Any]:
         mapping=told.get("mapping"),
         engine=told.get("engine", {}),
     )
-    return examine(snapshot, ask).as_dict()
+    return examine(snapshot, ask)
 
 
 def _probes(folder: str | None) -> list[Profile]:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 
 from gateway.manage.gateway import Gateway
 from gateway.settings.entry import discreet
@@ -21,10 +21,19 @@ _DETAILS_CHARS_MAX: Final = 2000
 _SECRET: Final = re.compile(r"(password|passphrase|secret|token|psk|code|payload)$")
 
 
+class AuditEntry(TypedDict):
+    time_ms: int | None  # None in a damaged entry
+    author: str
+    role: str
+    address: str
+    operation: str
+    details: str
+
+
 def record(gateway: Gateway, operation: str, arguments: Mapping[str, Any]) -> None:
     """Append an entry. The change has been made, so a failure is only a warning."""
     caller = gateway.caller
-    entry = {
+    entry: AuditEntry = {
         "time_ms": read_clocks().wall_ms, "author": caller.name, "role": caller.role, "address": caller.address,
         "operation": operation, "details": details(arguments),
     }  # fmt: skip
@@ -45,7 +54,7 @@ def details(arguments: Mapping[str, Any]) -> str:
     return text if len(text) <= _DETAILS_CHARS_MAX else text[: _DETAILS_CHARS_MAX - 3] + "..."
 
 
-def entries(folder: Path, count: int) -> list[dict[str, Any]]:
+def entries(folder: Path, count: int) -> list[AuditEntry]:
     """Return the newest entries, oldest first. A damaged line is returned as an entry that says so."""
     lines: list[bytes] = []
     for path in _files(folder / FILE):
@@ -54,10 +63,10 @@ def entries(folder: Path, count: int) -> list[dict[str, Any]]:
     return [_entry(line) for line in lines[-count:]]
 
 
-def _entry(line: bytes) -> dict[str, Any]:
-    empty = {"time_ms": None, "author": "", "role": "", "address": "", "operation": "damaged entry", "details": ""}
+def _entry(line: bytes) -> AuditEntry:
+    empty = AuditEntry(time_ms=None, author="", role="", address="", operation="damaged entry", details="")
     try:
-        return empty | dict(json.loads(line))
+        return empty | cast(AuditEntry, dict(json.loads(line)))
     except (ValueError, TypeError):
         return empty
 

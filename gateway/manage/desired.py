@@ -8,7 +8,7 @@ import dataclasses
 import re
 import tomllib
 from collections.abc import Iterator
-from typing import Any, Final, final
+from typing import Any, Final, TypedDict, final
 
 from gateway.auth.passwords import Passwords, is_name
 from gateway.auth.policy import ADMIN, Access
@@ -29,6 +29,13 @@ _NO_ROLE: Final = "none"
 _MACHINE: Final = ("data_dir", "password_file", "tls.cert", "tls.key", "import.mosquitto_db", "listeners.unix")
 _SECRET_FILE: Final = re.compile(r"password_file|creds|webhook_file|key$")
 _ACL: Final = AclRules()
+
+
+class Difference(TypedDict):
+    """A key's two values, as TOML without secrets; None = not set."""
+
+    gateway: str | None
+    file: str | None
 
 
 def _explicit(gateway: Gateway) -> tuple[Settings, list[str]]:
@@ -103,7 +110,7 @@ class Plan:
         self.settings: dict[str, Any] = {}  # TOML values to write; None removes a key
         self.roles: dict[str, str] = {}
         self.rules: list[Rule] | None = None
-        self.differences: dict[str, dict[str, Any]] = {}  # TOML text without secrets; None = not set
+        self.differences: dict[str, Difference] = {}
         self._gateway, self._where = gateway, where
         self._missing: list[str] = []
         self._old, explicit = _explicit(gateway)
@@ -206,7 +213,7 @@ class Plan:
             self._gateway.reload_users()
 
 
-def difference_lines(differences: dict[str, dict[str, Any]]) -> Iterator[str]:
+def difference_lines(differences: dict[str, Difference]) -> Iterator[str]:
     """Format differences with - for the gateway and + for the file. Lists of tables show only changed rows."""
     for name, sides in differences.items():
         old, new = sides["gateway"], sides["file"]

@@ -1,14 +1,39 @@
 """Messages as JSON rows, for exports and command output."""
 
 import base64
-from typing import Any
+from typing import NotRequired, TypedDict
 
 from gateway.mqtt.packets import Properties
 
 
-def row_of(topic: str, qos: int, retain: bool, payload: bytes, properties: Properties) -> dict[str, Any]:
+class PropertyRow(TypedDict, total=False):
+    content_type: str
+    response_topic: str
+    correlation_data_base64: str
+    user_properties: list[list[str]]
+
+
+class MessageRow(TypedDict):
+    topic: str
+    qos: int
+    retain: bool
+    bytes: int
+    payload: NotRequired[str]
+    payload_base64: NotRequired[str]
+    properties: NotRequired[PropertyRow]
+
+
+class QueuedRow(MessageRow):
+    """A line of a queue export."""
+
+    position: int
+    arrived: NotRequired[int | None]  # UTC ms; None if unknown, and missing before version 0.3
+    clock: NotRequired[str | None]
+
+
+def row_of(topic: str, qos: int, retain: bool, payload: bytes, properties: Properties) -> MessageRow:
     """Convert a message to a JSON row. Binary payloads are base64-encoded."""
-    row: dict[str, Any] = {"topic": topic, "qos": qos, "retain": retain, "bytes": len(payload)}
+    row: MessageRow = {"topic": topic, "qos": qos, "retain": retain, "bytes": len(payload)}
     try:
         row["payload"] = payload.decode()
     except UnicodeDecodeError:
@@ -18,13 +43,8 @@ def row_of(topic: str, qos: int, retain: bool, payload: bytes, properties: Prope
     return row
 
 
-def time_fields(arrived: int, clock: str) -> dict[str, Any]:
-    """Return a row's fields for an arrival time in UTC ms. Both are null if ``clock`` is empty."""
-    return {"arrived": arrived if clock else None, "clock": clock or None}
-
-
-def _property_row(found: Properties) -> dict[str, Any]:
-    row: dict[str, Any] = {}
+def _property_row(found: Properties) -> PropertyRow:
+    row: PropertyRow = {}
     if found.content_type is not None:
         row["content_type"] = found.content_type
     if found.response_topic is not None:

@@ -4,13 +4,13 @@ import base64
 from collections import deque
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
 
 from gateway.collect.value_table import HEADER, Entry, ValueTable
+from gateway.manage.message_rows import QueuedRow
 from gateway.store.admin.stored_births import stored_births
 
 
-def csv_lines(rows: Iterable[dict[str, Any]], database: Path) -> Iterator[bytes]:
+def csv_lines(rows: Iterable[QueuedRow], database: Path) -> Iterator[bytes]:
     """Yield the header and the rows. Births that are not in the queue come from the store. Raises QueueError."""
     yield HEADER
     table = ValueTable()

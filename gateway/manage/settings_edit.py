@@ -5,7 +5,7 @@ import dataclasses
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, NotRequired, TypedDict
 
 from gateway.appliance import facts
 from gateway.doctor import start_check
@@ -16,7 +16,7 @@ from gateway.manage.tls_check import TlsCheck
 from gateway.net import served_https
 from gateway.server import last_good, listener_trial
 from gateway.settings.file import changed_lines, check, read, stamp, write
-from gateway.settings.kinds import KEYS, Addresses, listed
+from gateway.settings.kinds import KEYS, Address, Addresses, listed
 from gateway.settings.lock import settings_lock
 from gateway.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port, ports_of
 from gateway.settings.sources import parse
@@ -28,16 +28,27 @@ _DATA_PARTITION: Final = Path("/data")  # of a flashed gateway: /var and /etc/fo
 _USER_SETTINGS: Final = ("data_dir", "password_file", "realm")  # they decide who is a user or an admin
 
 
+class Reloaded(TypedDict, total=False):
+    running: bool  # missing after a dry run
+    retrying: bool  # the broker could not start, and now tries again
+    later: list[str]  # the settings that need a restart
+
+
+class Saved(Reloaded):
+    file: str
+    diff: NotRequired[list[str]]
+    fault: str  # an error that the broker also reported before this change
+    overridden: NotRequired[list[str]]  # the changed settings that have no effect
+    confirm_within_s: NotRequired[int]  # the change reverts unless someone reaches the management listener
+    listen_tls: NotRequired[list[Address]]
+
+
 def save(
     gateway: Gateway, text: str, dry_run: bool = False, also: Callable[[], None] = lambda: None, reload: bool = True
-) -> dict[str, Any]:
+) -> Saved:
     """Validate, write and apply new content for the settings file. Raises SettingsError and RefusedError.
 
-    The caller must hold ``settings_lock`` from before it reads the file, as every audited operation does. In the
-    result, ``later`` names the settings that need a restart, and ``fault`` is an error that the broker also reported
-    before this change. ``confirm_within_s`` is present if the change reverts unless someone reaches the management
-    listener, ``retrying`` if the broker could not start and now tries again, and ``overridden`` with the changed
-    settings that have no effect.
+    The caller must hold ``settings_lock`` from before it reads the file, as every audited operation does.
 
     ``also`` writes another file as the last step; if it fails, the settings change is undone. Without ``reload``, the
     caller must restart the broker.
@@ -46,12 +57,7 @@ def save(
     with settings_lock(path):
         before = read(path)
         old, new = _valid(Sources(path)), check(path, text)
-        result: dict[str, Any] = {
-            "file": str(path),
-            "diff": changed_lines(before, text, path),
-            "later": [],
-            "fault": "",
-        }
+        result = Saved(file=str(path), diff=changed_lines(before, text, path), later=[], fault="")
         if not gateway.caller.is_admin:
             _check_rights(gateway, old, new)
         is_remote = old is not None and bool(gateway.caller.address and (gateway.caller.user or gateway.caller.token))
@@ -71,12 +77,12 @@ def save(
                 listener_trial.end(gateway.data_dir)
 
         try:
-            result |= _reload(gateway) if reload else {}
+            result = {**result, **_reload(gateway)} if reload else result
         except RefusedError as error:
             if on_trial or not _refused_before(gateway, before, text):
                 undo()
                 raise RefusedError(f"{error}, and so is {path}") from None
-            result |= {"running": True, "fault": str(error)}
+            result.update({"running": True, "fault": str(error)})
         try:
             also()
         except Exception:
@@ -87,11 +93,19 @@ def save(
         gateway.reread_settings()
     if on_trial:
         result["confirm_within_s"] = gateway.settings.http_confirm_within
-        result["listen_tls"] = [list(address) for address in gateway.settings.http_listen_tls]
+        result["listen_tls"] = list(gateway.settings.http_listen_tls)
     return result
 
 
-def _reload(gateway: Gateway) -> dict[str, Any]:
+def save_or_warn(gateway: Gateway, text: str) -> Saved:
+    """Like ``save``, and warn if the running broker refuses the settings."""
+    saved = save(gateway, text)
+    if saved["fault"]:
+        gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
+    return saved
+
+
+def _reload(gateway: Gateway) -> Reloaded:
     try:
         return {"running": True, "later": gateway.ask("reload")}
     except NotStartedError:

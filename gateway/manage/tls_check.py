@@ -3,12 +3,18 @@
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, final
+from typing import TypedDict, final
 
 from gateway.auth import trust
 from gateway.auth.certificates import WARN_S, day, kind_of, read_chain
 from gateway.net.tls import Files, TlsError, client_context
 from gateway.settings.table import Settings, SettingsError
+
+
+class Expiry(TypedDict):
+    name: str  # the setting that names the file
+    file: str
+    not_after: int
 
 
 @final
@@ -18,7 +24,7 @@ class TlsCheck:
     """
 
     def __init__(self, settings: Settings, now_s: int) -> None:
-        self.certificates: list[dict[str, Any]] = []
+        self.certificates: list[Expiry] = []
         self.warnings: list[str] = []
         self._now_s = now_s
         self._listeners(settings)

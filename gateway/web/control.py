@@ -3,7 +3,7 @@
 import asyncio
 import json
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, Final, NotRequired, TypedDict, final
 
 from gateway.manage.errors import NoBrokerError as NoBrokerError
 from gateway.manage.errors import RefusedError as RefusedError
@@ -12,6 +12,12 @@ from gateway.net.control_path import ShortPath, elsewhere
 
 ANSWER_S: Final = 10.0  # for connecting, and for the next piece of an answer
 PIECE_BYTES: Final = 262_144
+
+
+class _Response(TypedDict):
+    ok: bool
+    result: NotRequired[Any]
+    error: NotRequired[str]
 
 
 @final
@@ -41,7 +47,7 @@ class Control:
             raise refusal(answer["error"])
         return answer["result"]
 
-    async def _exchange(self, line: bytes, limit: asyncio.Timeout) -> dict[str, Any]:
+    async def _exchange(self, line: bytes, limit: asyncio.Timeout) -> _Response:
         fresh = self._writer is None
         try:
             return await self._once(line, limit)
@@ -55,7 +61,7 @@ class Control:
         with ShortPath(path) as short:
             self._reader, self._writer = await asyncio.open_unix_connection(short, limit=PIECE_BYTES)
 
-    async def _once(self, line: bytes, limit: asyncio.Timeout) -> dict[str, Any]:
+    async def _once(self, line: bytes, limit: asyncio.Timeout) -> _Response:
         if self._writer is None or self._reader is None:
             try:
                 await self._connect(self._path)
@@ -73,7 +79,7 @@ class Control:
                 raise EOFError
             answer += piece
             limit.reschedule(asyncio.get_running_loop().time() + ANSWER_S)
-        found: dict[str, Any] = json.loads(answer)
+        found: _Response = json.loads(answer)
         return found
 
     def close(self) -> None:

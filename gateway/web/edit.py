@@ -5,7 +5,7 @@ import hashlib
 import json
 import tomllib
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
@@ -20,6 +20,7 @@ from gateway.util.masking import MASK
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError
 from gateway.web.pages import Form, PageHandlers
+from gateway.web.render import Values
 from gateway.web.site import Site
 
 PREFIX: Final = "set."  # of a field's name in the form
@@ -117,9 +118,9 @@ class Editing:
         return HTMLResponse(self._site.pages.page("settings", values), status)
 
 
-def groups(settings: Settings, form: Form) -> list[dict[str, Any]]:
+def groups(settings: Settings, form: Form) -> list[Values]:
     """Group settings by the first part of their name. Form values override the effective ones."""
-    found: dict[str, list[dict[str, Any]]] = {}
+    found: dict[str, list[Values]] = {}
     for name, entry in TABLE.items():
         group = name.partition(".")[0] if "." in name else GENERAL
         now = value_of(settings, name)

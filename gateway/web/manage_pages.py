@@ -32,12 +32,12 @@ from gateway.web.api import respond
 from gateway.web.callers import HttpError, with_host
 from gateway.web.login_lockout import BusyError
 from gateway.web.pages import Form, PageHandlers
+from gateway.web.render import Values
 from gateway.web.runner import Outcome
 from gateway.web.site import Site
 from gateway.web.views.collectors import with_queues
 from gateway.web.views.times import clock_of
 
-Values = dict[str, Any]
 ROWS_MAX: Final = 200  # of a list on a page
 _COLLECTOR_FIELDS: Final = ("client_id", "failover_client_id", "timestamp", "timestamp_field", "timestamp_format")
 

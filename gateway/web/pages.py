@@ -19,7 +19,7 @@ from gateway.web.connections import trust
 from gateway.web.control import NoBrokerError, RefusedError
 from gateway.web.live import live
 from gateway.web.login_lockout import BusyError
-from gateway.web.render import TABS
+from gateway.web.render import TABS, Values
 from gateway.web.site import Site
 
 FORM_BYTES_MAX: Final = 262_144
@@ -99,7 +99,7 @@ class PageHandlers:
     def __init__(self, site: Site) -> None:
         self._site = site
 
-    def frame(self, visitor: Visitor, title: str, here: str, **more: Any) -> dict[str, Any]:
+    def frame(self, visitor: Visitor, title: str, here: str, **more: Any) -> Values:
         """Return the template values common to all pages."""
         return {
             "title": title, "heading": title, "lead": "", "notice": "", "above": "", "below": "", "here": here,

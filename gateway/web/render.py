@@ -10,6 +10,7 @@ from markupsafe import Markup
 
 from gateway import __version__
 
+Values = dict[str, Any]  # the context of a template
 HERE: Final = Path(__file__).parent
 TABS: Final = (
     ("/", "Overview"),
@@ -67,10 +68,10 @@ class Pages:
         self._templates.globals.update(host=socket.gethostname(), version=__version__, Room=Room)
         self._templates.filters["pairs"] = _pairs
 
-    def fragment(self, name: str, values: dict[str, Any]) -> Markup:
+    def fragment(self, name: str, values: Values) -> Markup:
         return Markup(self._templates.get_template(f"{name}.html").render(values))
 
-    def page(self, name: str, values: dict[str, Any]) -> str:
+    def page(self, name: str, values: Values) -> str:
         return self._templates.get_template(f"{name}.html").render(values)
 
 

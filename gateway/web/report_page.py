@@ -2,7 +2,7 @@
 
 import time
 from datetime import date
-from typing import Any, final
+from typing import final
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, Response
@@ -13,6 +13,7 @@ from gateway.web.access import Visitor
 from gateway.web.api import respond
 from gateway.web.callers import HttpError
 from gateway.web.pages import Form, PageHandlers
+from gateway.web.render import Values
 from gateway.web.runner import Outcome
 from gateway.web.site import Site
 from gateway.web.views import timeline
@@ -25,7 +26,7 @@ class ReportPage:
         self._pages = pages
 
     async def show(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        values: dict[str, Any] = {"first": "", "last": "", "fault": "", "report": None}
+        values: Values = {"first": "", "last": "", "fault": "", "report": None}
         status = 200
         try:
             values["first"], values["last"], period = _period(request)

@@ -12,6 +12,7 @@ from gateway.auth.tokens import FILE as TOKENS
 from gateway.auth.tokens import Tokens
 from gateway.commission import profiles
 from gateway.commission.profiles import Profile
+from gateway.doctor.finding import Report
 from gateway.doctor.report import report
 from gateway.doctor.snapshot import Ask
 from gateway.settings.table import Settings
@@ -20,7 +21,7 @@ from gateway.web.access import Access
 from gateway.web.callers import Callers
 from gateway.web.control import Control, NoBrokerError, RefusedError
 from gateway.web.poll import Poll
-from gateway.web.render import Pages
+from gateway.web.render import Pages, Values
 from gateway.web.runner import Runner
 from gateway.web.views import flows, nodes, status
 from gateway.web.views.values import NodeValues
@@ -29,8 +30,6 @@ FINDINGS_S: Final = 5.0
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
 SHARE: Final = 50  # an answer takes at most a fiftieth of the broker's time
-
-Values = dict[str, Any]
 
 
 @final
@@ -63,9 +62,7 @@ class Site:
         try:
             template, values = await VIEWS[name](self, subject)
             made = self.pages.fragment(f"live/{template}", values)
-        except NoBrokerError as error:
-            made = self.pages.fragment("live/none", {"why": str(error)})
-        except RefusedError as error:
+        except (NoBrokerError, RefusedError) as error:
             made = self.pages.fragment("live/none", {"why": str(error)})
         if len(self._made) > 500:
             self._made.clear()
@@ -80,8 +77,8 @@ class Site:
         """Refresh the ``forebay doctor`` errors in the page header, at most every FINDINGS_S."""
         if time.monotonic() >= self._errors_until:
             with contextlib.suppress(NoBrokerError, RefusedError):  # the header reports a missing broker itself
-                findings = (await self.ask({"cmd": "doctor"}, _judged))["findings"]
-                self._errors = [finding["what"] for finding in findings if finding["severity"] == "error"]
+                findings = (await self.ask({"cmd": "doctor"}, _judged)).findings
+                self._errors = [finding.what for finding in findings if finding.severity == "error"]
             self._errors_until = time.monotonic() + FINDINGS_S
 
     async def ask(self, question: dict[str, Any], made: Callable[[Any], Any] | None = None) -> Any:
@@ -136,7 +133,7 @@ async def _flows(site: Site, _: str) -> tuple[str, Values]:
     return "flows", flows.flows(await site.ask({"cmd": "doctor"}, _judged))
 
 
-def _judged(told: Any) -> Any:
+def _judged(told: Any) -> Report:
     return report(told, Ask())
 
 

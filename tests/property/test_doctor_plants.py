@@ -179,7 +179,7 @@ def status(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
 def verdicts(plant: Plant, status: dict[str, Any]) -> dict[Flow, dict[str, Any]]:
     settings = load(Sources(sets=tuple(f"{name}={value}" for name, value in plant.settings.items())), {})
     answer = json.loads(json.dumps(collect(plant.b.router.facts(plant.b.now), status, settings, ()), default=list))
-    flows = report(answer, Ask(outage_s=OUTAGE_S))["flows"]
+    flows = report(answer, Ask(outage_s=OUTAGE_S)).as_dict()["flows"]
     return {(flow["publisher"], topic, flow["collector"]): flow for flow in flows for topic in flow["topics"]}
 
 

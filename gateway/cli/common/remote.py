@@ -12,7 +12,7 @@ import time
 import urllib.parse
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, Final, ParamSpec, TypeVar, cast, final
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, ParamSpec, TypedDict, TypeVar, cast, final
 
 from gateway.cli.common.hints import with_options
 from gateway.cli.common.terminal import bar, print_error, shown
@@ -33,6 +33,14 @@ CONNECT_S: Final = 10.0
 _ANSWER_S: Final = 60.0
 _SLOW_ANSWER_S: Final = 3600.0
 _OTHER_CA: Final = (2, 7, 18, 19, 20, 21)  # OpenSSL's codes for an unknown issuer or a wrong signature
+
+
+class _Body(TypedDict, total=False):
+    """A response of the API. Any other server's has none of these keys."""
+
+    result: Any
+    warnings: list[str]
+    error: str
 
 
 class UnauthorizedError(RefusedError):
@@ -139,7 +147,7 @@ class Remote:
             if response.length:
                 raise ConnectionError("the connection was closed")
 
-    def _result(self, status: int, body: dict[str, Any]) -> Any:
+    def _result(self, status: int, body: _Body) -> Any:
         for line in body.get("warnings", ()):
             print_error(with_options(line, self.options))
         if status == 200 and "result" in body:
@@ -253,9 +261,9 @@ def _token(file: Path) -> str:
     return text.decode()
 
 
-def _parse(body: bytes) -> dict[str, Any]:
+def _parse(body: bytes) -> _Body:
     try:
         found = json.loads(body)
     except (ValueError, RecursionError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return cast(_Body, found) if isinstance(found, dict) else {}

@@ -2,12 +2,12 @@
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Any, Final, NoReturn
+from typing import Annotated, Final, NoReturn, TypeVar, cast
 
 import typer
 
 from gateway.cli.common.remote import Remote
-from gateway.cli.common.summary import ask_all, outcome
+from gateway.cli.common.summary import Outcome, ask_all, outcome
 from gateway.cli.common.target import Target, choose
 from gateway.cli.common.terminal import json_text, print_error
 from gateway.cli.fleet import Member
@@ -16,6 +16,7 @@ from gateway.manage.operations import broker
 from gateway.status.broker import Status
 from gateway.status.uplinks import UPLINK_UP
 
+T = TypeVar("T")
 WaitOption = Annotated[
     float, typer.Option("--wait", min=0, metavar="SECONDS", help="Time for each gateway to become healthy.")
 ]
@@ -62,12 +63,12 @@ def require_healthy(gateway: Target, before: Status | None, wait_s: float) -> No
         time.sleep(_POLL_S)
 
 
-def check_all(members: Sequence[Member], check: Callable[[Member], object], as_json: bool) -> dict[str, Any]:
+def check_all(members: Sequence[Member], check: Callable[[Member], T], as_json: bool) -> dict[str, T]:
     """Return each gateway's result of a check. If any fails, report it and exit, before anything has changed."""
     outcomes = ask_all(members, check)
     if any(one["exit_code"] for one in outcomes.values()):
         _finish(members, {name: one for name, one in outcomes.items() if one["exit_code"]}, as_json)
-    return {name: one["result"] for name, one in outcomes.items()}
+    return {name: cast(T, one["result"]) for name, one in outcomes.items()}
 
 
 def roll_out(members: Sequence[Member], change: Callable[[Member], object], as_json: bool) -> NoReturn:
@@ -81,7 +82,7 @@ def roll_out(members: Sequence[Member], change: Callable[[Member], object], as_j
     _finish(members, outcomes, as_json)
 
 
-def _finish(members: Sequence[Member], outcomes: Mapping[str, dict[str, Any]], as_json: bool) -> NoReturn:
+def _finish(members: Sequence[Member], outcomes: Mapping[str, Outcome[T]], as_json: bool) -> NoReturn:
     for name, one in outcomes.items():
         if "error" in one:
             print_error(f"{name}: {one['error'].removeprefix(f'{name}: ')}")

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Final, Generic, NotRequired, TypedDict, TypeVar
 
 import typer
 from rich.console import RenderableType
@@ -16,8 +16,16 @@ T = TypeVar("T")
 _AT_ONCE: Final = 16
 
 
-def outcome(action: Callable[[], object]) -> dict[str, Any]:
-    """Run one gateway's part of a command. Return its ``exit_code`` and ``result``, and the ``error`` if it failed."""
+class Outcome(TypedDict, Generic[T]):
+    """The result of one gateway's part of a command."""
+
+    exit_code: int
+    result: T | None  # None after an error
+    error: NotRequired[str]
+
+
+def outcome(action: Callable[[], T]) -> Outcome[T]:
+    """Run one gateway's part of a command. An expected failure becomes its ``error``."""
     try:
         return {"exit_code": 0, "result": action()}
     except Exception as error:
@@ -26,7 +34,7 @@ def outcome(action: Callable[[], object]) -> dict[str, Any]:
         return {"exit_code": failure.exit_code, "result": None, "error": failure.message}
 
 
-def ask_all(members: Sequence[Member], ask: Callable[[Member], object]) -> dict[str, dict[str, Any]]:
+def ask_all(members: Sequence[Member], ask: Callable[[Member], T]) -> dict[str, Outcome[T]]:
     """Return each gateway's outcome by name. They are asked in parallel, so that timeouts do not add up."""
     if len(members) == 1:
         return {members[0].name: outcome(lambda: ask(members[0]))}
@@ -41,18 +49,19 @@ def summarize(
     """Print a row for each gateway, and exit with the highest exit code. ``columns`` make the cells from the result of
     ``ask``. A gateway that fails has its error in the last column.
     """
-    outcomes: dict[str, dict[str, Any]] = {}
+    outcomes: dict[str, Outcome[T]] = {}
 
     def refresh() -> object:
         outcomes.update(ask_all(members, ask))
         for one in outcomes.values():
-            one["exit_code"] = one["exit_code"] or exit_code(one["result"])
+            if one["result"] is not None:
+                one["exit_code"] = exit_code(one["result"])
         return outcomes
 
     def draw(_: object) -> RenderableType:
         rows = []
         for name, one in outcomes.items():
-            if "error" in one:
+            if one["result"] is None:
                 rows.append([name, *"-" * (len(columns) - 1), f"failed: {one['error']}"])
             else:
                 rows.append([name, *(cell(one["result"]) for cell in columns.values())])

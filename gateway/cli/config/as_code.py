@@ -5,7 +5,7 @@ import io
 import json
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -23,6 +23,7 @@ from gateway.manage.desired import difference_lines
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import broker, desired_state, login
 from gateway.manage.operations import config as operations
+from gateway.manage.operations.desired_state import Applied
 from gateway.util import typed_toml
 from gateway.util.files import replace
 from gateway.util.text import TextError
@@ -79,12 +80,15 @@ def diff(
     if file is None and prune:
         raise UsageError("--prune: expected FILE as well")
     (member,) = fleet.members(cli.config, cli.data_dir)
+    found: Mapping[str, object]
     if file is None:
-        found = member.target.call(operations.diff)
-        lines = [f"- {name} = {one['running']}\n+ {name} = {one['file']}" for name, one in found.items()]
+        found = drifts = member.target.call(operations.diff)
+        lines = [f"- {name} = {one['running']}\n+ {name} = {one['file']}" for name, one in drifts.items()]
     else:
-        found = member.target.call(desired_state.compare, io.BytesIO(_read(file, member)), str(file), prune)
-        lines = [shown(line) for line in difference_lines(found)]
+        found = differences = member.target.call(
+            desired_state.compare, io.BytesIO(_read(file, member)), str(file), prune
+        )
+        lines = [shown(line) for line in difference_lines(differences)]
         with contextlib.suppress(NoBrokerError):
             if pending := member.target.call(broker.status).get("restart_pending"):
                 print_error(f"saved, but not active until a restart: {', '.join(pending)}")
@@ -109,17 +113,17 @@ def apply(
     members = fleet.members(cli.config, cli.data_dir)
     contents = {member.name: _read(Path(member.fill(str(file))), member) for member in members}
 
-    def send(member: Member, dry_run: bool, digest: str = "") -> dict[str, Any]:
+    def send(member: Member, dry_run: bool, digest: str = "") -> Applied:
         upload = io.BytesIO(contents[member.name])
         return member.target.call(desired_state.apply, upload, member.fill(str(file)), prune, dry_run, digest)
 
-    def change(member: Member) -> dict[str, Any]:
+    def change(member: Member) -> Applied:
         plan, gateway, before = plans[member.name], member.target, None
         if dry_run:
-            return dict(plan)
+            return plan
         with contextlib.suppress(NoBrokerError):
             before = gateway.call(broker.status)
-        result: dict[str, Any] = send(member, False, plan["digest"]) if plan["differences"] else plan
+        result = send(member, False, plan["digest"]) if plan["differences"] else plan
         if "confirm_within_s" in result and isinstance(gateway, Remote):
             gateway = edit.confirm_listener(gateway, result)
         if result["fault"]:
@@ -162,7 +166,7 @@ def _read(file: Path, member: Member) -> bytes:
     return member.fill(text).encode()
 
 
-def _require_own_client_ids(plans: Mapping[str, dict[str, Any]], file: Path) -> None:
+def _require_own_client_ids(plans: Mapping[str, Applied], file: Path) -> None:
     """Raise UsageError if two gateways would take over each other's session on a remote broker."""
     owners: dict[tuple[str, str], str] = {}
     for name, plan in plans.items():

@@ -18,6 +18,7 @@ from gateway.manage.errors import RefusedError
 from gateway.manage.operations import config as operations
 from gateway.manage.operations import login
 from gateway.manage.operations.config import entry_of
+from gateway.manage.settings_edit import Saved
 from gateway.settings.kinds import Kind
 from gateway.settings.table import as_toml
 
@@ -119,7 +120,7 @@ def _change(config: Path | None, changes: dict[str, object], dry_run: bool, as_j
     _report(gateway_at(config, None).call(operations.change, changes, dry_run), dry_run, as_json)
 
 
-def confirm_listener(remote: Remote, result: dict[str, Any]) -> Remote:
+def confirm_listener(remote: Remote, result: Saved) -> Remote:
     """Confirm a change to the management listener by connecting to it, so that it is not reverted.
 
     Returns the gateway at its new address. Raises RefusedError.
@@ -140,7 +141,7 @@ def confirm_listener(remote: Remote, result: dict[str, Any]) -> Remote:
     return reached
 
 
-def _report(result: dict[str, Any], dry_run: bool, as_json: bool) -> None:
+def _report(result: Saved, dry_run: bool, as_json: bool) -> None:
     if "confirm_within_s" in result and (remote := chosen_remote()) is not None:
         confirm_listener(remote, result)
     if as_json:
@@ -152,7 +153,7 @@ def _report(result: dict[str, Any], dry_run: bool, as_json: bool) -> None:
         print_outcome(result)
 
 
-def print_outcome(result: dict[str, Any], err: bool = False) -> None:
+def print_outcome(result: Saved, err: bool = False) -> None:
     if result["fault"]:
         typer.echo(f"{result['file']}: saved, but the running gateway refused it: {result['fault']}", err=err)
         raise typer.Exit(1)

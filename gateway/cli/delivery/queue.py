@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterator
 from itertools import groupby
 from pathlib import Path
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Final, NamedTuple
 
 import typer
 from rich.console import Console
@@ -46,6 +46,7 @@ from gateway.client import Client, RefusedError
 from gateway.core.base.commands import is_command
 from gateway.core.base.ingest_properties import PREFIX
 from gateway.manage.errors import UsageError
+from gateway.manage.message_rows import QueuedRow
 from gateway.manage.operations import queues, sessions
 from gateway.mqtt.packets import Properties
 from gateway.store.admin.queue_reader import QueueError
@@ -99,7 +100,7 @@ def peek(
 ) -> None:
     """Show the oldest queued messages without removing them."""
     download = cli.call(queues.export, client_id, count)
-    rows = [json.loads(line) for line in b"".join(download.chunks).splitlines()]
+    rows: list[QueuedRow] = [json.loads(line) for line in b"".join(download.chunks).splitlines()]
     if cli.printed_json(rows):
         return
     reason = ["reason"] if any(map(reason_of, rows)) else []
@@ -113,13 +114,13 @@ def peek(
     stdout().print(table(headings, lines, right=("position", "qos", "bytes")))
 
 
-def _arrival(row: dict[str, Any]) -> str:
+def _arrival(row: QueuedRow) -> str:
     """Format the arrival time, and mark it unless the clock was synchronised."""
     clock = row.get("clock")
     return utc_text(row.get("arrived")) + ("" if clock in (None, "synchronised") else f" ({clock})")
 
 
-def reason_of(row: dict[str, Any]) -> str:
+def reason_of(row: QueuedRow) -> str:
     """Return why an exported message was dead-lettered, or "" if it was not."""
     pairs = row.get("properties", {}).get("user_properties", [])
     return next((str(value) for key, value in reversed(pairs) if key in _REASON_KEYS), "")
@@ -268,7 +269,7 @@ def _messages(file: Path, prefix: str) -> Iterator[Exported]:
         raise QueueError(f"{file}: line {number}: expected a message as forebay queue export writes it") from None
 
 
-def _read(row: dict[str, Any], prefix: str) -> Exported:
+def _read(row: QueuedRow, prefix: str) -> Exported:
     payload = base64.b64decode(row["payload_base64"]) if "payload_base64" in row else str(row["payload"]).encode()
     found, properties = row.get("properties", {}), Properties()
     properties.content_type = found.get("content_type")

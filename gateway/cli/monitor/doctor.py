@@ -1,6 +1,6 @@
 """``forebay doctor``: check that every message flow is buffered from end to end."""
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -8,6 +8,7 @@ from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import shown, stdout, table
+from gateway.doctor.finding import Flow, Report
 from gateway.doctor.snapshot import Ask
 from gateway.manage.operations import broker
 from gateway.settings.kinds import Duration
@@ -53,46 +54,44 @@ def doctor(
         keep_alive_s=seconds_of("--keep-alive", keep_alive),
     )
     report = report_of(cli.call(broker.facts), wanted)
-    if not cli.printed_json(report):
+    if not cli.printed_json(report.as_dict()):
         _print(report)
-    code = next((code for severity, code in CODES.items() if report["counts"][severity]), 0)
+    code = next((code for severity, code in CODES.items() if report.counts()[severity]), 0)
     if code:
         raise typer.Exit(code)
 
 
-def _print(report: dict[str, Any]) -> None:
+def _print(report: Report) -> None:
     console = stdout()
-    if report["flows"]:
+    if report.flows:
         headings = ("publisher", "topics", "collector", "QoS", "buffered", "because")
-        console.print(table(headings, map(_flow, report["flows"])))
-    elif report["topics_seen"]:
+        console.print(table(headings, map(_flow, report.flows)))
+    elif report.topics_seen:
         console.print("No flows: messages were published, but no collector is subscribed to them.")
     else:
         console.print("No flows: no publisher has been seen since the broker started.")
-    for name in ("flows", "topics"):
-        if report[f"{name}_left_out"]:
-            console.print(f"{report[f'{name}_left_out']} more {name} are not shown.")
-    for finding in report["findings"]:
+    for name, left_out in (("flows", report.flows_left_out), ("topics", report.topics_left_out)):
+        if left_out:
+            console.print(f"{left_out} more {name} are not shown.")
+    for finding in report.findings:
         console.print()
-        console.print(f"{finding['severity']}: {shown(finding['what'])} [{finding['code']}]")
-        console.print(f"  why: {shown(finding['why'])}")
-        console.print(f"  fix: {shown(for_target(finding['setting']))}")
-        console.print(f"  on:  {finding['where']}, {shown(finding['machine'])}")
-    counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report["counts"].items())
+        console.print(f"{finding.severity}: {shown(finding.what)} [{finding.code}]")
+        console.print(f"  why: {shown(finding.why)}")
+        console.print(f"  fix: {shown(for_target(finding.setting))}")
+        console.print(f"  on:  {finding.where}, {shown(finding.machine)}")
+    counts = ", ".join(f"{count} {severity}{'' if count == 1 else 's'}" for severity, count in report.counts().items())
     console.print()
-    console.print(f"For an outage of {span(report['outage_s'] * 1000)}: {counts}.")
+    console.print(f"For an outage of {span(report.outage_s * 1000)}: {counts}.")
 
 
-def _flow(flow: dict[str, Any]) -> list[str]:
-    topics = (
-        flow["topics"][0] if flow["topic_count"] == 1 else f"{flow['topics'][0]} and {flow['topic_count'] - 1} others"
-    )
-    published = "/".join(map(str, flow["publish_qos"]))
+def _flow(flow: Flow) -> list[str]:
+    topics = flow.topics[0] if flow.topic_count == 1 else f"{flow.topics[0]} and {flow.topic_count - 1} others"
+    published = "/".join(map(str, flow.publish_qos))
     return [
-        flow["publisher"],
+        flow.publisher,
         topics,
-        flow["collector"],
-        f"{published} -> {flow['subscription_qos']} = {flow['qos']}",
-        BUFFERED[flow["buffered"]],
-        flow["because"].removeprefix("only while "),
+        flow.collector,
+        f"{published} -> {flow.subscription_qos} = {flow.qos}",
+        BUFFERED[flow.buffered],
+        flow.because.removeprefix("only while "),
     ]

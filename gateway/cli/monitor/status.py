@@ -1,7 +1,7 @@
 """``forebay status``."""
 
 from collections.abc import Callable
-from typing import Annotated, Any, Final
+from typing import Annotated, Final, TypedDict
 
 import typer
 
@@ -26,6 +26,18 @@ from gateway.util.units import size as size
 from gateway.util.units import span as span
 
 
+class Summary(TypedDict):
+    version: str
+    uptime_s: int
+    connections: int
+    queued: int
+    oldest_ms: int
+    used_bytes: int
+    max_bytes: int
+    dropped: int
+    problems: list[str]
+
+
 @command()
 def status(
     cli: Invocation,
@@ -40,7 +52,7 @@ def status(
     show(lambda: cli.call(broker.status), lambda answer: table(None, _rows(answer)), cli.as_json, watch)
 
 
-def _summary(answer: Status) -> dict[str, Any]:
+def _summary(answer: Status) -> Summary:
     uplinks, pending = answer["uplinks"], answer.get("restart_pending")
     problems = faults(answer) + [row["text"] for row in answer.get("settings_faults", ())]
     problems += [f"uplink {row['name']}: {row['state']}" for row in uplinks if row["state"] not in UPLINK_UP]
@@ -53,7 +65,7 @@ def _summary(answer: Status) -> dict[str, Any]:
     }  # fmt: skip
 
 
-_COLUMNS: Final[dict[str, Callable[[dict[str, Any]], str]]] = {
+_COLUMNS: Final[dict[str, Callable[[Summary], str]]] = {
     "version": lambda row: row["version"],
     "up": lambda row: span(row["uptime_s"] * 1000),
     "clients": lambda row: str(row["connections"]),

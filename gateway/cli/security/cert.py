@@ -4,7 +4,7 @@ import io
 import json
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Any, BinaryIO
+from typing import Annotated, BinaryIO
 
 import typer
 
@@ -12,7 +12,7 @@ from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Issued
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import read_password
 from gateway.cli.common.target import Local, Target, is_remote
-from gateway.cli.common.terminal import json_text, say, stdout, table
+from gateway.cli.common.terminal import json_text, stdout, table
 from gateway.cli.common.transfer import create, open_upload, require_new
 from gateway.manage.errors import UsageError
 from gateway.manage.operations import certificates
@@ -89,7 +89,7 @@ def issue(
 ) -> None:
     """Issue a certificate. A client that presents it authenticates as the user NAME."""
     gateway, copies = _gateway(cli, folder), _copies(name, out, not server)
-    _report(gateway, name, gateway.call(certificates.issue, name, server, hosts, days, rsa), copies, cli.as_json)
+    _report(cli, name, gateway.call(certificates.issue, name, server, hosts, days, rsa), copies)
 
 
 @command(app)
@@ -102,7 +102,7 @@ def renew(
         row["name"] == name and not row["server"] for row in gateway.call(certificates.list_)
     )
     copies = _copies(name, out, is_client)
-    _report(gateway, name, gateway.call(certificates.renew, name, days), copies, cli.as_json)
+    _report(cli, name, gateway.call(certificates.renew, name, days), copies)
 
 
 @command(app)
@@ -112,7 +112,7 @@ def download(
     out: Annotated[Path, typer.Option("--out", metavar="FOLDER", help="Folder for the two files.")] = Path(),
 ) -> None:
     """Download the certificate and private key that the CA issued for NAME, as NAME.crt and NAME.key."""
-    _report(cli.gateway, name, {"server": False}, _copies(name, out, True), cli.as_json)
+    _report(cli, name, None, _copies(name, out, True))
 
 
 @command(app)
@@ -185,22 +185,23 @@ def _day(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d")
 
 
-def _copies(name: str, out: Path | None, is_client: bool) -> dict[str, Path]:
+def _copies(name: str, out: Path | None, is_client: bool) -> list[Path]:
     """Choose the local files for a certificate and its key. A remote gateway's server key is copied only on request."""
     if out is None and not (is_remote() and is_client):
-        return {}
-    files = {"certificate": (out or Path()) / f"{name}.crt", "key": (out or Path()) / f"{name}.key"}
-    require_new(*files.values())
+        return []
+    files = [(out or Path()) / f"{name}.{suffix}" for suffix in ("crt", "key")]
+    require_new(*files)
     return files
 
 
-def _report(gateway: Target, name: str, issued: dict[str, Any], copies: dict[str, Path], as_json: bool) -> None:
-    if copies:
-        content = gateway.call(certificates.download, name)
-        for kind, file in copies.items():
-            create(file, [content[kind].encode()])
-    certificate, key = ((copies or issued)[kind] for kind in ("certificate", "key"))
+def _report(cli: Invocation, name: str, issued: certificates.KeyPair | None, copies: list[Path]) -> None:
+    if issued is None or copies:
+        content = cli.call(certificates.download, name)
+        create(copies[0], [content["certificate"].encode()])
+        create(copies[1], [content["key"].encode()])
+        issued = {"certificate": str(copies[0]), "key": str(copies[1])}
+    certificate, key = issued["certificate"], issued["key"]
     line = f"certificate {certificate}, key {key}"
-    if issued["server"] and not copies:
+    if issued.get("server"):
         line = f'tls.cert = "{certificate}"\ntls.key = "{key}"'
-    say(as_json, line, certificate=certificate, key=key)
+    cli.say(line, certificate=certificate, key=key)

@@ -122,12 +122,12 @@ def bans(cli: Invocation) -> None:
     running = cli.call(users.bans)
     rows = running["bans"]
     if cli.as_json:
-        typer.echo(json_text(rows + running["flapping"], indent=2))
+        typer.echo(json_text([*rows, *running["flapping"]], indent=2))
         return
     for row in rows:
         for kind, value in row.items():
             typer.echo(f"{kind} {value}")
-    for row in running["flapping"]:
-        left = span(row["left_s"] * 1000)
-        client = shown(row["client_id"])
-        typer.echo(f"client_id {client} flapping from {' and '.join(row['addresses'])}: {left} left")
+    for one in running["flapping"]:
+        left = span(one["left_s"] * 1000)
+        client = shown(one["client_id"])
+        typer.echo(f"client_id {client} flapping from {' and '.join(one['addresses'])}: {left} left")

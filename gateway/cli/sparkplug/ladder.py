@@ -2,7 +2,7 @@
 
 import json
 import time
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -87,8 +87,8 @@ def _facts(gateway: Target, node: str) -> NodeFacts:
     raise RefusedError(f"{node} is not a known node")
 
 
-def _full(row: dict[str, Any]) -> list[tuple[str, str]]:
-    lines = [(name, row[name]) for name in ("node", "step", "verdict")]
+def _full(row: nodes.LadderRow) -> list[tuple[str, str]]:
+    lines = [("node", row["node"]), ("step", row["step"]), ("verdict", row["verdict"])]
     lines += [("from", row["source"]), ("profile", row["profile"])]
     lines += [("why", reason) for reason in row["why"]]
     lines.append(("may still be lost", row["remains"]))

@@ -134,9 +134,9 @@ def try_sample(
         raise typer.Exit(1)
 
 
-def _show(result: dict[str, Any]) -> None:
+def _show(result: mappings.Sample) -> None:
     if result["metrics"]:
-        ids = ", ".join(f"{key} {result[key]}" for key in ("mapping", "group", "node", "device") if result[key])
+        ids = ", ".join(f"{key} {id}" for key in ("mapping", "group", "node", "device") if (id := result.get(key)))
         typer.echo(shown(ids))
         rows = [
             (one["name"], one["type"], json_text(one["value"]), time_of(one["timestamp"])) for one in result["metrics"]

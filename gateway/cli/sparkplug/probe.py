@@ -17,7 +17,7 @@ from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import json_text, shown
 from gateway.commission.probe import STEPS, ConnectionAction, OutputLine, Plan, Probe, Question
 from gateway.commission.probe_events import ProbeEventReader
-from gateway.commission.probe_verdict import ProbeVerdict, draft, judge, name_of
+from gateway.commission.probe_verdict import draft, judge, name_of
 from gateway.commission.profiles import as_toml, schema
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import probes, profiles
@@ -84,7 +84,8 @@ def probe(
     findings = machine.findings
     judged = judge(findings)
     if as_json:
-        typer.echo(json_text(_as_json(node, judged, findings), indent=2))
+        seen = dataclasses.asdict(findings) | {"client_ids": sorted(findings.client_ids)}
+        typer.echo(json_text({"node": node, **dataclasses.asdict(judged), "findings": seen}, indent=2))
     else:
         typer.echo(f"{shown(node)}: {judged.verdict}, confidence {judged.confidence}")
         for line in judged.evidence:
@@ -118,7 +119,7 @@ def _plan(
 
 
 @contextlib.contextmanager
-def _probing(gateway: Target, node: str, client_id: str) -> Iterator[dict[str, Any]]:
+def _probing(gateway: Target, node: str, client_id: str) -> Iterator[probes.StartedProbe]:
     """Keep a probe session alive, even while waiting for the operator's answer."""
     opened = gateway.call(probes.start, node, client_id)
     ended = threading.Event()
@@ -176,12 +177,6 @@ def _ask(question: Question, yes: bool) -> bool:
     if not line:
         raise typer.Abort
     return line.strip().lower() in ("y", "yes")
-
-
-def _as_json(node: str, judged: ProbeVerdict, findings: Any) -> dict[str, Any]:
-    values = dataclasses.asdict(findings)
-    values["client_ids"] = sorted(values["client_ids"])
-    return {"node": node, **dataclasses.asdict(judged), "findings": values}
 
 
 def _heading(text: str) -> str:

@@ -2,9 +2,10 @@
 
 import json
 import sys
+from collections import defaultdict
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, NotRequired, TypedDict
 
 import typer
 
@@ -34,17 +35,26 @@ ConfigFile = Annotated[
 RootOption = Annotated[Path, typer.Option("--root", metavar="DIR", help="Root folder of an offline system to modify.")]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the steps without running them.")]
 
-SHOWN = {
-    "ActiveState": "active",
-    "SubState": "sub",
-    "UnitFileState": "enabled",
-    "MainPID": "pid",
-    "NRestarts": "restarts",
-    "ActiveEnterTimestamp": "since",
-    "StatusText": "text",
-    "Result": "result",
-    "FragmentPath": "unit",
-}
+_PROPERTIES = "ActiveState,SubState,UnitFileState,MainPID,NRestarts,ActiveEnterTimestamp,StatusText,Result,FragmentPath"
+
+
+class Listener(TypedDict):
+    address: str
+    held: bool  # by systemd, so it stays open across a restart
+
+
+class ServiceState(TypedDict):
+    active: str
+    sub: str
+    enabled: str
+    pid: int
+    restarts: int
+    since: str
+    text: str
+    result: str
+    unit: str
+    installed: bool
+    listeners: NotRequired[list[Listener]]
 
 
 @app.command("install")
@@ -61,7 +71,7 @@ def install_service(
     machine = Machine(root)
     machine.check()
     _run_steps(install(machine, Path(sys.prefix), Path(sys.base_prefix), config.absolute()), dry_run, as_json)
-    if machine.runs and not dry_run and _is_standing_by(found := _shown(machine)):
+    if machine.runs and not dry_run and _is_standing_by(found := _state(machine)):
         raise ServiceError(f"the service is installed, but {found['text']}")
 
 
@@ -79,7 +89,7 @@ def service_status(config: ConfigFile = Path(CONFIG), as_json: JsonOption = Fals
     machine = Machine()
     if not Path("/run/systemd/system").is_dir():
         raise ServiceError("systemd is not running")
-    found = _shown(machine)
+    found = _state(machine)
     found["listeners"] = _listeners(machine, config)
     if as_json:
         typer.echo(json.dumps(found))
@@ -89,33 +99,34 @@ def service_status(config: ConfigFile = Path(CONFIG), as_json: JsonOption = Fals
         )
         typer.echo(f"forebay.service: {state}")
         for name in ("text", "since", "pid", "restarts", "enabled", "unit"):
-            if found["installed"] and found[name]:
-                typer.echo(f"  {name}: {found[name]}")
+            if found["installed"] and found.get(name):
+                typer.echo(f"  {name}: {found.get(name)}")
         for row in found["listeners"]:
             typer.echo(f"  {row['address']}: " + ("held by systemd" if row["held"] else "opened by the broker"))
     if found["active"] != "active" or _is_standing_by(found):
         raise typer.Exit(3)
 
 
-def _is_standing_by(shown: dict[str, Any]) -> bool:
+def _is_standing_by(shown: ServiceState) -> bool:
     """Tell whether only management runs, without the broker. systemd reports the service as active in that case too."""
     return bool(shown["active"] == "active" and shown["text"].startswith(NOT_STARTED))
 
 
-def _shown(machine: Machine) -> dict[str, Any]:
-    lines = machine.asks("show", SERVICE, "-p", ",".join([*SHOWN, "LoadState"])).splitlines()
-    told = dict(line.split("=", 1) for line in lines if "=" in line)
-    found: dict[str, Any] = {name: told.get(key, "") for key, name in SHOWN.items()}
-    for name in ("pid", "restarts"):
-        found[name] = int(found[name]) if found[name].isdecimal() else 0
-    found["installed"] = told.get("LoadState") == "loaded"
-    return found
+def _state(machine: Machine) -> ServiceState:
+    lines = machine.asks("show", SERVICE, "-p", f"{_PROPERTIES},LoadState").splitlines()
+    told = defaultdict(str, (line.partition("=")[::2] for line in lines))
+    pid, restarts = (int(told[key]) if told[key].isdecimal() else 0 for key in ("MainPID", "NRestarts"))
+    return ServiceState(
+        active=told["ActiveState"], sub=told["SubState"], enabled=told["UnitFileState"], pid=pid, restarts=restarts,
+        since=told["ActiveEnterTimestamp"], text=told["StatusText"], result=told["Result"], unit=told["FragmentPath"],
+        installed=told["LoadState"] == "loaded",
+    )  # fmt: skip
 
 
-def _listeners(machine: Machine, config: Path) -> list[dict[str, Any]]:
+def _listeners(machine: Machine, config: Path) -> list[Listener]:
     """List the socket unit's listeners, then the listeners that are only in the settings."""
     kept = held(machine.asks("show", SOCKET, "-p", "Listen"))
-    rows = [{"address": address, "held": True} for address in kept]
+    rows: list[Listener] = [{"address": address, "held": True} for address in kept]
     if config.exists():
         settings = load(Sources(config), {})
         from gateway.appliance.service_install import listening

@@ -115,7 +115,7 @@ def add(
 @contextlib.contextmanager
 def _uploaded(gateway: Target, files: dict[str, Path | None]) -> Iterator[dict[str, str]]:
     """Copy files to the gateway under new names and yield their paths on the gateway. Delete the copies on failure."""
-    stored: dict[str, dict[str, Any]] = {}
+    stored: dict[str, certificates.Upload] = {}
     try:
         for key, file in files.items():
             if file is not None:

@@ -41,6 +41,6 @@ def check_uplink(
         for step in result["steps"]:
             typer.echo(f"  {step['step']:<10} ok      {shown(step['result'])}")
         if not result["works"]:
-            typer.echo(f"  {result['failed']:<10} FAILED  {shown(result['error'])}")
+            typer.echo(f"  {result['failed']:<10} FAILED  {shown(result['error'] or '')}")
     if not all(result["works"] for result in results):
         raise typer.Exit(1)

@@ -1,6 +1,6 @@
 """Publish and subscribe permissions."""
 
-from typing import Any, Final, Literal
+from typing import Final, Literal, TypedDict
 
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
@@ -17,11 +17,16 @@ from gateway.settings.table import Settings
 _KIND: Final = AclRules()
 
 
+class Verdict(TypedDict):
+    allowed: bool
+    why: str
+
+
 @operation("GET", "/acl", ADMIN)
-def list_(gateway: Gateway) -> list[dict[str, Any]]:
+def list_(gateway: Gateway) -> list[dict[str, str | int]]:
     """List the rules from the settings file, from this API (numbered) and from roles."""
     own = Access(gateway.settings.access_file).rules
-    rows: list[dict[str, Any]] = [{"from": "settings", **_KIND.row(rule)} for rule in gateway.settings.acl]
+    rows: list[dict[str, str | int]] = [{"from": "settings", **_KIND.row(rule)} for rule in gateway.settings.acl]
     for realm in gateway.settings.realm:
         rows += [{"from": f"realm {realm.name}", **_KIND.row(rule)} for rule in realm.acl or ()]
     rows += [{"number": number, "from": "acl", **_KIND.row(rule)} for number, rule in enumerate(own, 1)]
@@ -34,7 +39,7 @@ def list_(gateway: Gateway) -> list[dict[str, Any]]:
 def add(
     gateway: Gateway, effect: Literal["allow", "deny"], access: str, topic: str, user: str = "", client_id: str = "",
     role: str = "",
-) -> dict[str, Any]:  # fmt: skip
+) -> dict[str, str]:  # fmt: skip
     """Allow or deny `access` (read, write or readwrite) to a topic filter. Deny rules override allow rules."""
     if access not in ACCESS:
         raise UsageError(f"{access}: expected read, write or readwrite")
@@ -51,7 +56,7 @@ def add(
 
 
 @operation("DELETE", "/acl", ADMIN)
-def remove(gateway: Gateway, number: int) -> dict[str, Any]:
+def remove(gateway: Gateway, number: int) -> dict[str, str]:
     """Remove a rule by its number in the list, and return it."""
     file = Access(gateway.settings.access_file)
     with file.change():
@@ -63,9 +68,7 @@ def remove(gateway: Gateway, number: int) -> dict[str, Any]:
 
 
 @operation("GET", "/acl/check", ADMIN)
-def check(
-    gateway: Gateway, access: str, topic: str, user: str = "", client_id: str = "", realm: str = ""
-) -> dict[str, Any]:
+def check(gateway: Gateway, access: str, topic: str, user: str = "", client_id: str = "", realm: str = "") -> Verdict:
     """Check whether a client may read a filter or write a topic, and name the deciding rule."""
     settings = gateway.settings
     if access not in ("read", "write"):

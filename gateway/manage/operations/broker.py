@@ -31,7 +31,7 @@ def doctor(gateway: Gateway, outage_s: Seconds = 28_800) -> Any:
     from gateway.doctor.report import report
     from gateway.doctor.snapshot import Ask
 
-    return report(gateway.ask("doctor"), Ask(outage_s=outage_s))
+    return report(gateway.ask("doctor"), Ask(outage_s=outage_s)).as_dict()
 
 
 @operation("GET", "/alarms", READ_ONLY)

@@ -3,7 +3,7 @@
 import re
 import ssl
 from pathlib import Path
-from typing import Annotated, Any, BinaryIO, Final
+from typing import Annotated, Any, BinaryIO, Final, NotRequired, TypedDict
 
 from gateway.auth import trust
 from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Authority
@@ -27,8 +27,36 @@ _FILE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,99}")
 Days = Annotated[int, Range(1, 36_525)]
 
 
+class CaCertificate(TypedDict):
+    certificate: str  # PEM
+    fingerprint: str
+
+
+class CaFiles(TypedDict):
+    certificate: str
+    revocations: str
+
+
+class KeyPair(TypedDict):
+    """The paths of a certificate and its key, or their contents."""
+
+    certificate: str
+    key: str
+    server: NotRequired[bool]
+
+
+class Revocation(TypedDict):
+    name: str
+    revoked: int
+
+
+class Upload(TypedDict):
+    name: str
+    path: str
+
+
 @operation("GET", "/ca", READ_ONLY)
-def ca(gateway: Gateway) -> dict[str, Any]:
+def ca(gateway: Gateway) -> CaCertificate:
     """Return the CA certificate (PEM) that clients need to verify the gateway, and its fingerprint."""
     path = (gateway.ca_folder or gateway.data_dir / "ca") / "ca.crt"
     if not path.exists():
@@ -42,7 +70,7 @@ def ca(gateway: Gateway) -> dict[str, Any]:
 @operation("POST", "/ca", ADMIN)
 def create_ca(
     gateway: Gateway, name: str = "Forebay plant authority", days: Days = AUTHORITY_DAYS, rsa: bool = False
-) -> dict[str, Any]:
+) -> CaFiles:
     """Create the CA's key, certificate and an empty revocation list."""
     if not 0 < len(name.encode()) <= 64:
         raise UsageError(f"--name {name}: expected 1 to 64 characters")
@@ -65,7 +93,7 @@ def issue(
     hosts: list[str] | None = None,
     days: Days = DAYS,
     rsa: bool = False,
-) -> dict[str, Any]:
+) -> KeyPair:
     """Issue a certificate and return its paths on the gateway. A client that presents it is the user `name`."""
     certificate, key = _authority(gateway).issue(
         name, server=server, hosts=hosts or (), days=days, key_type="rsa" if rsa else None
@@ -74,7 +102,7 @@ def issue(
 
 
 @operation("POST", "/certificates/renew", ADMIN)
-def renew(gateway: Gateway, name: str, days: Days = DAYS) -> dict[str, Any]:
+def renew(gateway: Gateway, name: str, days: Days = DAYS) -> KeyPair:
     """Reissue a certificate with a new key. The old one stays valid until it expires."""
     authority = _authority(gateway)
     certificate, key = authority.renew(name, days)
@@ -82,13 +110,13 @@ def renew(gateway: Gateway, name: str, days: Days = DAYS) -> dict[str, Any]:
 
 
 @operation("DELETE", "/certificates", ADMIN)
-def revoke(gateway: Gateway, name: str) -> dict[str, Any]:
+def revoke(gateway: Gateway, name: str) -> Revocation:
     """Revoke the valid certificates of a name."""
     return {"name": name, "revoked": _authority(gateway).revoke(name)}
 
 
 @operation("GET", "/certificates/files", ADMIN, audited=True)
-def download(gateway: Gateway, name: str) -> dict[str, Any]:
+def download(gateway: Gateway, name: str) -> KeyPair:
     """Return the latest certificate of a name and its private key (PEM)."""
     authority = _authority(gateway)
     if not any(one.name == name for one in authority.issued()):
@@ -98,7 +126,7 @@ def download(gateway: Gateway, name: str) -> dict[str, Any]:
 
 
 @operation("PUT", "/uploads", ADMIN, upload_bytes_max=UPLOAD_BYTES_MAX)
-def upload(gateway: Gateway, name: str, upload: BinaryIO) -> dict[str, Any]:
+def upload(gateway: Gateway, name: str, upload: BinaryIO) -> Upload:
     """Store certificates, a key or revocation lists as PEM, and return its path for use in settings."""
     path = _upload_path(gateway, name)
     data = upload.read(UPLOAD_BYTES_MAX + 1)
@@ -117,7 +145,7 @@ def upload(gateway: Gateway, name: str, upload: BinaryIO) -> dict[str, Any]:
 
 
 @operation("GET", "/uploads", ADMIN)
-def uploads(gateway: Gateway) -> list[dict[str, Any]]:
+def uploads(gateway: Gateway) -> list[Upload]:
     """List the uploaded files."""
     return [
         {"name": path.name, "path": str(path)} for path in sorted((gateway.data_dir.absolute() / UPLOADS).glob("*"))
@@ -125,7 +153,7 @@ def uploads(gateway: Gateway) -> list[dict[str, Any]]:
 
 
 @operation("DELETE", "/uploads", ADMIN)
-def delete_upload(gateway: Gateway, name: str) -> dict[str, Any]:
+def delete_upload(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Delete an uploaded file that no setting uses."""
     path = _upload_path(gateway, name)
     if path in {used.absolute() for _, used in files_of(gateway.settings)}:

@@ -2,7 +2,7 @@
 
 import contextlib
 import difflib
-from typing import Any
+from typing import Any, NotRequired, TypedDict, cast
 
 from gateway.appliance.facts import CARD_ERRORS
 from gateway.auth.tokens import OPERATOR, READ_ONLY
@@ -11,8 +11,8 @@ from gateway.manage import masked
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.settings_edit import save
-from gateway.manage.tls_check import TlsCheck
+from gateway.manage.settings_edit import Saved, save
+from gateway.manage.tls_check import Expiry, TlsCheck
 from gateway.server import last_good
 from gateway.settings import file
 from gateway.settings.entry import Entry
@@ -20,14 +20,28 @@ from gateway.settings.table import TABLE, SettingsError, as_toml
 from gateway.system.clock import read_clocks
 
 
+class Checked(TypedDict):
+    file: str | None
+    sound: bool
+    certificates: NotRequired[list[Expiry]]
+    warnings: NotRequired[list[str]]
+
+
+class Drift(TypedDict):
+    """A setting's two values, as TOML."""
+
+    running: str | None
+    file: str
+
+
 @operation("GET", "/settings", READ_ONLY, control="settings")
-def running(gateway: Gateway) -> Any:
+def running(gateway: Gateway) -> dict[str, str]:
     """Return the running broker's settings, each value as TOML. Passwords are masked."""
-    return gateway.ask("settings")
+    return cast(dict[str, str], gateway.ask("settings"))
 
 
 @operation("POST", "/settings", OPERATOR, control="config")
-def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> dict[str, Any]:
+def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> Saved:
     """Change settings in the file and apply them. Keys are dotted names; null restores the default.
 
     A secret that is given as `***` stays as it is.
@@ -47,7 +61,7 @@ def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> dict
 
 
 @operation("GET", "/settings/check", READ_ONLY)
-def check(gateway: Gateway) -> dict[str, Any]:
+def check(gateway: Gateway) -> Checked:
     """Validate the settings file, its listeners and the files that it names."""
     path = gateway.settings.sources.config
     tls = TlsCheck(gateway.settings, read_clocks().wall_ms // 1000)
@@ -56,14 +70,16 @@ def check(gateway: Gateway) -> dict[str, Any]:
     doubts = [one for one in problems if one.key == start_check.IMPORT or "cannot " in one.text]
     if errors := [str(one) for one in problems if one not in doubts]:
         raise SettingsError(f"{path or 'the settings'}: {'; '.join(errors)}")
-    found = {"certificates": tls.certificates, "warnings": [*tls.warnings, *map(str, doubts)]}
-    return {"file": None if path is None else str(path), "sound": True} | {
-        key: one for key, one in found.items() if one
-    }
+    checked = Checked(file=None if path is None else str(path), sound=True)
+    if tls.certificates:
+        checked["certificates"] = tls.certificates
+    if warnings := [*tls.warnings, *map(str, doubts)]:
+        checked["warnings"] = warnings
+    return checked
 
 
 @operation("GET", "/settings/diff", READ_ONLY)
-def diff(gateway: Gateway) -> dict[str, Any]:
+def diff(gateway: Gateway) -> dict[str, Drift]:
     """List the settings in which the running broker differs from the file."""
     active = gateway.ask("settings")
     saved = dict(line.split(" = ", 1) for line in as_toml(gateway.settings))
@@ -79,7 +95,7 @@ def history(gateway: Gateway) -> list[str]:
 
 
 @operation("POST", "/settings/rollback", OPERATOR)
-def rollback(gateway: Gateway, to: str = "", dry_run: bool = False) -> dict[str, Any]:
+def rollback(gateway: Gateway, to: str = "", dry_run: bool = False) -> Saved:
     """Restore an earlier version of the settings file, by default the newest."""
     path = gateway.settings_file
     versions = {found.stem: found for found in file.history(path)}
@@ -92,13 +108,13 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False) -> dict[str,
 
 
 @operation("POST", "/settings/reload", OPERATOR, control="reload")
-def reload(gateway: Gateway) -> Any:
+def reload(gateway: Gateway) -> list[str]:
     """Read the settings file again, and return the changed settings that need a restart."""
-    return gateway.ask("reload")
+    return cast(list[str], gateway.ask("reload"))
 
 
 @operation("DELETE", "/settings/faults", OPERATOR)
-def dismiss(gateway: Gateway) -> dict[str, Any]:
+def dismiss(gateway: Gateway) -> dict[str, bool]:
     """Stop reporting the current errors in the card's forebay.toml, and any settings change that was reverted at
     start-up.
     """

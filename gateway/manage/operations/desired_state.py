@@ -2,17 +2,24 @@
 
 import hashlib
 import json
-from typing import Any, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from gateway.auth.tokens import ADMIN
-from gateway.manage.desired import Plan, exported
+from gateway.manage.desired import Difference, Plan, exported
 from gateway.manage.errors import RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.settings_edit import save
+from gateway.manage.settings_edit import Saved, save
 from gateway.settings import file, sources
 
 BYTES_MAX: Final = 1 << 20
+
+
+class Applied(Saved):
+    differences: dict[str, Difference]
+    digest: str
+    remote_clients: list[list[str]]  # the address and client id of each uplink connection
+    grants: list[str]  # warnings of access that the changes grant
 
 
 @operation("GET", "/settings/export", ADMIN)
@@ -25,7 +32,7 @@ def export(gateway: Gateway, with_machine: bool = False) -> str:
 
 
 @operation("PUT", "/settings/compare", ADMIN, audited=False, upload_bytes_max=BYTES_MAX)
-def compare(gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool = False) -> dict[str, Any]:
+def compare(gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool = False) -> dict[str, Difference]:
     """List the keys of a TOML file that differ from the gateway. `name` stands for the file in errors."""
     return Plan(gateway, sources.parse(upload.read(), name), name, prune).differences
 
@@ -33,7 +40,7 @@ def compare(gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool 
 @operation("PUT", "/settings/apply", ADMIN, upload_bytes_max=BYTES_MAX)
 def apply(
     gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool = False, dry_run: bool = False, digest: str = ""
-) -> dict[str, Any]:
+) -> Applied:
     """Apply a TOML file, all of it or nothing. `prune` also resets the other settings, except secrets.
 
     With the `digest` from a dry run, the change is refused if the differences are no longer the same.
@@ -43,12 +50,12 @@ def apply(
     found = hashlib.sha256(json.dumps(plan.differences).encode()).hexdigest()[:16]
     if digest not in ("", found):
         raise RefusedError("the gateway's settings have changed since they were compared; nothing was changed")
-    result = {
+    result: Applied = {
         "file": str(path), "later": [], "fault": "", "differences": plan.differences, "digest": found,
         "remote_clients": plan.remote_clients(), "grants": list(plan.warnings()),
     }  # fmt: skip
     if plan.settings:
-        return result | save(gateway, file.planned(path, plan.settings), dry_run, also=plan.write_access)
+        return {**result, **save(gateway, file.planned(path, plan.settings), dry_run, also=plan.write_access)}
     if not dry_run:
         plan.write_access()
     return result

@@ -20,7 +20,7 @@ from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.overrides import OVERRIDDEN, overridden
-from gateway.manage.settings_edit import UPLOADS, is_active, save
+from gateway.manage.settings_edit import UPLOADS, Saved, is_active, save
 from gateway.settings import file
 from gateway.settings.kinds import Addresses
 from gateway.settings.lock import settings_lock
@@ -35,8 +35,13 @@ _CLIENT_TLS: Final = ("tls.client_ca", "tls.crl", "tls.certificate_user", "tls.o
 _ANY_HOST: Final = ("0.0.0.0", "::")
 
 
+class ImportResult(Saved):
+    users: list[str]
+    database: str | None  # a summary of its content
+
+
 @operation("PUT", "/import/mosquitto", ADMIN, slow=True, upload_bytes_max=archive.BYTES_MAX)
-def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_run: bool = False) -> dict[str, Any]:
+def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_run: bool = False) -> ImportResult:
     """Apply an archive from `forebay config import mosquitto`, all of it or nothing, and restart the gateway.
 
     With `keep_users`, users that the gateway already knows are left out instead of refused.
@@ -70,7 +75,7 @@ def mosquitto(gateway: Gateway, upload: BinaryIO, keep_users: bool = False, dry_
             result = save(gateway, text, dry_run, also=lambda: passwords.put(hashes), reload=False)
     if not dry_run:
         _restart(gateway)
-    return result | {"users": sorted(hashes), "database": content}
+    return {**result, "users": sorted(hashes), "database": content}
 
 
 def _restart(gateway: Gateway) -> None:

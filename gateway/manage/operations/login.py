@@ -1,7 +1,7 @@
 """Log in and out. The web process verifies the password or setup code before it runs these operations."""
 
 import socket
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from gateway import __version__
 from gateway.auth.passwords import Passwords, check_user
@@ -17,8 +17,23 @@ from gateway.settings.table import SettingsError
 PASSWORD_CHARS_MIN: Final = 8
 
 
+class Login(TypedDict):
+    name: str  # the token's name
+    user: str
+    token: str
+
+
+class Identity(TypedDict):
+    user: str | None
+    role: str
+    hostname: str
+    version: str
+    mqtt_tls_port: int | None
+    unconfirmed_change: bool
+
+
 @operation("POST", "/login", OPERATOR)
-def login(gateway: Gateway) -> dict[str, Any]:
+def login(gateway: Gateway) -> Login:
     """Exchange a user's password (HTTP Basic) for a token, which has the user's role until the password changes."""
     user = gateway.caller.user
     if not user or gateway.caller.token:
@@ -27,7 +42,7 @@ def login(gateway: Gateway) -> dict[str, Any]:
 
 
 @operation("POST", "/setup", ADMIN)
-def setup(gateway: Gateway, user: str, password: str) -> dict[str, Any]:
+def setup(gateway: Gateway, user: str, password: str) -> Login:
     """Exchange the setup code (HTTP Basic, user `setup`) for the first admin user and a token. The code is then
     invalid.
     """
@@ -48,7 +63,7 @@ def setup(gateway: Gateway, user: str, password: str) -> dict[str, Any]:
 
 
 @operation("GET", "/login", READ_ONLY)
-def whoami(gateway: Gateway) -> dict[str, Any]:
+def whoami(gateway: Gateway) -> Identity:
     """Return the caller's user and role, and the gateway's name, version and first MQTT TLS port.
 
     `unconfirmed_change` is true while a change to the management listener can still revert.
@@ -65,7 +80,7 @@ def whoami(gateway: Gateway) -> dict[str, Any]:
 
 
 @operation("DELETE", "/login", READ_ONLY)
-def logout(gateway: Gateway) -> dict[str, Any]:
+def logout(gateway: Gateway) -> dict[str, bool]:
     """Revoke the token of this request."""
     if not gateway.caller.token:
         raise RefusedError("expected a token")
@@ -73,7 +88,7 @@ def logout(gateway: Gateway) -> dict[str, Any]:
     return {"revoked": True}
 
 
-def _token(gateway: Gateway, user: str) -> dict[str, Any]:
+def _token(gateway: Gateway, user: str) -> Login:
     mark = Passwords(gateway.active.passwords).mark(user)
     name, token = Tokens(gateway.data_dir / FILE).make_login(user, mark)
     return {"name": name, "user": user, "token": token}

@@ -1,7 +1,7 @@
 """Mappings: plain topics that the gateway presents as Sparkplug edge nodes."""
 
 import contextlib
-from typing import Any
+from typing import Any, TypedDict, cast
 
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, OPERATOR, READ_ONLY
@@ -9,16 +9,44 @@ from gateway.core.base.topics import matches, overlap
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.settings_edit import save
+from gateway.manage.settings_edit import save_or_warn
 from gateway.settings.entry import RowError
 from gateway.settings.file import read
 from gateway.settings.groups.mapping import FIELDS, LEVEL, MappingRow, mapping_of
 from gateway.settings.rows import with_rows, without_rows
+from gateway.status.sparkplug import MappingStatus
 from gateway.system.clock import read_clocks
 
 
+class MappingList(TypedDict):
+    mappings: list[dict[str, Any]]  # the keys of each [[mapping]]
+    status: MappingStatus | None
+
+
+class AddedMapping(TypedDict):
+    name: str
+    file: str
+    running: bool
+
+
+class SampleMetric(TypedDict):
+    name: str
+    type: str
+    value: bool | float | str | None
+    timestamp: int
+
+
+class Sample(TypedDict):
+    mapping: str | None
+    group: str | None
+    node: str | None
+    device: str | None
+    metrics: list[SampleMetric]
+    dead_letter: str | None  # the reason
+
+
 @operation("GET", "/mappings", READ_ONLY)
-def list_(gateway: Gateway) -> dict[str, Any]:
+def list_(gateway: Gateway) -> MappingList:
     """List the settings of each mapping. `status` has the counters, or is null if no mapping is running."""
     defaults = {key: field.default for key, field in FIELDS.items()}
     status = None
@@ -28,7 +56,7 @@ def list_(gateway: Gateway) -> dict[str, Any]:
 
 
 @operation("POST", "/mappings", ADMIN)
-def add(gateway: Gateway, mapping: dict[str, Any]) -> dict[str, Any]:
+def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     """Add a mapping, which has the keys of a `[[mapping]]` table. It applies to messages from now on."""
     path, settings, row = gateway.settings_file, gateway.settings, _parsed(mapping)
     for other in settings.mapping:
@@ -38,7 +66,7 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> dict[str, Any]:
             raise UsageError(f"{row.topic}: the mapping {other.name} already takes these messages")
     if not LEVEL.search(row.group + row.node) and _is_real(gateway, row.group, row.node):
         raise RefusedError(f"{row.group}/{row.node} is the id of a real edge node: choose another group or node")
-    saved = _save(gateway, with_rows(path, read(path), {"mapping": [row.as_table()]}))
+    saved = save_or_warn(gateway, with_rows(path, read(path), {"mapping": [row.as_table()]}))
     for other in settings.mapping:
         if overlap(other.topic, row.topic):
             gateway.warn(f"messages that also match {other.topic} go only to the earlier mapping {other.name}")
@@ -49,17 +77,17 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> dict[str, Any]:
 
 
 @operation("DELETE", "/mappings", ADMIN)
-def remove(gateway: Gateway, name: str) -> dict[str, Any]:
+def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a mapping. Its nodes and devices die, and their metrics are forgotten. Dead letters stay."""
     path = gateway.settings_file
     if all(row.name != name for row in gateway.settings.mapping):
         raise UsageError(f"{name}: no such mapping; forebay mapping list shows them")
-    _save(gateway, without_rows(path, read(path), {"mapping": lambda row: row.get("name") == name}))
+    save_or_warn(gateway, without_rows(path, read(path), {"mapping": lambda row: row.get("name") == name}))
     return {"name": name, "removed": True}
 
 
 @operation("POST", "/mappings/reclaim", ADMIN)
-def reclaim(gateway: Gateway, node: str) -> dict[str, Any]:
+def reclaim(gateway: Gateway, node: str) -> dict[str, str | bool]:
     """Let the mappings use the id GROUP/NODE of a real edge node that is offline, until its next birth."""
     if not gateway.ask("reclaim_node", node=node):
         raise UsageError(f"{node}: no real edge node has this id; expected GROUP/NODE as in forebay sparkplug nodes")
@@ -67,7 +95,7 @@ def reclaim(gateway: Gateway, node: str) -> dict[str, Any]:
 
 
 @operation("POST", "/mappings/test", OPERATOR, audited=False)
-def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | None = None) -> dict[str, Any]:
+def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | None = None) -> Sample:
     """Show what a sample message becomes, with the configured mappings or with `mapping`. Nothing is published."""
     from gateway.services.mapping.trial import try_sample  # protobuf takes several megabytes
 
@@ -77,8 +105,8 @@ def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | N
     if not any(matches(row.topic, topic) for row in rows):
         filters = ", ".join(row.topic for row in rows) or "there is none"
         raise UsageError(f"{topic}: no mapping matches this topic ({filters})")
-    result = try_sample(rows, topic, payload.encode(errors="surrogatepass"), read_clocks().wall_ms)
-    if result["node"] and _is_real(gateway, result["group"], result["node"]):
+    result = cast(Sample, try_sample(rows, topic, payload.encode(errors="surrogatepass"), read_clocks().wall_ms))
+    if result["group"] and result["node"] and _is_real(gateway, result["group"], result["node"]):
         why = f"the id {result['group']}/{result['node']} belongs to a real edge node"
         return result | {"metrics": [], "dead_letter": why}
     return result
@@ -96,10 +124,3 @@ def _is_real(gateway: Gateway, group: str, node: str) -> bool:
         return bool(gateway.ask("real_node", node=f"{group}/{node}"))
     except NoBrokerError:
         return False
-
-
-def _save(gateway: Gateway, text: str) -> dict[str, Any]:
-    saved = save(gateway, text)
-    if saved["fault"]:
-        gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
-    return saved

@@ -1,7 +1,7 @@
 """Sparkplug edge nodes and their delivery guarantees."""
 
 import dataclasses
-from typing import Any, cast
+from typing import Any, TypedDict, cast
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.commission.node_level import standing
@@ -11,6 +11,37 @@ from gateway.manage.operation import operation
 from gateway.manage.operations.profiles import known
 from gateway.services.nodes.facts import NodeFacts
 from gateway.status.sparkplug import NodeRow
+
+
+class NodeCommand(TypedDict):
+    metric: str
+    datatype: str
+    value: int | bool | str
+
+
+class AdviceRow(TypedDict):
+    to: str
+    text: str
+    ncmd: NodeCommand | None
+    upgrade: bool
+
+
+class LadderRow(TypedDict):
+    """A node and the fields of its ``Standing``."""
+
+    node: str
+    profile: str
+    step: str
+    verdict: str
+    source: str
+    remains: str
+    why: list[str]
+    advice: list[AdviceRow]
+
+
+class Upgrade(TypedDict):
+    command: NodeCommand | None
+    why: str
 
 
 @operation("GET", "/sparkplug/nodes", READ_ONLY, control="sparkplug_nodes")
@@ -26,7 +57,7 @@ def rebirth(gateway: Gateway, node: str) -> Any:
 
 
 @operation("GET", "/sparkplug/ladder", READ_ONLY)
-def ladder(gateway: Gateway, node: str = "") -> list[dict[str, Any]]:
+def ladder(gateway: Gateway, node: str = "") -> list[LadderRow]:
     """Return the level of protection against data loss of one node or all, and how to improve it."""
     profiles, rows = known(gateway).values(), []
     for facts in _facts(gateway, node):
@@ -34,12 +65,12 @@ def ladder(gateway: Gateway, node: str = "") -> list[dict[str, Any]]:
         values = dataclasses.asdict(stands) | {"step": stands.step.value}
         for advice in values["advice"]:
             advice["to"] = advice["to"].value
-        rows.append({"node": facts.node, "profile": name or "none", **values})
+        rows.append(cast(LadderRow, {"node": facts.node, "profile": name or "none", **values}))
     return rows
 
 
 @operation("POST", "/sparkplug/upgrade", OPERATOR)
-def upgrade(gateway: Gateway, node: str, dry_run: bool = False) -> dict[str, Any]:
+def upgrade(gateway: Gateway, node: str, dry_run: bool = False) -> Upgrade:
     """Send a node the command from its profile that switches it to QoS 1.
 
     Return the `command`, or null and `why` there is none.
@@ -53,7 +84,7 @@ def upgrade(gateway: Gateway, node: str, dry_run: bool = False) -> dict[str, Any
             "command": None,
             "why": "no QoS setting is known" if advice is None else f"set it manually: {advice.text}",
         }
-    command = dataclasses.asdict(advice.ncmd)
+    command = NodeCommand(metric=advice.ncmd.metric, datatype=advice.ncmd.datatype, value=advice.ncmd.value)
     if not dry_run:
         gateway.ask("sparkplug_write", node=node, **command)
     return {"command": command, "why": ""}

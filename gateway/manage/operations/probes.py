@@ -2,7 +2,7 @@
 the probe's faults.
 """
 
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 
 from gateway.auth.tokens import OPERATOR
 from gateway.manage.control import ControlConnection
@@ -14,12 +14,19 @@ IDLE_S: Final = 30.0  # a probe whose caller has gone must not keep a device off
 _probes: Final[Held[ControlConnection]] = Held("probe", 16, IDLE_S)
 
 
+class StartedProbe(TypedDict):
+    id: str
+    client_id: str
+    peer: str
+    now: int
+
+
 @operation("POST", "/sparkplug/probe", OPERATOR)
-def start(gateway: Gateway, node: str, client_id: str = "") -> dict[str, Any]:
+def start(gateway: Gateway, node: str, client_id: str = "") -> StartedProbe:
     """Start recording a node's traffic, and return the probe's `id`. A probe ends after 30 s without a request."""
     id = _probes.open(ControlConnection(gateway.control_socket))
     try:
-        return {"id": id, **_ask(id, {"cmd": "probe", "node": node, "client_id": client_id})}
+        return cast(StartedProbe, {"id": id, **_ask(id, "probe", node=node, client_id=client_id)})
     except BaseException:
         _probes.close(id)
         raise
@@ -28,7 +35,7 @@ def start(gateway: Gateway, node: str, client_id: str = "") -> dict[str, Any]:
 @operation("POST", "/sparkplug/probe/events", OPERATOR, audited=False)
 def events(gateway: Gateway, id: str) -> Any:
     """Return what the node did since the last request."""
-    return _ask(id, {"cmd": "probe_events"})
+    return _ask(id, "probe_events")
 
 
 @operation("POST", "/sparkplug/probe/keep", OPERATOR, audited=False)
@@ -41,7 +48,7 @@ def keep(gateway: Gateway, id: str) -> None:
 @operation("POST", "/sparkplug/probe/action", OPERATOR)
 def act(gateway: Gateway, id: str, action: str) -> Any:
     """Inject or remove a fault: withhold, release, cut, refuse, admit, deaden or revive."""
-    return _ask(id, {"cmd": "probe_do", "action": action})
+    return _ask(id, "probe_do", action=action)
 
 
 @operation("DELETE", "/sparkplug/probe", OPERATOR, audited=False)
@@ -50,6 +57,6 @@ def stop(gateway: Gateway, id: str) -> None:
     _probes.close(id)
 
 
-def _ask(id: str, request: dict[str, Any]) -> Any:
+def _ask(id: str, command: str, **arguments: str) -> Any:
     with _probes.use(id) as connection:
-        return connection.ask(request)
+        return connection.ask({"cmd": command, **arguments})

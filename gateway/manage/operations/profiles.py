@@ -6,8 +6,9 @@ import re
 import tempfile
 import tomllib
 import zlib
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NotRequired, TypedDict
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.commission import profiles
@@ -25,14 +26,37 @@ CUSTOM_MAX: Final = 1000
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
+class ProfileRow(TypedDict):
+    name: str
+    title: str
+    verdict: str
+    confidence: str
+    qos1_can_be_set: bool
+    stores: bool
+    fallback: str
+    own: bool
+    path: str
+    by: NotRequired[Sequence[str]]  # the facts that matched
+
+
+class ProfileFile(TypedDict):
+    profile: dict[str, Any]  # the values of the TOML document
+    text: str
+
+
+class StoredProfile(TypedDict):
+    name: str
+    path: str
+
+
 @operation("GET", "/profiles", READ_ONLY)
-def list_(gateway: Gateway) -> list[dict[str, Any]]:
+def list_(gateway: Gateway) -> list[ProfileRow]:
     """List the built-in and custom profiles."""
     return [_brief(profile) for profile in known(gateway).values()]
 
 
 @operation("GET", "/profile", READ_ONLY)
-def show(gateway: Gateway, name: str) -> dict[str, Any]:
+def show(gateway: Gateway, name: str) -> ProfileFile:
     """Return a profile's values and the text of its file."""
     found = known(gateway)
     if name not in found:
@@ -44,7 +68,7 @@ def show(gateway: Gateway, name: str) -> dict[str, Any]:
 
 
 @operation("POST", "/profile", OPERATOR)
-def add(gateway: Gateway, name: str, text: str) -> dict[str, Any]:
+def add(gateway: Gateway, name: str, text: str) -> StoredProfile:
     """Validate and store a custom profile (TOML), replacing one of the same name. It applies immediately."""
     path = _path(gateway, name)
     with tempfile.TemporaryDirectory() as folder:
@@ -62,7 +86,7 @@ def add(gateway: Gateway, name: str, text: str) -> dict[str, Any]:
 
 
 @operation("POST", "/sparkplug/probe/result", OPERATOR)
-def record_probe(gateway: Gateway, node: str, text: str) -> dict[str, Any]:
+def record_probe(gateway: Gateway, node: str, text: str) -> StoredProfile:
     """Install the profile (TOML) that a probe wrote for a node, in place of the result of an earlier probe.
 
     An upgrade command in the earlier profile is kept. No other profile is replaced.
@@ -86,7 +110,7 @@ def record_probe(gateway: Gateway, node: str, text: str) -> dict[str, Any]:
 
 
 @operation("DELETE", "/profile", OPERATOR)
-def remove(gateway: Gateway, name: str) -> dict[str, Any]:
+def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a custom profile."""
     path = _path(gateway, name)
     if not path.exists():
@@ -98,7 +122,7 @@ def remove(gateway: Gateway, name: str) -> dict[str, Any]:
 @operation("GET", "/profiles/match", READ_ONLY)
 def match(
     gateway: Gateway, node: str = "", client_id: str = "", make: str = "", model: str = "", topic: str = ""
-) -> list[dict[str, Any]]:
+) -> list[ProfileRow]:
     """Find the profiles that match a known node or the given facts, best first."""
     facts = {"client_id": client_id, "make": make, "model": model, "topic": _node(topic)}
     if node:
@@ -136,7 +160,7 @@ def _node(topic: str) -> str:
     return topic
 
 
-def _brief(profile: Profile) -> dict[str, Any]:
+def _brief(profile: Profile) -> ProfileRow:
     return {
         "name": profile.name,
         "title": profile.title,

@@ -4,12 +4,12 @@ import json
 import time
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import Annotated, Any, Final
+from typing import Annotated, Final, NotRequired, TypedDict, cast
 
 from gateway.auth.tokens import ADMIN, OPERATOR
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
-from gateway.manage.message_rows import row_of, time_fields
+from gateway.manage.message_rows import QueuedRow, row_of
 from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
 from gateway.manage.operations.sessions import session_named
 from gateway.mqtt.packets import PUBLISH
@@ -18,6 +18,13 @@ from gateway.store.admin.queue_reader import waiting
 
 EDIT_TIMEOUT_S: Final = 600
 _POLL_S: Final = 0.05
+
+
+class EditState(TypedDict):
+    done: bool
+    messages: int
+    expired: NotRequired[int]
+    error: str | None
 
 
 @operation("GET", "/queue", ADMIN, audited=True, slow=True)
@@ -41,9 +48,9 @@ def export(
 
 
 @operation("DELETE", "/queue", OPERATOR, control="discard")
-def drop(gateway: Gateway, client_id: str) -> Any:
+def drop(gateway: Gateway, client_id: str) -> int:
     """Delete an offline session's queued messages, and return their number."""
-    return gateway.ask("discard", client_id=session_named(gateway, client_id))
+    return cast(int, gateway.ask("discard", client_id=session_named(gateway, client_id)))
 
 
 @operation("POST", "/queue/drop", OPERATOR, slow=True)
@@ -63,7 +70,7 @@ def _edited(gateway: Gateway, command: str, client_id: str, positions: list[int]
     return finish_edit(gateway, client_id, gateway.ask(command, client_id=client_id, positions=positions))
 
 
-def finish_edit(gateway: Gateway, client_id: str, state: dict[str, Any]) -> int:
+def finish_edit(gateway: Gateway, client_id: str, state: EditState) -> int:
     """Given a queue edit's current state, wait until it finishes, and return the number of messages."""
     deadline = time.monotonic() + EDIT_TIMEOUT_S
     while not state["done"]:
@@ -75,17 +82,22 @@ def finish_edit(gateway: Gateway, client_id: str, state: dict[str, Any]) -> int:
         gateway.warn(f"{client_id}: {state['expired']} Sparkplug commands were dropped as expired")
     if state["error"]:
         raise RefusedError(f"{client_id}: {state['error']} ({state['messages']} messages were done)")
-    return int(state["messages"])
+    return state["messages"]
 
 
-def _rows(gateway: Gateway, client_id: str) -> Iterator[dict[str, Any]]:
+def _rows(gateway: Gateway, client_id: str) -> Iterator[QueuedRow]:
     database = gateway.data_dir / "forebay.db"
     for found in waiting(database, client_id, lambda percent: gateway.progress(percent, ""), gateway.warn):
         message, props = found.message, found.message.forwarded()
         properties = decode_properties(props, 0, len(props), PUBLISH)
         topic = message.topic.decode("utf-8", "replace")
         row = row_of(topic, found.qos, message.retain, message.payload, properties)
-        yield {"position": message.seq, **row, **time_fields(found.arrived, found.clock)}
+        yield {
+            "position": message.seq,
+            **row,
+            "arrived": found.arrived if found.clock else None,
+            "clock": found.clock or None,
+        }
 
 
 def _chunks(lines: Iterator[bytes]) -> Iterator[bytes]:

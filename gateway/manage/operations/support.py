@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final
 
 from gateway import __version__
 from gateway.appliance import privileged
+from gateway.appliance.privileged import LogEntry
 from gateway.auth.tokens import ADMIN, OPERATOR
 from gateway.manage import audit
 from gateway.manage.errors import UsageError, failure_of
@@ -37,20 +38,20 @@ Lines = Annotated[int, Range(1, LINES_MAX)]
 def logs(
     gateway: Gateway, unit: str = "gateway", lines: Lines = 200, since_s: broker.Seconds | None = None,
     boot: Annotated[int, Range(-1000, 0)] | None = None, after: str = "",
-) -> list[dict[str, Any]]:  # fmt: skip
+) -> list[LogEntry]:  # fmt: skip
     """Return the last log entries, oldest first, or those that follow the cursor `after`."""
     if unit not in UNITS:
         raise UsageError(f"--unit {unit}: expected one of {', '.join(UNITS)}")
     since_ms = None if since_s is None else max(0, read_clocks().wall_ms - 1000 * since_s)
     if _has_journal() or unit != "gateway" or boot:
-        return [dict(entry) for entry in privileged.logs(unit, lines=lines, since_ms=since_ms, boot=boot, after=after)]
+        return privileged.logs(unit, lines=lines, since_ms=since_ms, boot=boot, after=after)
     number = int(after) if after.isascii() and after.isdigit() and len(after) < 19 else 0
     entries = [_entry(row) for row in gateway.ask("report", log_after=number)["log"]]
     return [entry for entry in entries if entry["time_ms"] >= (since_ms or 0)][0 if after else -lines :]
 
 
 @operation("GET", "/audit", ADMIN)
-def audit_log(gateway: Gateway, lines: Lines = 100) -> list[dict[str, Any]]:
+def audit_log(gateway: Gateway, lines: Lines = 100) -> list[audit.AuditEntry]:
     """Return the last changes with their authors, oldest first."""
     return audit.entries(gateway.data_dir, lines)
 
@@ -83,7 +84,7 @@ def _has_journal() -> bool:
     return privileged.available() and not is_container()
 
 
-def _entry(row: list[Any]) -> dict[str, Any]:
+def _entry(row: list[Any]) -> LogEntry:
     line = Line(*row)
     return {
         "time_ms": line.at_ms, "unit": "forebay", "priority": _PRIORITIES.get(line.level, 6),
@@ -91,5 +92,5 @@ def _entry(row: list[Any]) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def _masked(entry: dict[str, Any]) -> dict[str, Any]:
+def _masked(entry: LogEntry) -> LogEntry:
     return entry | {"message": discreet(entry["message"])}

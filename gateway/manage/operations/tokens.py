@@ -1,23 +1,38 @@
 """API tokens."""
 
-from typing import Any
+from typing import NotRequired, TypedDict
 
 from gateway.auth.tokens import ADMIN, FILE, READ_ONLY, Tokens
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 
 
+class TokenRow(TypedDict):
+    name: str
+    role: str
+    user: NotRequired[str]  # only for the token of a login
+
+
+class NewToken(TokenRow):
+    token: str
+
+
+class Revoked(TypedDict):
+    name: str
+    revoked: bool
+
+
 @operation("GET", "/tokens", ADMIN)
-def list_(gateway: Gateway) -> list[dict[str, Any]]:
+def list_(gateway: Gateway) -> list[TokenRow]:
     """List token names and roles. A token from a login also names its user."""
     return [
-        {"name": one.name, "role": one.role, **({"user": one.user} if one.user else {})}
+        TokenRow(name=one.name, role=one.role, user=one.user) if one.user else TokenRow(name=one.name, role=one.role)
         for one in _tokens(gateway).holders()
     ]
 
 
 @operation("POST", "/tokens", ADMIN)
-def add(gateway: Gateway, name: str, role: str = READ_ONLY) -> dict[str, Any]:
+def add(gateway: Gateway, name: str, role: str = READ_ONLY) -> NewToken:
     """Create a token and return it. It cannot be shown again."""
     token = _tokens(gateway).make(name, role)
     if not gateway.settings.http_listen_tls:
@@ -26,7 +41,7 @@ def add(gateway: Gateway, name: str, role: str = READ_ONLY) -> dict[str, Any]:
 
 
 @operation("DELETE", "/tokens", ADMIN)
-def revoke(gateway: Gateway, name: str) -> dict[str, Any]:
+def revoke(gateway: Gateway, name: str) -> Revoked:
     """Revoke a token with immediate effect."""
     _tokens(gateway).revoke(name)
     return {"name": name, "revoked": True}

@@ -5,7 +5,7 @@ import socket
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Annotated, Any, Final, final
+from typing import Annotated, Final, NotRequired, TypedDict, final
 
 from gateway.auth.tokens import OPERATOR
 from gateway.core.base.identity import MONITOR_PREFIX
@@ -29,8 +29,23 @@ _TOPIC_BYTES_MAX: Final = 65_535
 _watches: Final[Held["_Client"]] = Held("topic browser", 16, 15.0)
 
 
+class TopicRow(TypedDict):
+    topic: str
+    bytes: int
+    binary: bool
+    payload: str
+    messages: int
+    retained: bool | None
+    sparkplug: NotRequired[str | None]
+
+
+class Topics(TypedDict):
+    topics: list[TopicRow]
+    more: bool
+
+
 @operation("POST", "/topics/watch", OPERATOR, audited=False)
-def watch(gateway: Gateway, filter: str = "#") -> dict[str, Any]:
+def watch(gateway: Gateway, filter: str = "#") -> dict[str, str]:
     """Subscribe to a topic filter, and return the `id` for reading. It ends after 15 s without a request."""
     if not _fits(filter) or not check_filter(filter, 0) or filter.startswith("$share/"):
         raise UsageError(f"{filter}: expected a topic filter such as line/#")
@@ -38,13 +53,13 @@ def watch(gateway: Gateway, filter: str = "#") -> dict[str, Any]:
 
 
 @operation("GET", "/topics/watch", OPERATOR, slow=True)
-def read(gateway: Gateway, id: str, seconds: Annotated[float, Range(0.1, 5)] = 1) -> dict[str, Any]:
+def read(gateway: Gateway, id: str, seconds: Annotated[float, Range(0.1, 5)] = 1) -> Topics:
     """Wait, and return the last message of up to 500 topics since the previous request, retained ones included.
 
     Payloads are cut at 1 KiB; binary ones are hexadecimal. `retained` is null if no retained message was seen.
     `sparkplug` has a Sparkplug message's metrics as text, and is null for other messages.
     """
-    rows: dict[bytes, dict[str, Any]] = {}
+    rows: dict[bytes, TopicRow] = {}
     last: dict[bytes, tuple[str, bytes, Birth | None]] = {}
     more = False
     with _watches.use(id) as client:
@@ -72,7 +87,7 @@ def unwatch(gateway: Gateway, id: str) -> None:
 
 
 @operation("POST", "/topics", OPERATOR, slow=True)
-def publish(gateway: Gateway, topic: str, payload: str = "", retain: bool = False) -> dict[str, Any]:
+def publish(gateway: Gateway, topic: str, payload: str = "", retain: bool = False) -> dict[str, str | bool]:
     """Publish one text message at QoS 1."""
     if not _fits(topic) or "+" in topic or "#" in topic:
         raise UsageError(f"{topic}: expected a topic without wildcards")
@@ -147,7 +162,7 @@ def _fits(topic: str) -> bool:
     return 0 < len(topic.encode()) <= _TOPIC_BYTES_MAX and "\0" not in topic
 
 
-def _row(packet: Publish, earlier: dict[str, Any] | None) -> dict[str, Any]:
+def _row(packet: Publish, earlier: TopicRow | None) -> TopicRow:
     start = packet.payload[:PREVIEW_BYTES]
     text = start.decode(errors="replace")
     if len(start) < len(packet.payload):

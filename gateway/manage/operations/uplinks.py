@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import secrets
 from collections.abc import Sequence
-from typing import Any, cast
+from typing import Any, TypedDict, cast
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX
@@ -19,8 +19,37 @@ from gateway.settings.file import read
 from gateway.settings.groups.uplink import UplinkRow, parsed
 from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.status.sparkplug import ReplayRow
 from gateway.status.uplinks import ListedUplink
 from gateway.util.masking import mask_urls_in
+
+
+class AddedUplink(TypedDict):
+    name: str
+    file: str
+    state: str
+
+
+class RemovedUplink(TypedDict):
+    name: str
+    removed: bool
+    discarded: int
+
+
+RenamedUplink = TypedDict("RenamedUplink", {"name": str, "from": str, "moved": int})
+
+
+class Step(TypedDict):
+    step: str
+    result: str
+
+
+class AddressTest(TypedDict):
+    address: str
+    works: bool
+    steps: list[Step]
+    failed: str | None  # the step
+    error: str | None
 
 
 @operation("GET", "/uplinks", READ_ONLY, control="uplinks")
@@ -30,7 +59,7 @@ def list_(gateway: Gateway) -> list[ListedUplink]:
 
 
 @operation("POST", "/uplinks", OPERATOR)
-def add(gateway: Gateway, uplink: dict[str, Any]) -> dict[str, Any]:
+def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     """Add an uplink, given with the keys of [[uplink]], to the settings file and start it."""
     path = gateway.settings_file
     try:
@@ -53,11 +82,11 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> dict[str, Any]:
 
 
 @operation("DELETE", "/uplinks", OPERATOR)
-def remove(gateway: Gateway, name: str, discard: bool = False) -> dict[str, Any]:
+def remove(gateway: Gateway, name: str, discard: bool = False) -> RemovedUplink:
     """Remove an uplink or an orphaned backlog. If it has queued messages, `discard` must allow their deletion."""
     if orphan := _orphan(gateway, name):
         if not discard:
-            raise RefusedError(orphan["error"])
+            raise RefusedError(orphan["error"] or "")
         _remove_sessions(gateway, name)
         return {"name": name, "removed": True, "discarded": orphan["orphaned_messages"]}
     path = gateway.settings_file
@@ -80,7 +109,7 @@ def remove(gateway: Gateway, name: str, discard: bool = False) -> dict[str, Any]
 
 
 @operation("POST", "/uplinks/rename", OPERATOR)
-def rename(gateway: Gateway, name: str, to: str) -> dict[str, Any]:
+def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
     """Rename an uplink with its queue, or move an orphaned backlog to the end of the queue of the uplink `to`."""
     rows = {row["name"]: row for row in gateway.ask("uplinks")}
     if orphan := _orphan(gateway, name):
@@ -100,11 +129,11 @@ def rename(gateway: Gateway, name: str, to: str) -> dict[str, Any]:
     if fault := save(gateway, text)["fault"]:
         raise RefusedError(f"{path}: saved, but the running broker could not apply it: {fault}")
     if orphan := _orphan(gateway, name):
-        gateway.warn(orphan["error"])
+        gateway.warn(orphan["error"] or "")
     return {"name": to, "from": name, "moved": (_backlog(gateway, to) or 0) + _sparkplug_backlog(gateway, to)}
 
 
-def _move(gateway: Gateway, orphan: dict[str, Any], to: str) -> int:
+def _move(gateway: Gateway, orphan: ListedUplink, to: str) -> int:
     name = orphan["name"]
     uplink_named(gateway.settings.uplink, to)
     if orphan["orphaned_history"]:
@@ -118,13 +147,18 @@ def _move(gateway: Gateway, orphan: dict[str, Any], to: str) -> int:
     return moved
 
 
-def _orphan(gateway: Gateway, name: str) -> dict[str, Any] | None:
-    """Return the status row of the backlog left by a removed uplink with this name."""
+def _running(gateway: Gateway, name: str) -> ListedUplink | None:
+    """Return the running broker's row for an uplink, if there is one."""
     try:
-        rows = gateway.ask("uplinks")
+        return next((row for row in list_.function(gateway) if row["name"] == name), None)
     except (NoBrokerError, RefusedError):
         return None
-    return next((row for row in rows if row["name"] == name and row["state"] == ORPHANED), None)
+
+
+def _orphan(gateway: Gateway, name: str) -> ListedUplink | None:
+    """Return the status row of the backlog left by a removed uplink with this name."""
+    row = _running(gateway, name)
+    return row if row and row["state"] == ORPHANED else None
 
 
 def _remove_sessions(gateway: Gateway, name: str) -> None:
@@ -146,7 +180,7 @@ def resume(gateway: Gateway, name: str) -> Any:
 
 
 @operation("POST", "/uplinks/test", OPERATOR, audited=False, slow=True)
-def test(gateway: Gateway, name: str, topics: list[str] | None = None) -> list[dict[str, Any]]:  # noqa: PT028
+def test(gateway: Gateway, name: str, topics: list[str] | None = None) -> list[AddressTest]:  # noqa: PT028
     """Connect from the gateway to each address of an uplink, and report every step.
 
     An admin can name local `topics`, on which an empty message is sent to the remote broker.
@@ -186,16 +220,13 @@ def _backlog(gateway: Gateway, name: str, prefix: str = SESSION_PREFIX) -> int |
 def _sparkplug_backlog(gateway: Gateway, name: str) -> int:
     """Estimate the history that an uplink's Sparkplug replay has not sent yet."""
     replay = _replay(gateway, name)
-    return int(replay["backlog"]) if replay else _backlog(gateway, name, REPLAY_PREFIX) or 0
+    return replay["backlog"] if replay else _backlog(gateway, name, REPLAY_PREFIX) or 0
 
 
-def _replay(gateway: Gateway, name: str) -> dict[str, Any] | None:
+def _replay(gateway: Gateway, name: str) -> ReplayRow | None:
     """Return the status of an uplink's Sparkplug replay, if one is running."""
-    try:
-        rows = gateway.ask("uplinks")
-    except (NoBrokerError, RefusedError):
-        return None
-    return next((row.get("sparkplug") for row in rows if row["name"] == name), None)
+    row = _running(gateway, name)
+    return row.get("sparkplug") if row else None
 
 
 def _refuse_stopped_replay(gateway: Gateway, name: str, otherwise: str) -> None:
@@ -210,21 +241,14 @@ def _client_id(gateway: Gateway, row: UplinkRow) -> tuple[str, bool]:
     """Return the client id for the uplink test, and whether it is the uplink's own. An id with a suffix matches the
     uplink's ACLs without causing a session takeover.
     """
-    try:
-        rows = gateway.ask("uplinks")
-    except (NoBrokerError, RefusedError):
-        rows = []
-    ours: str = next((one["remote_client_id"] for one in rows if one["name"] == row.name), row.client_id)
-    if _has_one_session(row):
-        if any(one["name"] == row.name and one["address"] for one in rows):
+    running = _running(gateway, row.name)
+    ours = running["remote_client_id"] if running else row.client_id
+    if PRESETS.get(row.preset, NO_PRESET).fixed_client_id:
+        if running and running["address"]:
             raise RefusedError(f"{row.name} is connected, and {row.preset} allows one connection: pause it first")
         if ours := ours or _derived_client_id(gateway, row):
             return ours, True
     return f"{ours or f'forebay-{row.name}'}-test-{secrets.token_hex(3)}", False
-
-
-def _has_one_session(row: UplinkRow) -> bool:
-    return PRESETS.get(row.preset, NO_PRESET).fixed_client_id
 
 
 def _derived_client_id(gateway: Gateway, row: UplinkRow) -> str:
@@ -236,12 +260,12 @@ def _derived_client_id(gateway: Gateway, row: UplinkRow) -> str:
     return client_id_of(row, gateway_id) if gateway_id else ""
 
 
-def _trial(row: UplinkRow, number: int, client_id: str, shared: bool, topics: list[str]) -> dict[str, Any]:
+def _trial(row: UplinkRow, number: int, client_id: str, shared: bool, topics: list[str]) -> AddressTest:
     from gateway.services.uplink.connect import DialError
     from gateway.services.uplink.connection_test import trial
 
     remote = row.addresses[number]
-    steps: list[dict[str, str]] = []
+    steps: list[Step] = []
 
     def report(step: str, what: str) -> None:
         steps.append({"step": step, "result": what})

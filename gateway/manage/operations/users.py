@@ -1,6 +1,6 @@
 """Users, their roles, and bans."""
 
-from typing import Any
+from typing import NotRequired, TypedDict
 
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.passwords import generate as generated
@@ -14,8 +14,40 @@ from gateway.manage.operations.login import PASSWORD_CHARS_MIN
 from gateway.provisioning import setup_code
 
 
+class UserRole(TypedDict):
+    user: str
+    role: str | None
+
+
+class UserRow(UserRole):
+    password: bool
+
+
+class AddedUser(TypedDict):
+    user: str
+    added: bool  # False if only its password changed
+    password: NotRequired[str]
+
+
+class RemovedUser(TypedDict):
+    user: str
+    removed: bool
+    sessions: list[str] | None  # None if the broker is not running
+
+
+class FlappingBan(TypedDict):
+    client_id: str
+    left_s: int
+    addresses: list[str]
+
+
+class Bans(TypedDict):
+    bans: list[dict[str, str]]  # one kind with its value each
+    flapping: list[FlappingBan]
+
+
 @operation("GET", "/users", ADMIN)
-def list_(gateway: Gateway) -> list[dict[str, Any]]:
+def list_(gateway: Gateway) -> list[UserRow]:
     """List users and their roles. Users without a password authenticate by certificate."""
     names, access = _passwords(gateway).names(), Access(gateway.settings.access_file)
     users = dict.fromkeys([*names, *access.roles])
@@ -31,7 +63,7 @@ def add(
     generate: bool = False,
     default_role: str | None = None,
     strict: bool = False,
-) -> dict[str, Any]:
+) -> AddedUser:
     """Add a user or change the password. Without `role` the role is unchanged, and a new user gets `default_role`;
     "none" removes it.
 
@@ -56,11 +88,11 @@ def add(
         gateway.warn(f"{weakness}; it was saved, but is easy to guess")
     setup_code.end_if_spent(passwords, Access(gateway.settings.access_file))
     gateway.reload_users()
-    return {"user": name, "added": added} | ({"password": secret.decode()} if generate else {})
+    return {"user": name, "added": added, "password": secret.decode()} if generate else {"user": name, "added": added}
 
 
 @operation("DELETE", "/users", ADMIN)
-def remove(gateway: Gateway, name: str) -> dict[str, Any]:
+def remove(gateway: Gateway, name: str) -> RemovedUser:
     """Remove a user and close its connections. Return its persistent sessions, which keep their queues."""
     passwords, access = _passwords(gateway), Access(gateway.settings.access_file)
     _keep_an_admin(gateway, access, name)
@@ -76,7 +108,7 @@ def remove(gateway: Gateway, name: str) -> dict[str, Any]:
 
 
 @operation("POST", "/users/role", ADMIN)
-def set_role(gateway: Gateway, name: str, role: str) -> dict[str, Any]:
+def set_role(gateway: Gateway, name: str, role: str) -> UserRole:
     """Set the role of a password or certificate user; "none" removes it."""
     _set_role(gateway, name, role)
     setup_code.end_if_spent(Passwords(gateway.settings.passwords), Access(gateway.settings.access_file))
@@ -85,14 +117,14 @@ def set_role(gateway: Gateway, name: str, role: str) -> dict[str, Any]:
 
 
 @operation("GET", "/bans", READ_ONLY, control="bans")
-def bans(gateway: Gateway) -> Any:
+def bans(gateway: Gateway) -> Bans:
     """List the manual bans and the temporary flapping bans."""
     manual = [{one.kind: one.value} for one in Access(gateway.settings.access_file).bans]
     return {"bans": manual, "flapping": _flapping(gateway)}
 
 
 @operation("POST", "/bans", ADMIN)
-def ban(gateway: Gateway, name: str = "", client_id: str = "", address: str = "") -> dict[str, Any]:
+def ban(gateway: Gateway, name: str = "", client_id: str = "", address: str = "") -> dict[str, str | bool]:
     """Ban one of a user, a client id and an address, and disconnect matching clients."""
     banned, access = _ban(name, client_id, address), Access(gateway.settings.access_file)
     with access.change():
@@ -103,7 +135,7 @@ def ban(gateway: Gateway, name: str = "", client_id: str = "", address: str = ""
 
 
 @operation("DELETE", "/bans", ADMIN)
-def unban(gateway: Gateway, name: str = "", client_id: str = "", address: str = "") -> dict[str, Any]:
+def unban(gateway: Gateway, name: str = "", client_id: str = "", address: str = "") -> dict[str, str | bool]:
     """Remove a manual or flapping ban."""
     banned, access = _ban(name, client_id, address), Access(gateway.settings.access_file)
     lifted = any(row["client_id"] == client_id for row in _flapping(gateway))
@@ -166,7 +198,7 @@ def _persistent_sessions(gateway: Gateway, user: str) -> list[str] | None:
     return sorted(row["client_id"] for row in rows if row["persistent"] and row.get("user") == user)
 
 
-def _flapping(gateway: Gateway) -> list[dict[str, Any]]:
+def _flapping(gateway: Gateway) -> list[FlappingBan]:
     try:
         return list(gateway.ask("bans")["flapping"])
     except NoBrokerError:

@@ -1,18 +1,17 @@
 """Template values for the state and backlog of the declared collectors."""
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from gateway.core.base.name_patterns import matches
 from gateway.settings.groups.collector import is_sparkplug
 from gateway.status.sessions import SessionRow
 from gateway.status.sparkplug import ReplayRow
 from gateway.util.units import count, span
+from gateway.web.render import Values
 from gateway.web.views import replays
 
 QUEUES_MAX: Final = 4  # shown of one collector
-
-Values = dict[str, Any]
 
 
 def with_queues(rows: list[Values], sessions: Sequence[SessionRow], hosts: Sequence[ReplayRow]) -> list[Values]:

@@ -1,8 +1,11 @@
 """Template values for the doctor's report."""
 
-from typing import Any, Final
+from dataclasses import asdict
+from typing import Final
 
+from gateway.doctor.finding import Finding, Flow, Report
 from gateway.util.units import span
+from gateway.web.render import Values
 
 LEVELS: Final = {"error": "bad", "warning": "warn", "note": ""}
 BUFFERED: Final = {
@@ -13,14 +16,12 @@ BUFFERED: Final = {
 FINDINGS_MAX: Final = 100
 FLOWS_MAX: Final = 200
 
-Row = dict[str, Any]
 
-
-def flows(report: Row) -> Row:
+def flows(report: Report) -> Values:
     """Return the findings, worst first, and the message flows that they concern."""
-    counts = report["counts"]
-    outage = span(report["outage_s"] * 1000)
-    if not report["flows"]:
+    counts = report.counts()
+    outage = span(report.outage_s * 1000)
+    if not report.flows:
         headline = "No flows to a collector yet"
     elif counts["error"]:
         headline = f"Messages would be lost in an outage of {outage}"
@@ -30,26 +31,26 @@ def flows(report: Row) -> Row:
         headline = f"Every flow is buffered for an outage of {outage}"
     return {
         "headline": headline,
-        "findings": [_finding(finding) for finding in report["findings"][:FINDINGS_MAX]],
-        "more_findings": max(0, len(report["findings"]) - FINDINGS_MAX),
-        "flows": [_flow(flow) for flow in report["flows"][:FLOWS_MAX]],
-        "more_flows": max(0, len(report["flows"]) - FLOWS_MAX) + report["flows_left_out"],
+        "findings": [_finding(finding) for finding in report.findings[:FINDINGS_MAX]],
+        "more_findings": max(0, len(report.findings) - FINDINGS_MAX),
+        "flows": [_flow(flow) for flow in report.flows[:FLOWS_MAX]],
+        "more_flows": max(0, len(report.flows) - FLOWS_MAX) + report.flows_left_out,
     }
 
 
-def _finding(finding: Row) -> Row:
-    key = "/".join((finding["code"], finding["publisher"], finding["topic"], finding["collector"], finding["machine"]))
-    return {**finding, "key": key, "level": LEVELS.get(finding["severity"], "")}
+def _finding(finding: Finding) -> Values:
+    key = "/".join((finding.code, finding.publisher, finding.topic, finding.collector, finding.machine))
+    return {**asdict(finding), "key": key, "level": LEVELS.get(finding.severity, "")}
 
 
-def _flow(flow: Row) -> Row:
-    more = flow["topic_count"] - 1
-    words, level = BUFFERED.get(flow["buffered"], (flow["buffered"], ""))
-    published = "/".join(map(str, flow["publish_qos"]))
+def _flow(flow: Flow) -> Values:
+    more = flow.topic_count - 1
+    words, level = BUFFERED.get(flow.buffered, (flow.buffered, ""))
+    published = "/".join(map(str, flow.publish_qos))
     return {
-        "key": f"{flow['publisher']}/{flow['collector']}/{flow['topics'][0]}",
-        "publisher": flow["publisher"] or "(no name)", "collector": flow["collector"] or "(no name)",
-        "topics": flow["topics"][0] + (f" and {more} more" if more else ""),
-        "qos": f"published at QoS {published}, delivered at {flow['qos']}",
-        "buffered": words, "level": level, "because": flow["because"],
+        "key": f"{flow.publisher}/{flow.collector}/{flow.topics[0]}",
+        "publisher": flow.publisher or "(no name)", "collector": flow.collector or "(no name)",
+        "topics": flow.topics[0] + (f" and {more} more" if more else ""),
+        "qos": f"published at QoS {published}, delivered at {flow.qos}",
+        "buffered": words, "level": level, "because": flow.because,
     }  # fmt: skip

@@ -1,13 +1,14 @@
 """Template values for Sparkplug nodes."""
 
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 
 from gateway.commission.guarantee_levels import Step
 from gateway.commission.node_level import standing
 from gateway.commission.profiles import Profile
 from gateway.services.nodes.facts import NodeFacts
 from gateway.status.sparkplug import NodeRow
+from gateway.web.render import Values
 from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
 
@@ -37,8 +38,6 @@ SOURCES: Final = {
 WHY: Final = {
     "seq_gap": "sequence gap", "connection": "connection lost", "restart": "the gateway was restarted",
 }  # fmt: skip
-
-Values = dict[str, Any]
 
 
 def tree(rows: Iterable[NodeRow], known: dict[str, Profile], host_id: str) -> Values:

@@ -1,9 +1,10 @@
 """Template values for the Sparkplug replay cards, which have the same layout as uplink cards."""
 
-from typing import Any, Final
+from typing import Final
 
 from gateway.status.sparkplug import ReplayRow
 from gateway.util.units import count, span
+from gateway.web.render import Values
 
 LEVELS: Final = {"live": "good", "replaying": "", "paused": ""}
 
@@ -18,7 +19,7 @@ def problem(rows: list[ReplayRow]) -> str:
     return f"Sparkplug data waits for {title(waiting[0])}: {waiting[0]['state'].replace('_', ' ')}" if waiting else ""
 
 
-def card(row: ReplayRow) -> dict[str, Any]:
+def card(row: ReplayRow) -> Values:
     facts = [
         ("primary host", (row["primary_host"] or "none") + (", with a stand-in" if row["stand_in"] else "")),
         ("nodes", f"{count(row['nodes_live'])} live of {count(row['nodes_alive'])} online"),

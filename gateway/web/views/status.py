@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from gateway.status.broker import DelayedStatus, LogLine, Report, Status
 from gateway.status.drop_reasons import drop_reason
@@ -10,12 +10,11 @@ from gateway.status.sessions import SessionRow, subscriptions_of
 from gateway.status.store import WearStatus
 from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import count, hours, rate, size, span
+from gateway.web.render import Values
 from gateway.web.views import replays
 from gateway.web.views.charts import Chart, chart
 from gateway.web.views.history import History
 from gateway.web.views.times import clock_of
-
-Values = dict[str, Any]
 
 SESSION_ROWS: Final = 50
 FILTERS_MAX: Final = 200  # shown of a session

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from datetime import date, datetime, time, timedelta
 from itertools import groupby
-from typing import Any, Final
+from typing import Final
 
 from gateway.status.report import (
     COMPLETE,
@@ -18,6 +18,7 @@ from gateway.status.report import (
     describe,
 )
 from gateway.util.units import count
+from gateway.web.render import Values
 from gateway.web.views.times import clock_of
 
 COLUMNS: Final = 240  # of a timeline; each shows the worst state of its time
@@ -30,8 +31,6 @@ STATES: Final = {  # from best to worst
     "missing": "missing",
 }  # fmt: skip
 _RANKS: Final = {state: rank for rank, state in enumerate(STATES)}
-
-Values = dict[str, Any]
 
 
 def period(first: str, last: str, today: date) -> tuple[date, date]:

@@ -3,9 +3,10 @@
 import base64
 import binascii
 import json
-from typing import Any, Final, final
+from typing import Any, Final, TypedDict, final
 
 from gateway.services.nodes.metric_names import Names
+from gateway.web.render import Values
 from gateway.web.views.times import clock_of
 from sparkplug._codec.json_values import plain
 from sparkplug.model import PayloadError
@@ -14,7 +15,20 @@ from sparkplug.topic import TopicError
 METRICS_MAX: Final = 500  # shown of one node
 CHARS_MAX: Final = 120  # of one value
 
-Answer = dict[str, Any]
+
+class Answer(TypedDict):
+    """A response to the ``sparkplug_values`` command."""
+
+    number: int
+    fresh: bool  # it begins with the births
+    said: list[tuple[str, str, str]]  # message type, device and payload in base64
+
+
+class _Metric(TypedDict):
+    type: str
+    value: str
+    at: str
+    changed: int  # the number of the last response that changed it; 0 = its birth
 
 
 @final
@@ -26,7 +40,7 @@ class NodeValues:
         self.unreadable = 0
         self._group, _, self._edge = key.partition("/")
         self._names = Names()
-        self._values: dict[tuple[str, str], dict[str, Any]] = {}
+        self._values: dict[tuple[str, str], _Metric] = {}
         self._changes = 0
 
     def take(self, answer: Answer) -> None:
@@ -49,18 +63,18 @@ class NodeValues:
     def _note(self, device: str, said: dict[str, Any], birth: bool) -> None:
         for metric in said["metrics"]:
             name = metric.get("name") or f"alias {metric.get('alias', '?')}"
-            old = self._values.get((device, name), {})
+            old = self._values.get((device, name))
             at = metric.get("timestamp", said.get("timestamp"))
             self._values[device, name] = {
-                "type": metric.get("datatype") or old.get("type", ""),
+                "type": metric.get("datatype") or (old["type"] if old else ""),
                 "value": _shown(metric.get("value")),
                 "at": "" if at is None else clock_of(at),
                 "changed": 0 if birth else self._changes,
             }
 
-    def rows(self) -> list[dict[str, Any]]:
+    def rows(self) -> list[Values]:
         """Return the devices with their metrics, the node first. ``live`` marks values from the last response."""
-        devices: dict[str, list[dict[str, Any]]] = {}
+        devices: dict[str, list[Values]] = {}
         for device, name in sorted(self._values)[:METRICS_MAX]:
             value = self._values[device, name]
             live = value["changed"] == self._changes

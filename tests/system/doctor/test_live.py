@@ -35,7 +35,7 @@ def findings(broker: Broker, outage_s: int = 8 * 3600) -> dict[str, list[dict[st
     """Return the findings by code."""
     told = ask(broker.data_dir / "control.sock", {"cmd": "doctor"})
     found: dict[str, list[dict[str, Any]]] = {}
-    for finding in report(told, Ask(outage_s=outage_s, unacked_s=3600))["findings"]:
+    for finding in report(told, Ask(outage_s=outage_s, unacked_s=3600)).as_dict()["findings"]:
         found.setdefault(finding["code"], []).append(finding)
     return found
 

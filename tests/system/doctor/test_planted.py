@@ -82,7 +82,7 @@ class Stage:
     def all_found(self) -> bool:
         """Run doctor until all expected findings appear, since some appear only after a delay."""
         for name, broker in self.brokers.items():
-            self.reports[name] = report(ask(broker.data_dir / "control.sock", {"cmd": "doctor"}), ASK)
+            self.reports[name] = report(ask(broker.data_dir / "control.sock", {"cmd": "doctor"}), ASK).as_dict()
         return all(not case.code or case.code in codes(self, case) for case in CASES)
 
     def report(self, case: Case) -> dict[str, Any]:

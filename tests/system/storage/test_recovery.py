@@ -44,7 +44,7 @@ def crash(broker: Broker, times: int) -> None:
 
 def findings(broker: Broker) -> set[str]:
     """Return the codes of the doctor's findings."""
-    told = report(ask(broker.data_dir / "control.sock", {"cmd": "doctor"}), Ask())
+    told = report(ask(broker.data_dir / "control.sock", {"cmd": "doctor"}), Ask()).as_dict()
     return {finding["code"] for finding in told["findings"]}
 
 

@@ -41,7 +41,7 @@ def examined(
     found["safe_mode"], found["read_only"] = None, None
     found["wear"] = {"life_left": left, "years_left": None, "day_bytes": None, "spares_low": False}
     settings = load(Sources(sets=sets), {})
-    return report(read(collect(facts(core_of(b), b.now), found, settings, nodes)), ask or Ask())
+    return report(read(collect(facts(core_of(b), b.now), found, settings, nodes)), ask or Ask()).as_dict()
 
 
 def test_only_a_misconfigured_setup_has_findings() -> None:

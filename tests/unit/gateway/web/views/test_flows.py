@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from gateway.doctor.finding import Finding, Flow, Report
 from gateway.web.views.flows import FINDINGS_MAX, FLOWS_MAX, flows
 
 FINDING = {
@@ -18,12 +19,8 @@ FLOW = {
 }  # fmt: skip
 
 
-def report(*findings: dict[str, Any], flow: bool = True) -> dict[str, Any]:
-    counts = {level: sum(one["severity"] == level for one in findings) for level in ("error", "warning", "note")}
-    return {
-        "outage_s": 28_800, "flows": [FLOW] if flow else [], "findings": list(findings), "flows_left_out": 0,
-        "topics_left_out": 0, "counts": counts,
-    }  # fmt: skip
+def report(*findings: dict[str, Any], flow: bool = True) -> Report:
+    return Report(28_800, [Flow(**FLOW)] if flow else [], [Finding(**one) for one in findings])
 
 
 @pytest.mark.parametrize(
@@ -35,7 +32,7 @@ def report(*findings: dict[str, Any], flow: bool = True) -> dict[str, Any]:
         (report(FINDING), "Messages would be lost in an outage of 8 h 0 min"),
     ],
 )
-def test_headline_summarizes_the_doctor_report(given: dict[str, Any], headline: str) -> None:
+def test_headline_summarizes_the_doctor_report(given: Report, headline: str) -> None:
     assert flows(given)["headline"] == headline
 
 
@@ -56,8 +53,7 @@ def test_flow_row_shows_whether_the_flow_is_buffered() -> None:
 
 
 def test_omitted_findings_and_flows_are_counted() -> None:
-    given = report(*[FINDING] * (FINDINGS_MAX + 3))
-    given |= {"flows": [FLOW] * (FLOWS_MAX + 5), "flows_left_out": 20}
+    given = Report(28_800, [Flow(**FLOW)] * (FLOWS_MAX + 5), [Finding(**FINDING)] * (FINDINGS_MAX + 3), 20)
     found = flows(given)
     assert (len(found["findings"]), found["more_findings"]) == (FINDINGS_MAX, 3)
     assert (len(found["flows"]), found["more_flows"]) == (FLOWS_MAX, 25)
