@@ -11,17 +11,14 @@ from gateway.doctor.doctor import examine
 from gateway.doctor.finding import Report
 from gateway.doctor.snapshot import Ask, Gateway, Node, Snapshot
 from gateway.services.nodes.facts import NodeFacts
-from gateway.settings.groups.collector import CollectorRule, with_options
+from gateway.settings.groups.collector import OPTIONAL_KEYS, CollectorRule, Collectors
 from gateway.status.diagnostics import Client, Route, Session
 
 
 def report(told: Mapping[str, Any], ask: Ask) -> Report:
     """Analyse a decoded response to the ``doctor`` control command, which may come from an earlier release."""
     gateway, options = dict(told["gateway"]), told.get("collector_options", {})
-    gateway["collectors"] = tuple(
-        with_options(CollectorRule(name, client_id, product, tuple(topics)), options.get(name, {}))
-        for name, client_id, product, topics in gateway["collectors"]
-    )
+    gateway["collectors"] = tuple(_collector(row, options.get(row[0], {})) for row in gateway["collectors"])
     probes = _probes(told.get("profiles"))
     snapshot = Snapshot(
         gateway=Gateway(**gateway),
@@ -46,6 +43,12 @@ def report(told: Mapping[str, Any], ask: Ask) -> Report:
         engine=told.get("engine", {}),
     )
     return examine(snapshot, ask)
+
+
+def _collector(row: Sequence[object], options: Mapping[str, object]) -> CollectorRule:
+    """Read a collector's four fixed fields, and those of its options that this release knows."""
+    fixed = dict(zip(("name", "client_id", "product", "topics"), row, strict=True))
+    return Collectors().row(fixed | {name: options[name] for name in OPTIONAL_KEYS if name in options}, "")
 
 
 def _probes(folder: str | None) -> list[Profile]:

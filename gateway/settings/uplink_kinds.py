@@ -2,14 +2,15 @@
 
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple, final
 from urllib.parse import urlsplit
 
 from gateway.core.base.topics import check_filter
 from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.settings.entry import RowError
-from gateway.settings.kinds import Boolean, Choice, Integer, Kind, quoted
+from gateway.settings.kinds import Boolean, Choice, Integer, quoted
+from gateway.settings.row_kinds import Key, Rows, String, parse_table
 from gateway.util.hostname import is_host
 from gateway.util.masking import MASK, mask_urls
 
@@ -38,7 +39,6 @@ class Remote(NamedTuple):
         return f"{self.scheme}://{host}:{self.port}{self.path}"
 
 
-@final
 class Text:
     """Printable text; empty = none unless it is required. ``rule`` is a pattern or a predicate that it must satisfy."""
 
@@ -58,6 +58,12 @@ class Text:
 
     def show(self, value: object) -> str:
         return quoted(mask_urls(str(value)))
+
+
+@final
+class Password(Text):
+    def show(self, value: object) -> str:
+        return quoted(MASK)
 
 
 @final
@@ -183,72 +189,38 @@ class Names:
         return json.dumps(list(value))
 
 
-_DIRECTIONS: Final = Choice(OUT, IN, BOTH)
-_LIVE: Final = Boolean()
-_QOS: Final = Integer(0, 2)
-_FILTER: Final = "a topic filter without $share"
-_PREFIX: Final = 'a topic prefix without wildcards, such as "site1/"'
+_PREFIX: Final = String('a topic prefix without wildcards, such as "site1/"', lambda text: not set(text) & set("+#\0"))
+
+
+def _is_filter(text: str) -> bool:
+    return check_filter(text, 0) and not text.startswith("$share")
 
 
 @final
-class Rules:
-    """The topic rules of an uplink. Errors name a rule by its position, counted from 1."""
+class Rules(Rows[Rule]):
+    """The topic rules of an uplink."""
 
     allowed = (
         'tables with direction ("out", "in" or "both") and filter; local_prefix, remote_prefix, qos and live_first '
         "are optional"
     )
-    _KEYS: Final = ("direction", "filter", "local_prefix", "remote_prefix", "qos", "live_first")
+    keys: Mapping[str, Key] = {
+        "direction": Key(Choice(OUT, IN, BOTH)),
+        "filter": Key(String("a topic filter without $share", _is_filter)),
+        "local_prefix": Key(_PREFIX, "", field="local"),
+        "remote_prefix": Key(_PREFIX, "", field="remote"),
+        "qos": Key(Integer(0, 2)),
+        "live_first": Key(Boolean(), False),
+    }
 
     def parse(self, value: object) -> tuple[Rule, ...]:
-        if not isinstance(value, list) or not value:
+        if not value:
             raise ValueError
-        return tuple(self._one(f"[{number}]", row) for number, row in enumerate(value, 1))
+        return tuple(super().parse(value))
 
-    def _one(self, at: str, row: object) -> Rule:
-        if not isinstance(row, dict):
-            raise RowError(at, row, self.allowed)
-        for key in row:
-            if key not in self._KEYS:
-                raise RowError(f"{at}.{key}", row[key], f"one of the keys {', '.join(self._KEYS)}")
-        direction = checked(f"{at}.direction", _DIRECTIONS, row.get("direction"))
-        qos = checked(f"{at}.qos", _QOS, row.get("qos", 1))
-        filter = row.get("filter")
-        if not isinstance(filter, str) or not check_filter(filter, 0) or filter.startswith("$share"):
-            raise RowError(f"{at}.filter", filter, _FILTER)
-        prefixes: list[str] = []
-        for key in ("local_prefix", "remote_prefix"):
-            prefix = row.get(key, "")
-            if not isinstance(prefix, str) or any(char in prefix for char in "+#\0"):
-                raise RowError(f"{at}.{key}", prefix, _PREFIX)
-            if not check_filter(prefix + filter, 0) or (prefix + filter).startswith("$share"):
-                raise RowError(f"{at}.{key}", prefix, f"a prefix that makes a topic filter with {quoted(filter)}")
-            prefixes.append(prefix)
-        live_first = checked(f"{at}.live_first", _LIVE, row.get("live_first", False))
-        assert isinstance(direction, str)
-        assert isinstance(qos, int)
-        return Rule(direction, filter, prefixes[0], prefixes[1], qos, live_first is True)
-
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        assert isinstance(value, tuple)
-        return "[" + ", ".join(self._shown(rule) for rule in value) + "]"
-
-    def _shown(self, rule: Rule) -> str:
-        pairs = [f"direction = {quoted(rule.direction)}", f"filter = {quoted(rule.filter)}"]
-        given = {"local_prefix": rule.local, "remote_prefix": rule.remote}
-        pairs += [f"{key} = {quoted(prefix)}" for key, prefix in given.items() if prefix]
-        pairs += [f"qos = {rule.qos}", *(["live_first = true"] if rule.live_first else [])]
-        return "{ " + ", ".join(pairs) + " }"
-
-
-def checked(path: str, kind: Kind, value: object) -> object:
-    """Parse a value. Raises RowError with its path."""
-    try:
-        return kind.parse(value)
-    except RowError as error:
-        raise error.inside(path) from None
-    except ValueError:
-        raise RowError(path, value, kind.allowed) from None
+    def row(self, given: Mapping[str, object], at: str) -> Rule:
+        rule = parse_table(Rule, self.keys, given, at, qos=1)
+        for name, prefix in (("local_prefix", rule.local), ("remote_prefix", rule.remote)):
+            if not _is_filter(prefix + rule.filter):
+                raise RowError(f"{at}.{name}", prefix, f"a prefix that makes a topic filter with {quoted(rule.filter)}")
+        return rule

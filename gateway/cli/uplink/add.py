@@ -142,7 +142,7 @@ def _sparkplug_table(sets: list[str]) -> dict[str, object]:
             key = name.removeprefix(SPARKPLUG)
             if not equals or key not in KEYS:
                 raise UsageError(f"--set: {name}: expected {SPARKPLUG}KEY=VALUE with one of the keys {', '.join(KEYS)}")
-            found[key] = KEYS[key][1].from_text(text)
+            found[key] = KEYS[key].kind.from_text(text)
     return found
 
 

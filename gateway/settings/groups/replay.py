@@ -6,8 +6,8 @@ from typing import Final, final
 
 from gateway.settings.entry import RowError, group, setting
 from gateway.settings.groups.bridge import TopicLevel
-from gateway.settings.kinds import Boolean, Choice, Duration, Integer, Kind, listed, quoted
-from gateway.settings.uplink_kinds import checked
+from gateway.settings.kinds import Boolean, Choice, Duration, Integer, listed, quoted
+from gateway.settings.row_kinds import keys_of, parse_table, row_key, show_table
 from sparkplug.topic import check_id
 
 LIVE_FIRST: Final = "live_first"
@@ -20,22 +20,6 @@ _WINDOW: Final = Duration(0, 86400, ms=True)
 _HISTORY_HELP: Final = "After an outage: send live values at once and history beside them, or all history first."
 _WINDOW_HELP: Final = "Data sent this long before the loss of the host or the link is sent again."
 _STAND_IN_HELP: Final = "Tell local nodes that the host is online while the gateway can store their data."
-
-
-@final
-@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class SparkplugRow:
-    """The ``[uplink.sparkplug]`` table of an uplink."""
-
-    primary_host: str  # "" = send whenever the link is up
-    legacy_state: bool
-    history: str
-    replay_window_ms: int
-    commands: bool
-    stand_in: bool
-    nodes: tuple[str, ...]  # empty = all
-    keep_timestamps: bool = False
-    unlimited: bool = False  # the uplink's max_rate says so explicitly
 
 
 @final
@@ -60,16 +44,23 @@ class NodeNames:
         return "[" + ", ".join(quoted(name) for name in value) + "]"
 
 
-KEYS: Final[dict[str, tuple[str, Kind, object]]] = {  # attribute, kind and default
-    "primary_host": ("primary_host", TopicLevel(), ""),
-    "legacy_state": ("legacy_state", Boolean(), False),
-    "history": ("history", _HISTORY, LIVE_FIRST),
-    "replay_window": ("replay_window_ms", _WINDOW, "2m"),
-    "commands": ("commands", Boolean(), True),
-    "stand_in": ("stand_in", Boolean(), False),
-    "nodes": ("nodes", NodeNames(), []),
-    "keep_timestamps": ("keep_timestamps", Boolean(), False),
-}
+@final
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class SparkplugRow:
+    """The ``[uplink.sparkplug]`` table of an uplink."""
+
+    primary_host: str = row_key(TopicLevel(), "")  # "" = send whenever the link is up
+    legacy_state: bool = row_key(Boolean(), False)
+    history: str = row_key(_HISTORY, LIVE_FIRST)
+    replay_window_ms: int = row_key(_WINDOW, "2m", name="replay_window")
+    commands: bool = row_key(Boolean(), True)
+    stand_in: bool = row_key(Boolean(), False)
+    nodes: tuple[str, ...] = row_key(NodeNames(), [])  # empty = all
+    keep_timestamps: bool = row_key(Boolean(), False)
+    unlimited: bool = False  # the uplink's max_rate says so explicitly
+
+
+KEYS: Final = keys_of(SparkplugRow)
 
 
 @final
@@ -83,12 +74,7 @@ class SparkplugTable:
             return self.parse({}) if value else None
         if not isinstance(value, dict):
             raise ValueError
-        for key in value.keys() - KEYS.keys():
-            raise RowError(f".{key}", "***", f"one of the keys {', '.join(KEYS)}")
-        values = {
-            name: checked(f".{key}", kind, value.get(key, default)) for key, (name, kind, default) in KEYS.items()
-        }
-        row = SparkplugRow(**values)  # type: ignore[arg-type] # as the kinds make them
+        row = parse_table(SparkplugRow, KEYS, value)
         if (row.stand_in or row.legacy_state) and not row.primary_host:
             raise RowError(".primary_host", "", "a host id, since stand_in or legacy_state is set")
         return row
@@ -100,14 +86,7 @@ class SparkplugTable:
             return text
 
     def show(self, value: object) -> str:
-        if value is None:
-            return "false"
-        changed = [
-            f"{key} = {kind.show(getattr(value, name))}"
-            for key, (name, kind, default) in KEYS.items()
-            if getattr(value, name) != kind.parse(default)
-        ]
-        return "{ " + ", ".join(changed) + " }" if changed else "{}"
+        return "false" if value is None else show_table(KEYS, value)
 
 
 @group("Sparkplug replay")

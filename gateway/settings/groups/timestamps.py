@@ -8,22 +8,25 @@ from typing import Final, final
 
 from gateway.core.base.stamp import ISO8601, NO_STAMP, OFF, PAYLOAD, PROPERTY, UNIX_MS, Stamp
 from gateway.settings.entry import group, setting
-from gateway.settings.kinds import Choice, Kind, listed, quoted
-from gateway.settings.uplink_kinds import Text, checked
+from gateway.settings.kinds import Choice, listed, quoted
+from gateway.settings.row_kinds import Key, parse_table
+from gateway.settings.uplink_kinds import Text
 
 PLACE: Final = Choice(OFF, PAYLOAD, PROPERTY)
 FIELD: Final = Text(
     'a name of 1 to 64 characters other than "value"', lambda name: 0 < len(name) <= 64 and name != "value"
 )
 FORMAT: Final = Choice(UNIX_MS, ISO8601)
-_KINDS: Final[dict[str, Kind]] = {"timestamp": PLACE, "timestamp_field": FIELD, "timestamp_format": FORMAT}
-KEYS: Final = tuple(_KINDS)
+KEYS: Final = {
+    "timestamp": Key(PLACE, NO_STAMP.place, field="place"),
+    "timestamp_field": Key(FIELD, NO_STAMP.field, field="field"),
+    "timestamp_format": Key(FORMAT, NO_STAMP.format, field="format"),
+}
 
 
 def stamp_of(row: Mapping[str, object]) -> Stamp:
     """Read the timestamp keys of a table. Raises RowError."""
-    defaults = dict(zip(KEYS, NO_STAMP, strict=True))
-    return Stamp(*(str(checked(f".{key}", kind, row.get(key, defaults[key]))) for key, kind in _KINDS.items()))
+    return parse_table(Stamp, KEYS, {name: row[name] for name in KEYS if name in row})
 
 
 def keys_of(stamp: Stamp) -> dict[str, str]:

@@ -6,8 +6,9 @@ See docs/reference/uplinks.md.
 import dataclasses
 import json
 import re
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 from gateway.core.base.limits import NEVER
 from gateway.core.base.stamp import NO_STAMP, PROPERTY
@@ -15,18 +16,19 @@ from gateway.core.base.uplink_config import Rule, host_rules, looping
 from gateway.settings.entry import RowError, group, setting
 from gateway.settings.groups import timestamps
 from gateway.settings.groups.replay import SparkplugRow, SparkplugTable
-from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, Size
+from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Size
+from gateway.settings.row_kinds import Rows, Unset, keys_of, parse_table, row_key, show_table
 from gateway.settings.uplink_kinds import (
     VERSIONS,
     DeadLetters,
     Names,
+    Password,
     Proxy,
     Remote,
     Remotes,
     Rules,
     Text,
     Version,
-    checked,
 )
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 
@@ -42,253 +44,182 @@ _TOPIC: Final = Text(
 class UplinkRow:
     """One ``[[uplink]]``. Field names end in their unit; 0 = none or unlimited."""
 
-    name: str
-    addresses: tuple[Remote, ...]  # the first is the one to be on
-    version: int
-    client_id: str  # "" = made from this gateway's own id
-    user: str
-    password: str = dataclasses.field(repr=False)
-    password_file: Path | None
-    ca: Path | None
-    cert: Path | None
-    key: Path | None
-    server_name: str
-    alpn: tuple[str, ...]
-    insecure: bool
-    verify_name: bool
-    tls_min_version: str
-    keep_alive_s: int
-    session_expiry_s: int
-    rules: tuple[Rule, ...]
-    max_rate: int
-    max_bytes_per_s: int
-    max_bytes: int
-    when_full: str
-    max_age_s: int
-    max_inflight: int
-    dead_letter: str | bool  # a topic prefix; True = the private queue, "" = none
-    retain: bool
-    heartbeat_ms: int
-    heartbeat_topic: str
-    status_topics: str
-    status_topic: str
-    hold_off_ms: int
-    sparkplug: SparkplugRow | None = None
-    preset: str = ""
-    ack_timeout_ms: int = 0
-    max_qos: int = 2
-    max_payload: int = 0
-    max_topic_levels: int = 0
-    max_topic_size: int = 0
-    origin_property: bool = True
-    try_private: bool = True
-    proxy: str = ""
-    proxy_user: str = ""
-    proxy_password_file: Path | None = None
-    clean_session: bool = False
-    connect_timeout_ms: int = 10_000
-    connack_timeout_ms: int = 10_000
-    timestamp: str = NO_STAMP.place
-    timestamp_field: str = NO_STAMP.field
-    timestamp_format: str = NO_STAMP.format
-    trust_timestamp: bool = False
-
-
-class Field(NamedTuple):
-    """One key of ``[[uplink]]``; ``default`` is None where the key must be given."""
-
-    name: str  # of the attribute of Uplink
-    kind: Kind
-    default: object
-    help: str
-
-
-FIELDS: Final[dict[str, Field]] = {
-    "name": Field("name", Text("1 to 64 of A-Z a-z 0-9 . _ -", _NAME), None, "Name used in commands and topics."),
-    "addresses": Field(
-        "addresses", Remotes(), None, "Broker addresses in failover order. The uplink fails back to the first."
-    ),
-    "rules": Field("rules", Rules(), None, "Topics to forward, and their direction."),
-    "preset": Field(
-        "preset",
+    name: str = row_key(Text("1 to 64 of A-Z a-z 0-9 . _ -", _NAME), None, "Name used in commands and topics.")
+    addresses: tuple[Remote, ...] = row_key(
+        Remotes(), None, "Broker addresses in failover order. The uplink fails back to the first."
+    )
+    rules: tuple[Rule, ...] = row_key(Rules(), None, "Topics to forward, and their direction.")
+    preset: str = row_key(
         Text(f"one of {', '.join(PRESETS)}, or empty", re.compile("|".join([*PRESETS, ""]))),
         "",
         "Kind of remote broker. Its limits replace the defaults of the keys that are not set.",
-    ),
-    "version": Field("version", Version(), "5", "MQTT protocol version."),
-    "client_id": Field(
-        "client_id",
-        Text("a client identifier"),
-        "",
-        "Client id on the remote broker; empty = derived from the gateway id.",
-    ),
-    "user": Field("user", Text("a user name"), "", "User name on the remote broker; empty = none."),
-    "password": Field("password", Text("a password"), "", "Password on the remote broker."),
-    "password_file": Field(
-        "password_file", FilePath(), "", "File with the password in its first line, read at each connection."
-    ),
-    "ca": Field("ca", FilePath(), "", "CA certificates used to verify the broker; empty = system CAs."),
-    "cert": Field("cert", FilePath(), "", "Certificate chain of this gateway, read at each connection."),
-    "key": Field("key", FilePath(), "", "Private key of cert, without a passphrase."),
-    "server_name": Field(
-        "server_name",
-        Text("a host name"),
-        "",
-        "Name expected in the broker's certificate; empty = the host of the address.",
-    ),
-    "alpn": Field("alpn", Names(), [], "Protocols offered in the TLS handshake."),
-    "insecure": Field("insecure", Boolean(), False, "Skip certificate verification. For tests only."),
-    "verify_name": Field(
-        "verify_name", Boolean(), True, "Check the host name in the broker's certificate, and not only its CA."
-    ),
-    "tls_min_version": Field("tls_min_version", Choice("1.2", "1.3"), "1.2", "Oldest TLS version to accept."),
-    "proxy": Field("proxy", Proxy(), "", "HTTP proxy that is asked to CONNECT to the broker; empty = none."),
-    "proxy_user": Field("proxy_user", Text("a user name", re.compile("[^:]*")), "", "User name at the proxy."),
-    "proxy_password_file": Field("proxy_password_file", FilePath(), "", "File with that user's password."),
-    "origin_property": Field(
-        "origin_property", Boolean(), True, "Identify this gateway with a user property in CONNECT. MQTT 5 only."
-    ),
-    "try_private": Field(
-        "try_private",
+    )
+    version: int = row_key(Version(), "5", "MQTT protocol version.")
+    client_id: str = row_key(
+        Text("a client identifier"), "", "Client id on the remote broker; empty = derived from the gateway id."
+    )
+    user: str = row_key(Text("a user name"), "", "User name on the remote broker; empty = none.")
+    password: str = row_key(Password("a password"), "", "Password on the remote broker.", secret=True)
+    password_file: Path | None = row_key(
+        FilePath(), "", "File with the password in its first line, read at each connection."
+    )
+    ca: Path | None = row_key(FilePath(), "", "CA certificates used to verify the broker; empty = system CAs.")
+    cert: Path | None = row_key(FilePath(), "", "Certificate chain of this gateway, read at each connection.")
+    key: Path | None = row_key(FilePath(), "", "Private key of cert, without a passphrase.")
+    server_name: str = row_key(
+        Text("a host name"), "", "Name expected in the broker's certificate; empty = the host of the address."
+    )
+    alpn: tuple[str, ...] = row_key(Names(), [], "Protocols offered in the TLS handshake.")
+    insecure: bool = row_key(Boolean(), False, "Skip certificate verification. For tests only.")
+    verify_name: bool = row_key(
+        Boolean(), True, "Check the host name in the broker's certificate, and not only its CA."
+    )
+    tls_min_version: str = row_key(Choice("1.2", "1.3"), "1.2", "Oldest TLS version to accept.")
+    proxy: str = row_key(Proxy(), "", "HTTP proxy that is asked to CONNECT to the broker; empty = none.", secret=True)
+    proxy_user: str = row_key(Text("a user name", re.compile("[^:]*")), "", "User name at the proxy.")
+    proxy_password_file: Path | None = row_key(FilePath(), "", "File with that user's password.")
+    origin_property: bool = row_key(
+        Boolean(), True, "Identify this gateway with a user property in CONNECT. MQTT 5 only."
+    )
+    try_private: bool = row_key(
         Boolean(),
         True,
         "With in rules on 3.1.1, connect as a mosquitto bridge if the broker allows it, to receive retain flags.",
-    ),
-    "ack_timeout": Field(
-        "ack_timeout_ms",
+    )
+    ack_timeout_ms: int = row_key(
         Duration(1, 86400, ms=True, words={"never": 0}),
         "10s",
         "Reconnect when the remote broker has read a message but not acknowledged it for this long.",
-    ),
-    "max_qos": Field("max_qos", Integer(1, 2), 2, "Highest QoS that the remote broker supports."),
-    "max_payload": Field(
-        "max_payload", Size(words=_UNLIMITED), "unlimited", "Larger payloads are dead-lettered without being sent."
-    ),
-    "max_topic_levels": Field(
-        "max_topic_levels", Integer(1, 65535, _UNLIMITED), "unlimited", "The same for remote topics with more levels."
-    ),
-    "max_topic_size": Field(
-        "max_topic_size", Integer(1, 65535, _UNLIMITED), "unlimited", "The same for remote topics with more bytes."
-    ),
-    "keep_alive": Field("keep_alive_s", Duration(1, 65535), "30s", "MQTT keep alive of the uplink connection."),
-    "session_expiry": Field(
-        "session_expiry_s",
+        "ack_timeout",
+    )
+    max_qos: int = row_key(Integer(1, 2), 2, "Highest QoS that the remote broker supports.")
+    max_payload: int = row_key(
+        Size(words=_UNLIMITED), "unlimited", "Larger payloads are dead-lettered without being sent."
+    )
+    max_topic_levels: int = row_key(
+        Integer(1, 65535, _UNLIMITED), "unlimited", "The same for remote topics with more levels."
+    )
+    max_topic_size: int = row_key(
+        Integer(1, 65535, _UNLIMITED), "unlimited", "The same for remote topics with more bytes."
+    )
+    keep_alive_s: int = row_key(Duration(1, 65535), "30s", "MQTT keep alive of the uplink connection.", "keep_alive")
+    session_expiry_s: int = row_key(
         Duration(0, words={"never": NEVER}),
         "7d",
         "Session expiry interval requested from the remote broker, for incoming messages. MQTT 5 only.",
-    ),
-    "clean_session": Field(
-        "clean_session",
+        "session_expiry",
+    )
+    clean_session: bool = row_key(
         Boolean(),
         False,
         "Ask for a remote session that ends with the connection, so that no incoming message waits there during an "
         "outage. Outgoing messages are still queued.",
-    ),
-    "connect_timeout": Field(
-        "connect_timeout_ms",
+    )
+    connect_timeout_ms: int = row_key(
         Duration(1, 3600, ms=True),
         "10s",
         "Time limit of each step of opening a connection: DNS, TCP, proxy, TLS and WebSocket.",
-    ),
-    "connack_timeout": Field(
-        "connack_timeout_ms", Duration(1, 3600, ms=True), "10s", "Time limit for the remote broker's CONNACK."
-    ),
-    "max_rate": Field(
-        "max_rate", Integer(0, 1_000_000, _UNLIMITED), "unlimited", "Maximum messages per second sent from the queue."
-    ),
-    "max_bytes_per_s": Field(
-        "max_bytes_per_s", Size(words=_UNLIMITED), "unlimited", "Maximum bytes per second sent from the queue."
-    ),
-    "max_bytes": Field(
-        "max_bytes", Size(words=_UNLIMITED), "unlimited", "Maximum size of this uplink's queue on disk."
-    ),
-    "when_full": Field(
-        "when_full",
+        "connect_timeout",
+    )
+    connack_timeout_ms: int = row_key(
+        Duration(1, 3600, ms=True), "10s", "Time limit for the remote broker's CONNACK.", "connack_timeout"
+    )
+    max_rate: int = row_key(
+        Integer(0, 1_000_000, _UNLIMITED), "unlimited", "Maximum messages per second sent from the queue."
+    )
+    max_bytes_per_s: int = row_key(Size(words=_UNLIMITED), "unlimited", "Maximum bytes per second sent from the queue.")
+    max_bytes: int = row_key(Size(words=_UNLIMITED), "unlimited", "Maximum size of this uplink's queue on disk.")
+    when_full: str = row_key(
         Choice("drop_oldest", "drop_newest"),
         "drop_oldest",
         "Which messages to drop (and count) when max_bytes is reached.",
-    ),
-    "max_age": Field("max_age_s", Duration(words={"never": 0}), "never", "Maximum age of queued messages."),
-    "max_inflight": Field(
-        "max_inflight",
+    )
+    max_age_s: int = row_key(Duration(words={"never": 0}), "never", "Maximum age of queued messages.", "max_age")
+    max_inflight: int = row_key(
         Integer(1, 65535, {"as for clients": 0}),
         "as for clients",
         "Maximum unacknowledged messages. The remote broker's Receive Maximum can lower it.",
-    ),
-    "dead_letter": Field(
-        "dead_letter",
+    )
+    dead_letter: str | bool = row_key(
         DeadLetters(_TOPIC),
         True,
         "Where rejected messages go: true = a private queue, or a local topic prefix; empty = count and drop them.",
-    ),
-    "retain": Field("retain", Boolean(), True, "Forward the retain flag."),
-    "timestamp": Field(
-        "timestamp",
+    )
+    retain: bool = row_key(Boolean(), True, "Forward the retain flag.")
+    timestamp: str = row_key(
         timestamps.PLACE,
         NO_STAMP.place,
         "Send each message's arrival time in its payload, or as the user property forebay-received.",
-    ),
-    "timestamp_field": Field("timestamp_field", timestamps.FIELD, NO_STAMP.field, "Name of that payload field."),
-    "timestamp_format": Field("timestamp_format", timestamps.FORMAT, NO_STAMP.format, "Format of that payload field."),
-    "trust_timestamp": Field(
-        "trust_timestamp",
+    )
+    timestamp_field: str = row_key(timestamps.FIELD, NO_STAMP.field, "Name of that payload field.")
+    timestamp_format: str = row_key(timestamps.FORMAT, NO_STAMP.format, "Format of that payload field.")
+    trust_timestamp: bool = row_key(
         Boolean(),
         False,
         "Ask the remote gateway for the arrival times of incoming messages, and keep them. MQTT 5 only.",
-    ),
-    "heartbeat": Field(
-        "heartbeat_ms",
+    )
+    heartbeat_ms: int = row_key(
         Duration(0, 86400, ms=True),
         "30s",
         "Interval between round-trip messages that verify that the remote broker forwards; 0 = off.",
-    ),
-    "heartbeat_topic": Field(
-        "heartbeat_topic", _TOPIC, "", "Heartbeat topic on the remote broker; empty = forebay/heartbeat/CLIENT_ID."
-    ),
-    "status_topics": Field(
-        "status_topics",
+        "heartbeat",
+    )
+    heartbeat_topic: str = row_key(
+        _TOPIC, "", "Heartbeat topic on the remote broker; empty = forebay/heartbeat/CLIENT_ID."
+    )
+    status_topics: str = row_key(
         Choice("both", "local", "off"),
         "both",
         "Where to publish the connection state as a retained 1 or 0: locally, or also remotely with a Last Will.",
-    ),
-    "status_topic": Field(
-        "status_topic",
-        _TOPIC,
-        "",
-        "Topic of the connection state; empty = $SYS/broker/connection/ID/state, as in mosquitto.",
-    ),
-    "hold_off": Field(
-        "hold_off_ms",
+    )
+    status_topic: str = row_key(
+        _TOPIC, "", "Topic of the connection state; empty = $SYS/broker/connection/ID/state, as in mosquitto."
+    )
+    hold_off_ms: int = row_key(
         Duration(1, 86400, ms=True),
         "60s",
         "Time on a fallback address before the first address is retried.",
-    ),
-    "sparkplug": Field(
-        "sparkplug", SparkplugTable(), False, "Forward edge nodes as live Sparkplug nodes, with outage data as history."
-    ),
-}
+        "hold_off",
+    )
+    sparkplug: SparkplugRow | None = row_key(
+        SparkplugTable(), False, "Forward edge nodes as live Sparkplug nodes, with outage data as history."
+    )
+
+
+FIELDS: Final = keys_of(UplinkRow)
 
 
 @final
-class Uplinks:
+class Uplinks(Rows[UplinkRow]):
     """The list of ``[[uplink]]`` tables; as text the same list in JSON."""
 
     allowed = (
         "tables with name, addresses and rules, other keys in docs/reference/uplinks.md; as text a list of them in JSON"
     )
+    keys = FIELDS
+    unique = "name"
 
-    def parse(self, value: object) -> list[UplinkRow]:
-        if not isinstance(value, list):
-            raise ValueError
-        found: list[UplinkRow] = []
-        for number, row in enumerate(value, 1):
-            uplink = parsed(row, f"[{number}]")
-            if any(uplink.name == other.name for other in found):
-                raise RowError(f"[{number}].name", uplink.name, "a unique name")
-            for other in found:
-                _check_pair(other, uplink)
-            found.append(uplink)
-        return found
+    def row(self, given: Mapping[str, object], at: str) -> UplinkRow:
+        return parsed(given, at)
+
+    def check_pair(self, earlier: UplinkRow, row: UplinkRow, at: str) -> None:
+        """Reject duplicate client ids and routing loops between two uplinks to the same broker."""
+        if not {(to.host, to.port) for to in earlier.addresses} & {(to.host, to.port) for to in row.addresses}:
+            return
+        if earlier.client_id and earlier.client_id == row.client_id:
+            raise RowError(
+                f".{row.name}.client_id",
+                row.client_id,
+                f"a different client id from {earlier.name}, which uses the same broker",
+            )
+        if VERSIONS["3.1.1"] in (earlier.version, row.version) and (pair := _loop_between(earlier, row)):
+            allowed = f"rules that do not overlap those of {earlier.name}: both use the same broker, and one uses 3.1.1"
+            raise RowError(f".{row.name}.rules", pair, allowed)
+
+    def show_row(self, row: UplinkRow) -> str:
+        is_explicit = row.sparkplug is not None and row.sparkplug.unlimited
+        defaults = PRESETS.get(row.preset, NO_PRESET).defaults()
+        return show_table(FIELDS, row, **{**defaults, "max_rate": None} if is_explicit else defaults)
 
     def from_text(self, text: str) -> object:
         try:
@@ -296,35 +227,15 @@ class Uplinks:
         except (ValueError, RecursionError):
             return text
 
-    def show(self, value: object) -> str:
-        assert isinstance(value, list)
-        return "[" + ", ".join("{ " + ", ".join(pairs(uplink)) + " }" for uplink in value) + "]"
 
-
-def parsed(row: object, at: str) -> UplinkRow:
+def parsed(row: Mapping[str, object], at: str) -> UplinkRow:
     """Parse one table. ``at`` locates it in errors until its name is known. Raises RowError."""
-    if not isinstance(row, dict):
-        raise RowError(at, row, Uplinks.allowed)
     name = row.get("name")
     if isinstance(name, str) and _NAME.fullmatch(name):
         at = f".{name}"
-    for key in row:
-        if key not in FIELDS:
-            raise RowError(f"{at}.{key}", "***", f"one of the keys {', '.join(FIELDS)}")
-    values: dict[str, object] = {}
-    defaults = PRESETS.get(str(row.get("preset")), NO_PRESET).defaults()
-    for key, field in FIELDS.items():
-        if key == "rules" and row.get("sparkplug", False) is not False and row.get(key, []) == []:
-            values[field.name] = ()
-            continue
-        given = row.get(key, defaults.get(key, field.default))
-        try:
-            values[field.name] = checked(f"{at}.{key}", field.kind, given)
-        except RowError as error:
-            raise (
-                RowError(f"{at}.{key}", "***", field.kind.allowed) if key in ("password", "proxy") else error
-            ) from None
-    uplink = UplinkRow(**values)  # type: ignore[arg-type] # as the kinds make them
+    if row.get("sparkplug", False) is not False and row.get("rules", []) == []:
+        row = {**row, "rules": Unset(())}
+    uplink = parse_table(UplinkRow, FIELDS, row, at, **PRESETS.get(str(row.get("preset")), NO_PRESET).defaults())
     _check_together(uplink, at)
     if uplink.sparkplug is not None and "max_rate" in row and not uplink.max_rate:
         return dataclasses.replace(uplink, sparkplug=dataclasses.replace(uplink.sparkplug, unlimited=True))
@@ -370,33 +281,6 @@ def _ordinary_rules(uplink: UplinkRow) -> list[Rule]:
 def _loop_between(one: UplinkRow, other: UplinkRow) -> str:
     first, second = _ordinary_rules(one), _ordinary_rules(other)
     return looping(first + second) or looping(first + inbound_only(other)) or looping(second + inbound_only(one))
-
-
-def _check_pair(one: UplinkRow, other: UplinkRow) -> None:
-    """Reject duplicate client ids and routing loops between two uplinks to the same broker."""
-    if not {(at.host, at.port) for at in one.addresses} & {(at.host, at.port) for at in other.addresses}:
-        return
-    if one.client_id and one.client_id == other.client_id:
-        raise RowError(
-            f".{other.name}.client_id",
-            other.client_id,
-            f"a different client id from {one.name}, which uses the same broker",
-        )
-    if VERSIONS["3.1.1"] in (one.version, other.version) and (pair := _loop_between(one, other)):
-        allowed = f"rules that do not overlap those of {one.name}: both use the same broker, and one uses 3.1.1"
-        raise RowError(f".{other.name}.rules", pair, allowed)
-
-
-def pairs(uplink: UplinkRow) -> list[str]:
-    """Return ``key = value`` for each key that differs from its default, except the password."""
-    found: list[str] = []
-    defaults = PRESETS.get(uplink.preset, NO_PRESET).defaults()
-    for key, field in FIELDS.items():
-        value = getattr(uplink, field.name)
-        explicit = key == "max_rate" and uplink.sparkplug is not None and uplink.sparkplug.unlimited
-        if explicit or field.default is None or value != field.kind.parse(defaults.get(key, field.default)):
-            found.append(f"{key} = " + ('"***"' if key == "password" else field.kind.show(value)))
-    return found
 
 
 @group("Uplinks")

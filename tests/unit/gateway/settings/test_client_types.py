@@ -48,7 +48,7 @@ def test_invalid_client_type_rows_are_refused(row: dict[str, object], key: str) 
 
 
 def test_client_type_row_must_be_a_table() -> None:
-    with pytest.raises(ValueError, match=r"^$"):
+    with pytest.raises(ValueError, match=r'^\[1\] = "a": expected tables with client_id'):
         ClientTypes().parse(["a"])
 
 

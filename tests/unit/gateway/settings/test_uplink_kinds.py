@@ -5,7 +5,8 @@ import pytest
 from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import Integer
-from gateway.settings.uplink_kinds import Names, Remote, Remotes, Rules, Text, Version, checked
+from gateway.settings.row_kinds import Key
+from gateway.settings.uplink_kinds import Names, Remote, Remotes, Rules, Text, Version
 
 
 @pytest.mark.parametrize(
@@ -108,7 +109,7 @@ def test_uplink_rules_survive_formatting_and_parsing() -> None:
             {"direction": "in", "filter": "#", "remote_prefix": "x"},
             '[1].remote_prefix = "x": expected a prefix that makes',
         ),
-        ({"direction": "in", "filter": "a", "prefix": "x"}, '[1].prefix = "x": expected one of the keys direction'),
+        ({"direction": "in", "filter": "a", "prefix": "x"}, '[1].prefix = "***": expected one of the keys direction'),
     ],
 )
 def test_error_identifies_the_invalid_rule(row: object, message: str) -> None:
@@ -119,6 +120,6 @@ def test_error_identifies_the_invalid_rule(row: object, message: str) -> None:
 
 def test_row_error_names_the_path_of_the_invalid_key() -> None:
     with pytest.raises(RowError, match=r"a\.b = 5: expected an integer from 1 to 2"):
-        checked("a.b", Integer(1, 2), 5)
+        Key(Integer(1, 2)).parse("a.b", 5)
     with pytest.raises(RowError, match=r"u\.rules\[1\]\.filter = null"):
-        checked("u.rules", Rules(), [{"direction": "in"}])
+        Key(Rules()).parse("u.rules", [{"direction": "in"}])

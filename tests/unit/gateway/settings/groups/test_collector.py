@@ -26,5 +26,5 @@ def test_collector_rows_survive_formatting_and_parsing() -> None:
     ],
 )  # fmt: skip
 def test_invalid_rows_give_a_one_line_error(text: str) -> None:
-    with pytest.raises(SettingsError, match=r"--set: collector = .*: expected tables with name"):
+    with pytest.raises(SettingsError, match=r"--set: collector(\[[12]\]\S*)? = .*: expected "):
         load(Sources(None, (f"collector={text}",)), {})

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settings.groups.uplink import pairs, parsed
+from gateway.settings.groups.uplink import Uplinks, parsed
 from gateway.settings.table import Settings, SettingsError, Sources, as_toml, load
 
 UPLINK = '[[uplink]]\nname = "wan"\naddresses = ["mqtt://central.example"]\n[uplink.sparkplug]\n'
@@ -45,4 +45,4 @@ def test_unlimited_rate_must_be_set_explicitly() -> None:
     row = {"name": "wan", "addresses": ["mqtt://127.0.0.1"], "sparkplug": {}}
     unset, chosen = parsed(row, ""), parsed({**row, "max_rate": "unlimited"}, "")
     assert (unset.sparkplug.unlimited, chosen.sparkplug.unlimited) == (False, True)
-    assert 'max_rate = "unlimited"' in pairs(chosen)
+    assert 'max_rate = "unlimited"' in Uplinks().show_row(chosen)

@@ -40,7 +40,7 @@ def test_omitted_uplink_keys_get_their_defaults() -> None:
 def test_every_uplink_key_has_a_matching_field_and_a_help_text() -> None:
     row = given(ROW)[0]
     for field in FIELDS.values():
-        assert hasattr(row, field.name)
+        assert hasattr(row, field.field)
         assert field.help.endswith(".")
 
 
