@@ -3,15 +3,17 @@
 import dataclasses
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeVar, dataclass_transform, final
 
+from gateway.core.base.limits import Limits
 from gateway.settings.kinds import Kind
 from gateway.util.masking import mask_urls
 
 PREFIX: Final = "FOREBAY_"
 T = TypeVar("T")
 _TITLES: dict[type, str] = {}
+_CORE_DEFAULTS: Final = Limits()
 _SHOWN_MAX: Final = 120  # characters of a value in an error
 
 
@@ -55,6 +57,7 @@ class Entry:
     default: object
     foreign_env: str = ""
     restart: bool = False  # a reload cannot apply it
+    codes: Mapping[str, int] | None = None  # the core's number for each keyword
 
     @property
     def env(self) -> str:
@@ -65,12 +68,23 @@ class Entry:
         return self.name.replace(".", "_").replace("-", "_")
 
 
-def setting(
-    name: str, kind: Kind, default: object, help: str, limit: str = "", foreign_env: str = "", restart: bool = False
-) -> Any:
+def setting(name: str, kind: Kind, default: object, help: str, *, foreign_env: str = "", restart: bool = False) -> Any:
     """Declare a field of a group. ``default`` is written as in TOML."""
-    entry = Entry(name, kind, help, limit, default, foreign_env, restart)
-    return dataclasses.field(default_factory=lambda: kind.parse(default), metadata={"entry": entry})
+    return _field(Entry(name, kind, help, "", default, foreign_env, restart))
+
+
+def core_setting(
+    name: str, kind: Kind, limit: str, help: str, foreign_env: str = "", restart: bool = False,
+    codes: Mapping[str, int] | None = None,
+) -> Any:  # fmt: skip
+    """Declare a setting that fills the field ``limit`` of the core's ``Limits``, which has its default."""
+    value = getattr(_CORE_DEFAULTS, limit)
+    value = value if codes is None else next(word for word, code in codes.items() if code == value)
+    return _field(Entry(name, kind, help, limit, json.loads(kind.show(value)), foreign_env, restart, codes))
+
+
+def _field(entry: Entry) -> Any:
+    return dataclasses.field(default_factory=lambda: entry.kind.parse(entry.default), metadata={"entry": entry})
 
 
 @dataclass_transform(kw_only_default=True)

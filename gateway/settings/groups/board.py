@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from gateway.settings.entry import group, setting
+from gateway.settings.entry import core_setting, group, setting
 from gateway.settings.kinds import Choice, Duration, Integer, Size
 from gateway.system.boards import AUTO, NONE, board, detect, names
 from gateway.system.commit_pacer import AUTO_ALLOWANCE
@@ -52,13 +52,12 @@ class BoardSettings:
         "estimate of remaining life.",
         restart=True,
     )
-    store_qos0_delay_ms: int = setting(
+    store_qos0_delay_ms: int = core_setting(
         "store.qos0_delay_ms",
         Integer(0, 500),
-        70,
+        "qos0_delay_ms",
         "How long stored QoS 0 messages, such as Sparkplug data, are batched before their commit, in ms. A crash "
         "loses those not yet committed or delivered; 0 = commit at once.",
-        "qos0_delay_ms",
     )
     safe_mode_crashes: int = setting(
         "safe_mode.crashes",

@@ -2,7 +2,7 @@
 
 from typing import Final, final
 
-from gateway.settings.entry import group, setting
+from gateway.settings.entry import core_setting, group, setting
 from gateway.settings.kinds import Boolean, Duration, Integer, quoted
 from sparkplug.topic import TopicError, build_state, check_id
 
@@ -51,13 +51,12 @@ def state_topics(host_id: str) -> list[str]:
 
 @group("Sparkplug bridge")
 class BridgeSettings:
-    bridge_enabled: bool = setting(
+    bridge_enabled: bool = core_setting(
         "bridge.enabled",
         Boolean(),
-        True,
+        "bridge",
         "Store Sparkplug messages on disk and deliver them to persistent sessions at QoS 1, whatever their publish "
         "QoS.",
-        "bridge",
     )
     bridge_elide: bool | str = setting(
         "bridge.elide",
@@ -67,26 +66,23 @@ class BridgeSettings:
         'acknowledged in time. "auto" = only messages for a single collector; with true, a crash can leave one '
         "collector without a message that another has received.",
     )
-    bridge_death_timestamp: bool = setting(
+    bridge_death_timestamp: bool = core_setting(
         "bridge.death_timestamp",
         Boolean(),
-        False,
-        "Replace the timestamp of an NDEATH will with the time of its publication (UTC).",
         "bridge_death_time",
+        "Replace the timestamp of an NDEATH will with the time of its publication (UTC).",
     )
-    bridge_command_expiry: int = setting(
+    bridge_command_expiry: int = core_setting(
         "bridge.command_expiry",
         Duration(0, 86400, ms=True),
-        "30s",
-        "Age at which an NCMD or DCMD is dropped, in any queue and on uplinks; 0 = same as other messages.",
         "command_expiry_ms",
+        "Age at which an NCMD or DCMD is dropped, in any queue and on uplinks; 0 = same as other messages.",
     )
-    bridge_repeat_births: bool = setting(
+    bridge_repeat_births: bool = core_setting(
         "bridge.repeat_births",
         Boolean(),
-        True,
-        "On each connection of a persistent session, send the births that define its data before that data.",
         "repeat_births",
+        "On each connection of a persistent session, send the births that define its data before that data.",
     )
     bridge_reorder_timeout: int = setting(
         "bridge.reorder_timeout",

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from gateway.settings.entry import group, setting
+from gateway.settings.entry import core_setting, group, setting
 from gateway.settings.kinds import (
     Choice,
     Duration,
@@ -26,12 +26,8 @@ class GeneralSettings:
         "A mosquitto.db whose sessions, queues and retained messages the next start imports, once per data_dir.",
         restart=True,
     )
-    sys_interval: int = setting(
-        "sys_interval",
-        Duration(0, 86400, ms=True),
-        "10s",
-        "Time between $SYS publications; 0 = none.",
-        "sys_interval_ms",
+    sys_interval: int = core_setting(
+        "sys_interval", Duration(0, 86400, ms=True), "sys_interval_ms", "Time between $SYS publications; 0 = none."
     )
     log_level: str = setting("log.level", Choice("debug", "info", "warning", "error"), "info", "Minimum log level.")
     log_format: str = setting(

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from gateway.core.base.acl import Rule
-from gateway.settings.entry import group, setting
+from gateway.settings.entry import core_setting, group, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer
 from gateway.settings.realm_kinds import RealmRow, Realms
 from gateway.settings.rule_kinds import AclRules, Origins, Rates
@@ -35,12 +35,11 @@ class SecuritySettings:
         "Publish and subscribe permissions. If any rule is set, everything not allowed is denied "
         "(docs/reference/security.md).",
     )
-    acl_wide_subscriptions: bool = setting(
+    acl_wide_subscriptions: bool = core_setting(
         "acl_wide_subscriptions",
         Boolean(),
-        False,
-        "Grant subscriptions that are wider than the ACL, as mosquitto does, and deliver only the allowed topics.",
         "acl_wide_subscriptions",
+        "Grant subscriptions that are wider than the ACL, as mosquitto does, and deliver only the allowed topics.",
     )
     realm: list[RealmRow] = setting(
         "realm",
@@ -92,35 +91,31 @@ class SecuritySettings:
         "5m",
         "Duration of a flapping ban. A broker restart also ends it.",
     )
-    mqtt_rate_limits_total_enabled: bool = setting(
+    mqtt_rate_limits_total_enabled: bool = core_setting(
         "mqtt.rate-limits.total.enabled",
         Boolean(),
-        False,
-        "Enable the broker-wide publish rate limit, mqtt.rate-limits.total.config.",
         "total_rate_on",
+        "Enable the broker-wide publish rate limit, mqtt.rate-limits.total.config.",
         "MQTT_TOTAL_RATE_LIMITS_ENABLED",
     )
-    mqtt_rate_limits_total_config: list[tuple[int, int]] = setting(
+    mqtt_rate_limits_total_config: list[tuple[int, int]] = core_setting(
         "mqtt.rate-limits.total.config",
         Rates(),
-        "1000:1,50000:60",
-        "Publish rate limits for all clients together.",
         "total_rate",
+        "Publish rate limits for all clients together.",
         "MQTT_TOTAL_RATE_LIMITS_CONFIG",
     )
-    mqtt_rate_limits_incoming_publish_enabled: bool = setting(
+    mqtt_rate_limits_incoming_publish_enabled: bool = core_setting(
         "mqtt.rate-limits.incoming-publish.enabled",
         Boolean(),
-        False,
-        "Enable the per-client publish rate limit, mqtt.rate-limits.incoming-publish.client-config.",
         "client_rate_on",
+        "Enable the per-client publish rate limit, mqtt.rate-limits.incoming-publish.client-config.",
         "MQTT_INCOMING_RATE_LIMITS_ENABLED",
     )
-    mqtt_rate_limits_incoming_publish_client_config: list[tuple[int, int]] = setting(
+    mqtt_rate_limits_incoming_publish_client_config: list[tuple[int, int]] = core_setting(
         "mqtt.rate-limits.incoming-publish.client-config",
         Rates(),
-        "10:1,300:60",
-        "Publish rate limits per client, enforced by backpressure without dropping messages.",
         "client_rate",
+        "Publish rate limits per client, enforced by backpressure without dropping messages.",
         "MQTT_INCOMING_RATE_LIMITS_CLIENT_CONFIG",
     )

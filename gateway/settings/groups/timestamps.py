@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final, final
 
 from gateway.core.base.stamp import ISO8601, NO_STAMP, OFF, PAYLOAD, PROPERTY, UNIX_MS, Stamp
-from gateway.settings.entry import group, setting
+from gateway.settings.entry import core_setting, group
 from gateway.settings.kinds import Choice, listed, quoted
 from gateway.settings.row_kinds import Key, parse_table
 from gateway.settings.uplink_kinds import Text
@@ -55,10 +55,9 @@ class UserNames:
 
 @group("Arrival time")
 class TimestampSettings:
-    timestamp_trusted_users: list[str] = setting(
+    timestamp_trusted_users: list[str] = core_setting(
         "timestamp.trusted_users",
         UserNames(),
-        [],
-        "Users, such as those of other gateways' uplinks, whose forebay-received property becomes the arrival time.",
         "trusted_time_users",
+        "Users, such as those of other gateways' uplinks, whose forebay-received property becomes the arrival time.",
     )
