@@ -16,11 +16,11 @@ from gateway.appliance.network_check import FIREWALL_STATE
 from gateway.appliance.systemd import reboot
 from gateway.auth.passwords import AuthError
 from gateway.auth.policy import AccessError
-from gateway.cli.common.notify import tell_broker
 from gateway.cli.common.terminal import confirm
 from gateway.cli.common.terminal import shown as printable
 from gateway.doctor import start_check
 from gateway.manage import control
+from gateway.manage.control import ask
 from gateway.manage.errors import NoBrokerError, NotStartedError, RefusedError
 from gateway.provisioning import emergency as emergencies
 from gateway.provisioning import ssh
@@ -35,7 +35,7 @@ from gateway.provisioning.network import MANAGEMENT
 from gateway.server import last_good
 from gateway.settings.file import stamp
 from gateway.settings.ports import ports_of
-from gateway.settings.table import SettingsError, Sources
+from gateway.settings.table import Settings, SettingsError, Sources
 from gateway.system.addresses import interfaces
 from gateway.system.clock import read_clocks
 from gateway.system.impersonate import as_owner_of
@@ -137,6 +137,14 @@ def _add_user(name: str, password: str, role: str) -> None:
     offer_setup_code(PLACES)
     with as_owner_of(PLACES.data):
         tell_broker(last_good.for_management(Sources(PLACES.settings)))
+
+
+def tell_broker(settings: Settings) -> None:
+    """Reload access control in the broker, if it is running. Raises RefusedError."""
+    try:
+        ask(settings.control_socket, {"cmd": "reload_users"})
+    except NoBrokerError:
+        pass  # its next start reads what was written
 
 
 def _broker_notes() -> list[str]:

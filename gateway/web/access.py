@@ -19,17 +19,19 @@ from itsdangerous import BadData, Signer, URLSafeTimedSerializer
 from starlette.requests import Request
 from starlette.responses import Response
 
+from gateway.auth import policy
 from gateway.auth.passwords import AuthError, Passwords
 from gateway.auth.policy import ADMIN
+from gateway.core.base.acl import APPLICATION, OPERATOR
 from gateway.net.listeners import is_loopback
 from gateway.provisioning import setup_code
 from gateway.web.login_lockout import BusyError, LoginLockout
-from gateway.web.roles import Roles
 
 COOKIE: Final = "forebay"
 LOGIN_S: Final = 12 * 3600
 HASHES_WAITING_MAX: Final = 8
 ENDED_MAX: Final = 1000
+READERS: Final = (APPLICATION, OPERATOR)  # an application may read every topic: metrics tell it nothing more
 
 
 class KeyFileError(Exception):
@@ -57,6 +59,39 @@ def read_key(path: Path) -> bytes:
     if len(key) < 32:
         raise KeyFileError(f"{path}: expected 32 random bytes; delete the file to generate a new key")
     return key
+
+
+@final
+class Roles:
+    """The user roles from one file, which is reloaded when it changes."""
+
+    def __init__(self, access: policy.Access) -> None:
+        self._access = access
+        self._read_at: tuple[int, int] | None = None
+
+    def operates(self, user: str) -> bool:
+        """Tell whether the user may see the pages and use their forms."""
+        return self._role(user) == OPERATOR
+
+    def management_role(self, user: str) -> str:
+        """Return admin, operator or ""."""
+        return self._access.role_of(user) if self.operates(user) else ""
+
+    def reads(self, user: str) -> bool:
+        """Tell whether the user may read the metrics."""
+        return self._role(user) in READERS
+
+    def _role(self, user: str) -> str:
+        try:
+            stat = self._access.path.stat()
+            at = stat.st_mtime_ns, stat.st_ino
+        except OSError:
+            at = None
+        if at != self._read_at:
+            self._read_at = at
+            with contextlib.suppress(policy.AccessError):
+                self._access.reload()
+        return self._access.roles.get(user, "")
 
 
 @final

@@ -24,8 +24,8 @@ from gateway.util.units import size
 from gateway.web import openapi
 from gateway.web.callers import HttpError, with_host
 from gateway.web.connections import trust
+from gateway.web.page_state import PageState
 from gateway.web.runner import Outcome
-from gateway.web.site import Site
 
 BYTES_MAX: Final = 65_536  # of a JSON request
 REQUEST_S: Final = 10.0  # for a whole JSON request
@@ -37,8 +37,8 @@ Handler = Callable[[Request], Awaitable[Response]]
 
 @final
 class Api:
-    def __init__(self, site: Site) -> None:
-        self._site = site
+    def __init__(self, state: PageState) -> None:
+        self._state = state
         self._operations = catalog()
         self._uploads = 0
 
@@ -53,12 +53,12 @@ class Api:
         ]
 
     async def _document(self, request: Request) -> Response:
-        self._site.callers.by_token_or_session(request)
+        self._state.callers.by_token_or_session(request)
         return _json(200, openapi.document(self._operations))
 
     def _handler(self, methods: dict[str, Operation[Any, Any]]) -> Handler:
         async def handle(request: Request) -> Response:
-            operation, callers = methods["GET" if request.method == "HEAD" else request.method], self._site.callers
+            operation, callers = methods["GET" if request.method == "HEAD" else request.method], self._state.callers
             by_password = openapi.takes_password(operation)
             caller = await callers.by_password(request) if by_password else callers.by_token_or_session(request)
             caller = with_host(caller, request)
@@ -67,15 +67,15 @@ class Api:
             if faults := check(arguments, operation.schema):
                 raise HttpError(422, "; ".join(faults[:5]))
             if UPLOAD not in operation.parameters:
-                return respond(await self._site.runner.run(operation, caller, arguments))
+                return respond(await self._state.runner.run(operation, caller, arguments))
             async with self._received(request, operation.upload_bytes_max) as file:
-                return respond(await self._site.runner.run(operation, caller, {**arguments, UPLOAD: file}))
+                return respond(await self._state.runner.run(operation, caller, {**arguments, UPLOAD: file}))
 
         return _with_errors(handle)
 
     async def _control(self, request: Request) -> Response:
         """Run the operation that a control socket command stands for."""
-        caller = self._site.callers.by_token(request)
+        caller = self._state.callers.by_token(request)
         command = await _json_body(request)
         name = command.get("cmd")
         operation = next((one for one in self._operations if one.control and one.control == name), None)
@@ -83,12 +83,12 @@ class Api:
             raise HttpError(404, f"{name}: not available over HTTPS")
         self._admit(request, operation, caller)
         wanted = [key for key, one in operation.parameters.items() if key in command or one.default is one.empty]
-        return respond(await self._site.runner.run(operation, caller, {key: command.get(key) for key in wanted}))
+        return respond(await self._state.runner.run(operation, caller, {key: command.get(key) for key in wanted}))
 
     def _admit(self, request: Request, operation: Operation[Any, Any], caller: Caller) -> None:
         """Check the role before any of the request body is read."""
         trust(request)
-        self._site.runner.reached()
+        self._state.runner.reached()
         try:
             operation.authorize(caller)
         except ForbiddenError as error:
@@ -97,7 +97,7 @@ class Api:
     @contextlib.asynccontextmanager
     async def _received(self, request: Request, limit: int) -> AsyncIterator[BinaryIO]:
         """Stream the request body into an unnamed file on the data partition."""
-        declared, folder = request.headers.get("content-length", ""), self._site.settings.data_dir
+        declared, folder = request.headers.get("content-length", ""), self._state.settings.data_dir
         if not declared.isdigit():
             raise HttpError(411, "expected a Content-Length header")
         length = int(declared)
@@ -108,7 +108,7 @@ class Api:
         self._uploads += 1
         try:
             try:
-                room_of(self._site.settings).require(folder, length)
+                room_of(self._state.settings).require(folder, length)
             except NoRoomError as error:
                 raise HttpError(413, f"the file {error.strerror}") from None
             with tempfile.TemporaryFile(dir=folder) as file:

@@ -1,35 +1,51 @@
-"""HTTP routes."""
+"""The ASGI application: its routes, and the security and cache headers of every response."""
 
 from pathlib import Path
+from typing import Final, final
 
 from starlette.applications import Starlette
+from starlette.datastructures import MutableHeaders
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
-from starlette.types import ASGIApp
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from gateway.web.api import Api
 from gateway.web.edit import Editing
-from gateway.web.headers import Headers
 from gateway.web.health import Health
+from gateway.web.live import live
 from gateway.web.manage_pages import ACTIONS, ManagePages
+from gateway.web.page_state import PageState
 from gateway.web.pages import Guard, PageHandlers
 from gateway.web.report_page import ReportPage
-from gateway.web.site import Site
+
+HEADERS: Final = {
+    "content-security-policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
+        "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+    ),
+    "x-frame-options": "DENY",
+    "x-content-type-options": "nosniff",
+    "referrer-policy": "same-origin",
+    "cross-origin-opener-policy": "same-origin",
+    "cross-origin-resource-policy": "same-origin",
+    "permissions-policy": "camera=(), geolocation=(), microphone=()",
+}
+STATIC: Final = "/static/"
 
 
-def application(site: Site) -> ASGIApp:
+def application(state: PageState) -> ASGIApp:
     """The ASGI application."""
-    settings = site.settings
-    health = Health(site.access, site.poll, settings.http_metrics_open, settings.http_session_metrics)
-    pages, guard = PageHandlers(site), Guard(site)
-    editing = Editing(site, pages)
-    manage = ManagePages(site, pages)
-    report = ReportPage(site, pages)
+    settings = state.settings
+    health = Health(state.access, state.poll, settings.http_metrics_open, settings.http_session_metrics)
+    pages, guard = PageHandlers(state), Guard(state)
+    editing = Editing(state, pages)
+    manage = ManagePages(state, pages)
+    report = ReportPage(state, pages)
     routes = [
         Route("/metrics", health.metrics),
         Route("/healthz", health.healthz),
         Route("/readyz", health.readyz),
-        *Api(site).routes(),
+        *Api(state).routes(),
         Route("/", guard.wrap(pages.overview)),
         Route("/report", guard.wrap(report.show)),
         Route("/report.csv", guard.wrap(report.download)),
@@ -49,9 +65,33 @@ def application(site: Site) -> ASGIApp:
         Route("/settings/review", guard.wrap(editing.review), methods=["POST"]),
         Route("/settings/save", guard.wrap(editing.save), methods=["POST"]),
         Route("/log", guard.wrap(pages.log)),
-        Route("/live", guard.wrap(pages.live)),
+        Route("/live", guard.wrap(lambda request, *_: live(state, request))),
         Route("/login", guard.wrap(pages.login, open=True), methods=["GET", "POST"]),
         Route("/logout", guard.wrap(pages.logout, open=True), methods=["POST"]),
         Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
     ]
     return Headers(Starlette(routes=routes))
+
+
+@final
+class Headers:
+    """ASGI middleware. Pages are never cached; static files are revalidated."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            await self._app(scope, receive, send)
+            return
+        cache = "no-cache" if scope["path"].startswith(STATIC) else "no-store"
+
+        async def send_more(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                for name, value in HEADERS.items():
+                    headers[name] = value
+                headers["cache-control"] = cache
+            await send(message)
+
+        await self._app(scope, receive, send_more)

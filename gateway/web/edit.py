@@ -19,9 +19,9 @@ from gateway.settings.table import TABLE, Settings, SettingsError
 from gateway.util.masking import MASK
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError
+from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
-from gateway.web.site import Site
 
 PREFIX: Final = "set."  # of a field's name in the form
 HIDDEN: Final = f'{MASK}"'  # in place of a password or query string: saved, it would become one
@@ -36,8 +36,8 @@ class Editing:
     applies it.
     """
 
-    def __init__(self, site: Site, pages: PageHandlers) -> None:
-        self._site = site
+    def __init__(self, state: PageState, pages: PageHandlers) -> None:
+        self._state = state
         self._pages = pages
 
     async def show(self, _: Request, visitor: Visitor, __: Form) -> Response:
@@ -45,7 +45,7 @@ class Editing:
 
     async def review(self, _: Request, visitor: Visitor, form: Form) -> Response:
         try:
-            settings = self._settings()
+            settings = self._state.settings.reload()
             changes = asked(form, settings)
             if not changes:
                 return self._table(visitor, {}, "Nothing was changed.", 200)
@@ -59,7 +59,7 @@ class Editing:
             visitor, "Change these settings?", HERE, file=str(path), changes=json.dumps(changes), base=mark(before),
             diff=diff(before, after), overruled=self._overruled(settings, check(path, before), own, changes),
         )  # fmt: skip
-        return HTMLResponse(self._site.pages.page("review", values))
+        return HTMLResponse(self._state.pages.page("review", values))
 
     async def save(self, request: Request, visitor: Visitor, form: Form) -> Response:
         try:
@@ -81,14 +81,10 @@ class Editing:
             visitor, "Settings changed", HERE, file=str(path), names=list(changes), later=saved["later"],
             fault=saved["fault"] if saved["running"] else "it is not running", confirm_s=saved.get("confirm_within_s"),
         )  # fmt: skip
-        return HTMLResponse(self._site.pages.page("saved", values))
-
-    def _settings(self) -> Settings:
-        """Reload the settings from the file and environment. Raises SettingsError."""
-        return self._site.settings.reload()
+        return HTMLResponse(self._state.pages.page("saved", values))
 
     def _path(self) -> Path:
-        path = self._site.settings.sources.config
+        path = self._state.settings.sources.config
         if path is None:
             raise SettingsError("the broker was started without a settings file: forebay run --config FILE")
         return path
@@ -103,10 +99,10 @@ class Editing:
 
     def _table(self, visitor: Visitor, form: Form, fault: str, status: int) -> Response:
         try:
-            settings = self._settings()
+            settings = self._state.settings.reload()
         except SettingsError as error:
-            settings, fault = self._site.settings, fault or str(error)
-        path = self._site.settings.sources.config
+            settings, fault = self._state.settings, fault or str(error)
+        path = self._state.settings.sources.config
         values = self._pages.frame(
             visitor,
             "Settings",
@@ -115,7 +111,7 @@ class Editing:
             fault=fault,
             file="" if path is None else str(path),
         )
-        return HTMLResponse(self._site.pages.page("settings", values), status)
+        return HTMLResponse(self._state.pages.page("settings", values), status)
 
 
 def groups(settings: Settings, form: Form) -> list[Values]:

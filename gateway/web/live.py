@@ -7,41 +7,41 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 
-from gateway.web.site import VIEWS, Site
+from gateway.web.page_state import VIEWS, PageState
 
 STREAMS_MAX: Final = 64
 QUIET_S: Final = 15.0  # keep-alive interval
 
 
-async def live(site: Site, request: Request) -> Response:
+async def live(state: PageState, request: Request) -> Response:
     """GET /live?view=NAME&id=SUBJECT."""
     name, subject = request.query_params.get("view", ""), request.query_params.get("id", "")
     if name not in VIEWS:
         return PlainTextResponse("no such view\n", 404)
-    if site.poll.viewers >= STREAMS_MAX:
+    if state.poll.viewers >= STREAMS_MAX:
         return PlainTextResponse("too many pages are open\n", 503, {"retry-after": "30"})
-    return StreamingResponse(_events(site, request, name, subject), media_type="text/event-stream")
+    return StreamingResponse(_events(state, request, name, subject), media_type="text/event-stream")
 
 
-async def _events(site: Site, request: Request, name: str, subject: str) -> AsyncIterator[str]:
+async def _events(state: PageState, request: Request, name: str, subject: str) -> AsyncIterator[str]:
     sent: dict[str, str] = {}
-    site.poll.look()
+    state.poll.look()
     try:
-        while site.access.admits(request, site.access.visitor(request)):
-            number = site.poll.number
-            view = await site.view(name, subject)  # first: it may be what asks the broker
-            await site.check_findings()
-            for kind, text in (("state", site.state()), ("view", view)):
+        while state.access.admits(request, state.access.visitor(request)):
+            number = state.poll.number
+            view = await state.view(name, subject)  # first: it may be what asks the broker
+            await state.check_findings()
+            for kind, text in (("state", state.status_line()), ("view", view)):
                 if sent.get(kind) != text:
                     sent[kind] = text
                     yield event(kind, text)
             try:
-                await asyncio.wait_for(site.poll.next(number), QUIET_S)
+                await asyncio.wait_for(state.poll.next(number), QUIET_S)
             except TimeoutError:
                 yield ":\n\n"
         yield event("bye", "")
     finally:
-        site.poll.leave()
+        state.poll.leave()
 
 
 def event(kind: str, text: str) -> str:

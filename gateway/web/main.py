@@ -22,14 +22,13 @@ from gateway.server import last_good, settings_faults
 from gateway.settings.table import Settings, SettingsError, Sources
 from gateway.system import process
 from gateway.util.log import Log, LogHandler
-from gateway.web.access import Access, KeyFileError, read_key
+from gateway.web.access import Access, KeyFileError, Roles, read_key
 from gateway.web.app import application
 from gateway.web.control import Control
 from gateway.web.fallback import Fallback
+from gateway.web.page_state import PageState
 from gateway.web.poll import SESSIONS, Poll
-from gateway.web.roles import Roles
 from gateway.web.serving import Serving
-from gateway.web.site import Site
 
 NICENESS: Final = 10  # messages have priority over the status page
 
@@ -82,8 +81,8 @@ async def _serve(settings: Settings, log: Log, companion: bool) -> None:
     roles = Roles(AccessFile(settings.access_file))
     access = Access(passwords, roles, key, settings.http_login == "always", time.monotonic)
     poll = Poll(Control(settings.control_socket), max(SESSIONS, settings.http_session_metrics))
-    site = Site(settings, access, poll, Control(settings.control_socket), log)
-    serving = Serving(settings, application(site), log)
+    state = PageState(settings, access, poll, Control(settings.control_socket), log)
+    serving = Serving(settings, application(state), log)
     tasks = [asyncio.create_task(poll.run())]
     if companion and settings_faults.is_service():
         tasks.append(asyncio.create_task(Fallback(settings, serving, log, stopping.set).run()))
@@ -93,7 +92,7 @@ async def _serve(settings: Settings, log: Log, companion: bool) -> None:
         for task in tasks:
             task.cancel()
         access.close()
-        site.runner.close()
+        state.runner.close()
 
 
 def _on_input(stopping: asyncio.Event) -> None:

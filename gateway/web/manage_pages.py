@@ -31,10 +31,10 @@ from gateway.web.access import Visitor, address_of
 from gateway.web.api import respond
 from gateway.web.callers import HttpError, with_host
 from gateway.web.login_lockout import BusyError
+from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
 from gateway.web.runner import Outcome
-from gateway.web.site import Site
 from gateway.web.views.collectors import with_queues
 from gateway.web.views.times import clock_of
 
@@ -106,15 +106,15 @@ ACTIONS: Final[dict[str, dict[str, Action]]] = {
 
 @final
 class ManagePages:
-    def __init__(self, site: Site, pages: PageHandlers) -> None:
-        self._site = site
+    def __init__(self, state: PageState, pages: PageHandlers) -> None:
+        self._state = state
         self._pages = pages
 
     def page(self, name: str) -> Callable[[Request, Visitor, Form], Awaitable[Response]]:
         """Return the handler that shows a page on GET, and first runs the form's action on POST."""
 
         async def handle(request: Request, visitor: Visitor, form: Form) -> Response:
-            caller, status = self._site.callers.of_visitor(request, visitor), 200
+            caller, status = self._state.callers.of_visitor(request, visitor), 200
             values: Values = {"fault": "", "warnings": [], "action": "", "result": None, "form": {}}
             if request.method == "POST":
                 action = ACTIONS[name].get(form.get("action", ""))
@@ -122,7 +122,7 @@ class ManagePages:
                     return PlainTextResponse("no such action\n", 400)
                 try:
                     arguments = action.arguments(form)
-                    outcome = await self._site.runner.run(action.operation, with_host(caller, request), arguments)
+                    outcome = await self._state.runner.run(action.operation, with_host(caller, request), arguments)
                 except HttpError as error:
                     values |= {"fault": str(error), "form": form}
                     status = error.status
@@ -133,15 +133,15 @@ class ManagePages:
                     values |= {"notice": notice, "action": form["action"], **outcome._asdict()}
             values |= await getattr(self, f"_{name}")(caller)
             frame = self._pages.frame(visitor, name.capitalize(), f"/{name}", is_admin=caller.is_admin, **values)
-            return HTMLResponse(self._site.pages.page(name, frame), status)
+            return HTMLResponse(self._state.pages.page(name, frame), status)
 
         return handle
 
     async def topics(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return HTMLResponse(self._site.pages.page("topics", self._pages.frame(visitor, "Topics", "/topics")))
+        return HTMLResponse(self._state.pages.page("topics", self._pages.frame(visitor, "Topics", "/topics")))
 
     async def ca(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        found = await self._read(certificates.ca, self._site.callers.of_visitor(request, visitor))
+        found = await self._read(certificates.ca, self._state.callers.of_visitor(request, visitor))
         if found is None:
             return PlainTextResponse("this gateway has no certificate authority\n", 404)
         return respond(Outcome(Download("ca.crt", iter([found["certificate"].encode()])), []))
@@ -156,7 +156,7 @@ class ManagePages:
 
     async def setup(self, request: Request, visitor: Visitor, form: Form) -> Response:
         """Exchange the setup code for the first admin user, and log that user in."""
-        access, fault, status = self._site.access, "", 200
+        access, fault, status = self._state.access, "", 200
         if not access.role_of(setup_code.USER):
             return RedirectResponse("/", 303)
         if request.method == "POST":
@@ -172,7 +172,7 @@ class ManagePages:
             "title": "Set up", "user": "", "token": access.form_token(visitor), "fault": fault, "form": form,
             "needs_code": visitor.user != setup_code.USER,
         }  # fmt: skip
-        return HTMLResponse(self._site.pages.page("setup", values), status)
+        return HTMLResponse(self._state.pages.page("setup", values), status)
 
     async def _first_admin(self, request: Request, visitor: Visitor, form: Form) -> None:
         if form.get("password") != form.get("again"):
@@ -180,19 +180,19 @@ class ManagePages:
         if visitor.user != setup_code.USER:
             code = form.get("code", "").strip().upper()
             try:
-                known = await self._site.access.login(address_of(request), setup_code.USER, code)
+                known = await self._state.access.login(address_of(request), setup_code.USER, code)
             except BusyError as error:
                 raise HttpError(429, str(error)) from None
             if known is None:
                 raise HttpError(401, "Wrong setup code.")
             visitor = known
         arguments = {"user": form.get("user", ""), "password": form.get("password", "")}
-        await self._site.runner.run(login.setup, self._site.callers.of_visitor(request, visitor), arguments)
+        await self._state.runner.run(login.setup, self._state.callers.of_visitor(request, visitor), arguments)
 
     async def _read(self, operation: Operation[Any, Any], caller: Caller, **arguments: object) -> Any:
         """Return an operation's result, or None if it is unavailable to this caller or on this gateway."""
         try:
-            return (await self._site.runner.run(operation, caller, arguments)).result
+            return (await self._state.runner.run(operation, caller, arguments)).result
         except HttpError:
             return None
 
@@ -209,7 +209,7 @@ class ManagePages:
 
     async def _uplinks(self, caller: Caller) -> Values:
         return {
-            "live": await self._site.view("uplinks"),
+            "live": await self._state.view("uplinks"),
             "names": [row["name"] for row in await self._read(uplinks.list_, caller) or []][:ROWS_MAX],
             "files": await self._read(certificates.uploads, caller) or [],
         }

@@ -17,10 +17,9 @@ from gateway.web.access import Visitor, address_of
 from gateway.web.callers import HttpError
 from gateway.web.connections import trust
 from gateway.web.control import NoBrokerError, RefusedError
-from gateway.web.live import live
 from gateway.web.login_lockout import BusyError
+from gateway.web.page_state import PageState
 from gateway.web.render import TABS, Values
-from gateway.web.site import Site
 
 FORM_BYTES_MAX: Final = 262_144
 FORM_FIELDS_MAX: Final = 2000
@@ -35,14 +34,14 @@ Page = Callable[[Request, Visitor, Form], Awaitable[Response]]
 class Guard:
     """Enforces login and CSRF protection."""
 
-    def __init__(self, site: Site) -> None:
-        self._site = site
+    def __init__(self, state: PageState) -> None:
+        self._state = state
 
     def wrap(self, page: Page, open: bool = False) -> Callable[[Request], Awaitable[Response]]:
         """Wrap a page handler; ``open`` pages need no login."""
 
         async def guarded(request: Request) -> Response:
-            access = self._site.access
+            access = self._state.access
             visitor = access.visitor(request)
             if not open and not access.admits(request, visitor):
                 if request.method != "GET" or request.url.path == "/live":
@@ -52,7 +51,7 @@ class Guard:
             if not open:
                 trust(request)
             if not open and visitor.user:
-                self._site.runner.reached()
+                self._state.runner.reached()
                 if visitor.user == setup_code.USER and access.role_of(visitor.user) == ADMIN:
                     return RedirectResponse("/setup", 303)
             form: Form = {}
@@ -68,9 +67,9 @@ class Guard:
                 if not access.is_own_form(visitor, form.pop("token", "")):
                     return PlainTextResponse("invalid or expired form: reload the page\n", 403)
             if not open:
-                await self._site.check_findings()
+                await self._state.check_findings()
                 with contextlib.suppress(NoBrokerError):  # for the header, which reports a missing broker itself
-                    await self._site.poll.fresh()
+                    await self._state.poll.fresh()
             response = await page(request, visitor, form)
             if visitor.fresh and "set-cookie" not in response.headers:
                 access.remember(response, visitor, request.url.scheme == "https")
@@ -96,56 +95,56 @@ async def read_form(request: Request) -> Form | None:
 
 @final
 class PageHandlers:
-    def __init__(self, site: Site) -> None:
-        self._site = site
+    def __init__(self, state: PageState) -> None:
+        self._state = state
 
     def frame(self, visitor: Visitor, title: str, here: str, **more: Any) -> Values:
         """Return the template values common to all pages."""
         return {
             "title": title, "heading": title, "lead": "", "notice": "", "above": "", "below": "", "here": here,
-            "tabs": TABS, "state": self._site.state(), "user": visitor.user,
-            "token": self._site.access.form_token(visitor), **more,
+            "tabs": TABS, "state": self._state.status_line(), "user": visitor.user,
+            "token": self._state.access.form_token(visitor), **more,
         }  # fmt: skip
 
     async def run(self, operation: Operation[Any, Any], request: Request, visitor: Visitor, **arguments: object) -> Any:
         """Run an operation as this visitor, and return its result. Raises HttpError."""
         return (
-            await self._site.runner.run(operation, self._site.callers.of_visitor(request, visitor), arguments)
+            await self._state.runner.run(operation, self._state.callers.of_visitor(request, visitor), arguments)
         ).result
 
     async def _view(
         self, visitor: Visitor, title: str, here: str, view: str, subject: str = "", **more: Any
     ) -> Response:
-        made = await self._site.view(view, subject)
+        made = await self._state.view(view, subject)
         values = self.frame(visitor, title, here, view=view, subject=subject, live=made, **more)
-        return HTMLResponse(self._site.pages.page("page", values))
+        return HTMLResponse(self._state.pages.page("page", values))
 
     async def overview(self, _: Request, visitor: Visitor, __: Form) -> Response:
         return await self._view(visitor, "Overview", "/", "overview")
 
     async def sessions(self, _: Request, visitor: Visitor, __: Form) -> Response:
         lead = "Sessions and their queues, longest first."
-        above = self._site.pages.fragment("find", {})
+        above = self._state.pages.fragment("find", {})
         return await self._view(visitor, "Sessions", "/sessions", "sessions", lead=lead, above=above)
 
     async def session(self, request: Request, visitor: Visitor, _: Form) -> Response:
         client_id = request.query_params.get("id", "")
-        is_admin = self._site.callers.of_visitor(request, visitor).is_admin
-        below = self._site.pages.fragment("session_end", {"id": client_id, "is_admin": is_admin})
+        is_admin = self._state.callers.of_visitor(request, visitor).is_admin
+        below = self._state.pages.fragment("session_end", {"id": client_id, "is_admin": is_admin})
         return await self._view(visitor, client_id or "(no name)", "/sessions", "session", client_id, below=below)
 
     async def session_end(self, request: Request, visitor: Visitor, form: Form) -> Response:
         """Ask for confirmation on GET; delete the session on POST."""
         client_id = form.get("id", request.query_params.get("id", ""))
         try:
-            row = await self._site.control.ask({"cmd": "session", "client_id": client_id})
+            row = await self._state.control.ask({"cmd": "session", "client_id": client_id})
             if request.method == "POST":
                 await self.run(sessions.remove, request, visitor, client_id=client_id)
                 return RedirectResponse("/sessions", 303)
         except (NoBrokerError, RefusedError, HttpError) as error:
             return self._message(visitor, "End a session", "/sessions", str(error), 409)
         values = self.frame(visitor, "End this session?", "/sessions", id=client_id, row=row)
-        return HTMLResponse(self._site.pages.page("end", values))
+        return HTMLResponse(self._state.pages.page("end", values))
 
     async def flows(self, _: Request, visitor: Visitor, __: Form) -> Response:
         lead = "Buffering from each publisher to each collector, with suggested fixes."
@@ -158,7 +157,7 @@ class PageHandlers:
     async def node(self, request: Request, visitor: Visitor, _: Form) -> Response:
         key = request.query_params.get("id", "")
         asked = "Rebirth requested." if "asked" in request.query_params else ""
-        below = self._site.pages.fragment("rebirth", {"id": key, "token": self._site.access.form_token(visitor)})
+        below = self._state.pages.fragment("rebirth", {"id": key, "token": self._state.access.form_token(visitor)})
         return await self._view(visitor, key, "/sparkplug", "node", key, notice=asked, below=below)
 
     async def rebirth(self, request: Request, visitor: Visitor, form: Form) -> Response:
@@ -171,24 +170,23 @@ class PageHandlers:
 
     async def log(self, request: Request, visitor: Visitor, _: Form) -> Response:
         text = request.query_params.get("text", "")[:FILTER_CHARS_MAX]
-        lead, above = "Recent broker log lines, newest first.", self._site.pages.fragment("log_filter", {"text": text})
+        lead, above = "Recent broker log lines, newest first.", self._state.pages.fragment("log_filter", {"text": text})
         return await self._view(visitor, "Log", "/log", "log", text, lead=lead, above=above)
-
-    async def live(self, request: Request, _: Visitor, __: Form) -> Response:
-        return await live(self._site, request)
 
     async def login(self, request: Request, visitor: Visitor, form: Form) -> Response:
         """Show the login form on GET, and check the credentials on POST."""
         to = form.get("to", request.query_params.get("to", "/"))
         if request.method == "GET":
             return self._login_page(visitor, to, "", 200)
-        access = self._site.access
+        access = self._state.access
         try:
             known = await access.login(address_of(request), form.get("user", ""), form.get("password", ""))
         except BusyError as error:
             return self._login_page(visitor, to, f"{str(error)[:1].upper()}{str(error)[1:]}.", 429)
         if known is None:
-            self._site.log.noise("status page", f"{address_of(request)} failed to log in to the status page", "warning")
+            self._state.log.noise(
+                "status page", f"{address_of(request)} failed to log in to the status page", "warning"
+            )
             return self._login_page(
                 visitor, to, "Wrong user name or password, or the user is no operator or admin.", 401
             )
@@ -197,20 +195,20 @@ class PageHandlers:
         return response
 
     async def logout(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        self._site.access.logout(visitor)
+        self._state.access.logout(visitor)
         return RedirectResponse("/", 303)
 
     def _login_page(self, visitor: Visitor, to: str, fault: str, status: int) -> Response:
         values = {
-            "title": "Log in", "user": "", "token": self._site.access.form_token(visitor), "to": own_path(to),
-            "fault": fault, "users": self._site.access.has_users(),
-            "setup": self._site.access.role_of(setup_code.USER) == ADMIN,
+            "title": "Log in", "user": "", "token": self._state.access.form_token(visitor), "to": own_path(to),
+            "fault": fault, "users": self._state.access.has_users(),
+            "setup": self._state.access.role_of(setup_code.USER) == ADMIN,
         }  # fmt: skip
-        return HTMLResponse(self._site.pages.page("login", values), status)
+        return HTMLResponse(self._state.pages.page("login", values), status)
 
     def _message(self, visitor: Visitor, title: str, here: str, text: str, status: int) -> Response:
         values = self.frame(visitor, title, here, text=text)
-        return HTMLResponse(self._site.pages.page("message", values), status)
+        return HTMLResponse(self._state.pages.page("message", values), status)
 
 
 def own_path(to: str) -> str:

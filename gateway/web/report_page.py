@@ -12,17 +12,17 @@ from gateway.system.clock import read_clocks
 from gateway.web.access import Visitor
 from gateway.web.api import respond
 from gateway.web.callers import HttpError
+from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
 from gateway.web.runner import Outcome
-from gateway.web.site import Site
 from gateway.web.views import timeline
 
 
 @final
 class ReportPage:
-    def __init__(self, site: Site, pages: PageHandlers) -> None:
-        self._site = site
+    def __init__(self, state: PageState, pages: PageHandlers) -> None:
+        self._state = state
         self._pages = pages
 
     async def show(self, request: Request, visitor: Visitor, _: Form) -> Response:
@@ -35,7 +35,7 @@ class ReportPage:
         except HttpError as error:
             values["fault"], status = str(error), error.status
         frame = self._pages.frame(visitor, "Report", "/report", zone=time.strftime("%Z"), **values)
-        return HTMLResponse(self._site.pages.page("report", frame), status)
+        return HTMLResponse(self._state.pages.page("report", frame), status)
 
     async def download(self, request: Request, visitor: Visitor, _: Form) -> Response:
         try:

@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import json
 import os
+import re
 import shlex
 import socket
 import ssl
@@ -14,7 +15,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final, ParamSpec, TypedDict, TypeVar, cast, final
 
-from gateway.cli.common.hints import with_options
 from gateway.cli.common.terminal import bar, print_error, shown
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.operation import CHUNK_BYTES, PREFIX, UPLOAD, Download, Operation
@@ -33,6 +33,10 @@ CONNECT_S: Final = 10.0
 _ANSWER_S: Final = 60.0
 _SLOW_ANSWER_S: Final = 3600.0
 _OTHER_CA: Final = (2, 7, 18, 19, 20, 21)  # OpenSSL's codes for an unknown issuer or a wrong signature
+_COMMAND: Final = re.compile(
+    r"(?<![\w/.-])forebay (?=(?:acl|alarms|backup|cert|collector|config(?! init| import)|doctor|logs|mapping|network|"
+    r"queue|restart|safe-mode|sessions|sparkplug(?! decode)|status|time|token|uplink|user)\b)"
+)
 
 
 class _Body(TypedDict, total=False):
@@ -267,3 +271,8 @@ def _parse(body: bytes) -> _Body:
     except (ValueError, RecursionError):
         return {}
     return cast(_Body, found) if isinstance(found, dict) else {}
+
+
+def with_options(text: str, options: str) -> str:
+    """Insert options such as ``--gateway NAME`` into each forebay command in the text."""
+    return _COMMAND.sub(lambda _: f"forebay {options} ", text) if options else text

@@ -9,9 +9,8 @@ from typing import ParamSpec, Protocol, TypeVar, final
 
 from gateway.auth.tokens import ADMIN
 from gateway.cli.common.account import as_broker
-from gateway.cli.common.hints import with_options
 from gateway.cli.common.options import sources_from
-from gateway.cli.common.remote import Remote
+from gateway.cli.common.remote import Remote, with_options
 from gateway.cli.common.terminal import print_error
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Caller, Gateway

@@ -4,7 +4,6 @@ import contextlib
 import dataclasses
 import json
 import tomllib
-from pathlib import Path
 from typing import Annotated, Any
 
 import typer
@@ -66,7 +65,7 @@ def set_(
         if not equals:
             raise UsageError(f'"{text}": expected KEY=VALUE')
         changes[name] = _from_text(entry_of(name).kind, value.strip())
-    _change(config, changes, dry_run, as_json)
+    _report(gateway_at(config, None).call(operations.change, changes, dry_run), dry_run, as_json)
 
 
 def _from_text(kind: Kind, text: str) -> object:
@@ -92,7 +91,7 @@ def unset(
     as_json: JsonOption = False,
 ) -> None:
     """Reset settings to their defaults by removing them from the file."""
-    _change(config, dict.fromkeys(names), dry_run, as_json)
+    _report(gateway_at(config, None).call(operations.change, dict.fromkeys(names), dry_run), dry_run, as_json)
 
 
 def show_history(config: ConfigOption = None, as_json: JsonOption = False) -> None:
@@ -114,10 +113,6 @@ def rollback(
 def dismiss(config: ConfigOption = None, as_json: JsonOption = False) -> None:
     """Dismiss the current reports of card errors and of settings changes that were undone at start-up."""
     say(as_json, "dismissed", **gateway_at(config, None).call(operations.dismiss))
-
-
-def _change(config: Path | None, changes: dict[str, object], dry_run: bool, as_json: bool) -> None:
-    _report(gateway_at(config, None).call(operations.change, changes, dry_run), dry_run, as_json)
 
 
 def confirm_listener(remote: Remote, result: Saved) -> Remote:

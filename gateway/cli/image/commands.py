@@ -1,4 +1,4 @@
-"""``forebay image build`` and ``verify``."""
+"""``forebay image build``, ``verify`` and ``bundle``."""
 
 import json
 import sys
@@ -7,11 +7,13 @@ from typing import Annotated
 
 import typer
 
+from gateway import __version__
+from gateway.appliance.update_history import Version
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import JsonOption, say
-from gateway.cli.image.bundle import bundle_command
 from gateway.cli.image.flash import flash_command
 from gateway.manage.errors import RefusedError
+from gateway.store.db.migrations import MIGRATIONS, SCHEMA
 
 app = typer.Typer(help="Build, verify and flash appliance images.", no_args_is_help=True)
 
@@ -90,5 +92,35 @@ def verify(
     typer.echo(f"{image}: signature valid: Forebay {found['version']} for {found['board']}")
 
 
-app.command("bundle")(bundle_command)
+@app.command("bundle")
+def bundle_command(
+    board: Annotated[
+        str, typer.Option("--board", help="Target board: a folder name under images/.", show_default=False)
+    ],
+    out: Annotated[Path, typer.Option("--out", help="Output folder of forebay image build.")] = OUT,
+    signing: Annotated[
+        Path | None, typer.Option("--signing", help="Folder with the keys that the image was built with.")
+    ] = None,
+    tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),
+    as_json: JsonOption = False,
+) -> None:
+    """Create a signed update bundle from an image build, with an index for a web server."""
+    from gateway.image.bundling import make_bundle
+    from gateway.image.plan import BuildError, boards, read_plan
+    from gateway.image.signing import open_signing
+
+    known = boards(tree / "images")
+    if board not in known:
+        raise UsageError(
+            f"--board {board}: expected one of {', '.join(known) or 'the boards in images/ (none in --tree)'}"
+        )
+    try:
+        plan, keys = read_plan(tree / "images", board), open_signing(signing or out / "signing")
+        version = Version(__version__, SCHEMA, MIGRATIONS[-1][1])
+        bundle = make_bundle(plan, (out / board).resolve(), version, keys, (out / board).resolve())
+        say(as_json, str(bundle), bundle=bundle)
+    except BuildError as error:
+        raise RefusedError(str(error)) from None
+
+
 app.command("flash")(flash_command)

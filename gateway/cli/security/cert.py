@@ -2,13 +2,13 @@
 
 import io
 import json
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, BinaryIO
 
 import typer
 
 from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Issued
+from gateway.auth.certificates import day
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import read_password
 from gateway.cli.common.target import Local, Target, is_remote
@@ -177,12 +177,8 @@ def list_certificates(cli: Invocation, folder: FolderOption = None) -> None:
 
 def _until(one: Issued) -> str:
     if one.revoked:
-        return f"revoked {_day(one.revoked)}"
-    return _day(one.expires)
-
-
-def _day(seconds: int) -> str:
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d")
+        return f"revoked {day(one.revoked)}"
+    return day(one.expires)
 
 
 def _copies(name: str, out: Path | None, is_client: bool) -> list[Path]:

@@ -8,31 +8,81 @@ from rich.console import Console
 
 from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
-from gateway.cli.common.options import ConfigOption, DataDirOption
+from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption
 from gateway.cli.common.target import Target, gateway_at
-from gateway.cli.common.terminal import JsonOption, say, shown, stdout, table
+from gateway.cli.common.terminal import JsonOption, json_text, say, shown, stdout, table
 from gateway.cli.uplink.add import add
-from gateway.cli.uplink.check import check_uplink
 from gateway.cli.uplink.dead_letters import list_dead_letters, replay
-from gateway.cli.uplink.presets import list_presets
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import uplinks
+from gateway.settings.uplink_presets import PRESETS
 from gateway.status.sparkplug import ReplayRow
 from gateway.status.uplinks import ListedUplink
 from gateway.util.units import size, span
 
 app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)
 app.command("add")(add)
-app.command("test")(check_uplink)
-app.command("presets")(list_presets)
-app.command("dead-letters")(list_dead_letters)
-app.command("replay")(replay)
 
 _POLL_S = 0.5  # between two lines of progress
 
 NameArgument = Annotated[
     str, typer.Argument(help="Name of the uplink.", show_default=False, autocompletion=completion.uplinks)
 ]
+
+
+@app.command("test")
+def check_uplink(
+    name: Annotated[
+        str,
+        typer.Argument(
+            help="Name of the uplink in the settings.", show_default=False, autocompletion=completion.uplinks
+        ),
+    ],
+    topics: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--publish", metavar="TOPIC", help="Also send an empty message on this local topic, mapped by the rules."
+        ),
+    ] = None,
+    config: ConfigOption = None,
+    data_dir: DataDirOption = None,
+    sets: SetOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Test every address of an uplink, whether or not it is running. Exit code 1 if any fails.
+
+    Connects as the uplink does, with its will, heartbeat, status message and subscriptions.
+    """
+    results = gateway_at(config, data_dir, sets).call(uplinks.test, name, topics or None)
+    if as_json:
+        typer.echo(json_text(results, indent=2))
+    for result in () if as_json else results:
+        typer.echo(result["address"])
+        for step in result["steps"]:
+            typer.echo(f"  {step['step']:<10} ok      {shown(step['result'])}")
+        if not result["works"]:
+            typer.echo(f"  {result['failed']:<10} FAILED  {shown(result['error'] or '')}")
+    if not all(result["works"] for result in results):
+        raise typer.Exit(1)
+
+
+@app.command("presets")
+def list_presets(as_json: JsonOption = False) -> None:
+    """List the presets with their limits, the keys that they set, and their sources."""
+    if as_json:
+        found = {name: [fact._asdict() for fact in preset.facts] for name, preset in PRESETS.items()}
+        typer.echo(json_text(found, indent=2))
+        return
+    rows = [
+        (name, fact.subject, fact.text, f"{fact.key} = {json_text(fact.value)}" if fact.key else "", fact.source)
+        for name, preset in PRESETS.items()
+        for fact in preset.facts
+    ]
+    stdout().print(table(("preset", "subject", "limit", "sets", "source"), rows))
+
+
+app.command("dead-letters")(list_dead_letters)
+app.command("replay")(replay)
 
 
 @command(app, "list")

@@ -92,7 +92,7 @@ def publish(gateway: Gateway, topic: str, payload: str = "", retain: bool = Fals
     if not _fits(topic) or "+" in topic or "#" in topic:
         raise UsageError(f"{topic}: expected a topic without wildcards")
     with _client(gateway) as client:
-        client.write(encode_publish(V5, topic.encode(), payload.encode(), 1, retain, False, 1, b""))
+        client.link.sendall(encode_publish(V5, topic.encode(), payload.encode(), 1, retain, False, 1, b""))
         answer = next((packet for packet in client.packets(_ANSWER_S) if isinstance(packet, Ack)), None)
     if answer is None:
         raise RefusedError(f"{topic}: not acknowledged within {_ANSWER_S:g} s")
@@ -106,14 +106,11 @@ class _Client:
     def __init__(self, link: socket.socket, filter: str) -> None:
         self.filter = filter
         self.births = Births()
-        self._link = link
+        self.link = link
         self._decoder = Decoder(0, V5)
 
     def send(self, packet: Packet) -> None:
-        self.write(encode(packet, V5))
-
-    def write(self, data: bytes) -> None:
-        self._link.sendall(data)
+        self.link.sendall(encode(packet, V5))
 
     def packets(self, seconds: float) -> Iterator[Packet]:
         """Yield the packets that arrive within this time. Raises RefusedError if the broker disconnects."""
@@ -125,9 +122,9 @@ class _Client:
                 yield packet
             if (left := end - time.monotonic()) <= 0:
                 return
-            self._link.settimeout(left)
+            self.link.settimeout(left)
             try:
-                data = self._link.recv(CHUNK_BYTES)
+                data = self.link.recv(CHUNK_BYTES)
             except TimeoutError:
                 return
             if not data:

@@ -61,6 +61,8 @@ def list_(gateway: Gateway) -> list[ListedUplink]:
 @operation("POST", "/uplinks", OPERATOR)
 def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     """Add an uplink, given with the keys of [[uplink]], to the settings file and start it."""
+    from gateway.services.uplink.core_config import rule_problem  # imported on demand
+
     path = gateway.settings_file
     try:
         new = parsed(uplink, "")
@@ -68,7 +70,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
         raise UsageError(f"uplink{error}") from None
     saved = save(gateway, with_rows(path, read(path), {"uplink": [uplink]}))
     name = new.name
-    if problem := _rule_problem(new):
+    if problem := rule_problem(new):
         gateway.warn(f"{name}: {problem}")
     if not saved["running"]:
         state = "applies at the next start"
@@ -198,12 +200,6 @@ def uplink_named(uplinks: Sequence[UplinkRow], name: str) -> UplinkRow:
         if row.name == name:
             return row
     raise UsageError(f"no uplink {name}: expected one of {', '.join(row.name for row in uplinks) or 'none'}")
-
-
-def _rule_problem(row: UplinkRow) -> str:
-    from gateway.services.uplink.core_config import rule_problem  # imported on demand
-
-    return rule_problem(row)
 
 
 def _backlog(gateway: Gateway, name: str, prefix: str = SESSION_PREFIX) -> int | None:

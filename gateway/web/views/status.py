@@ -12,8 +12,7 @@ from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import count, hours, rate, size, span
 from gateway.web.render import Values
 from gateway.web.views import replays
-from gateway.web.views.charts import Chart, chart
-from gateway.web.views.history import History
+from gateway.web.views.history import Chart, History, chart
 from gateway.web.views.times import clock_of
 
 SESSION_ROWS: Final = 50

@@ -11,12 +11,11 @@ from gateway.auth.policy import Access as AccessFile
 from gateway.net.control import CommandError, ControlProtocol, ControlServer
 from gateway.settings.table import Sources, load
 from gateway.util.log import Log
-from gateway.web.access import COOKIE, Access
+from gateway.web.access import COOKIE, Access, Roles
 from gateway.web.app import application
 from gateway.web.control import Control
+from gateway.web.page_state import PageState
 from gateway.web.poll import Poll
-from gateway.web.roles import Roles
-from gateway.web.site import Site
 from tests.support.process.asgi import Said, called
 from tests.unit.gateway.web.reports import part, report
 
@@ -45,7 +44,7 @@ class Rig:
         roles = Roles(AccessFile(settings.access_file))
         access = Access(self.passwords, roles, b"k" * 32, settings.http_login == "always", time.monotonic)
         self._controls = [Control(path), Control(path)]
-        self.site = Site(settings, access, Poll(self._controls[0]), self._controls[1], Log(self.text))
+        self.site = PageState(settings, access, Poll(self._controls[0]), self._controls[1], Log(self.text))
         self.app = application(self.site)
         self._path, self._broker = path, broker
         self._server: ControlServer | None = None

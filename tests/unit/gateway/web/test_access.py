@@ -15,12 +15,12 @@ from gateway.web.access import (
     COOKIE,
     Access,
     KeyFileError,
+    Roles,
     Visitor,
     is_local,
     read_key,
 )
 from gateway.web.login_lockout import FAILURES_MAX, FAILURES_S, BusyError
-from gateway.web.roles import Roles
 from tests.support.process import asgi
 from tests.support.process.status_page import basic
 

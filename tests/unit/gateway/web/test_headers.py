@@ -4,7 +4,7 @@ from starlette.applications import Starlette
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
-from gateway.web.headers import HEADERS, Headers
+from gateway.web.app import HEADERS, Headers
 from tests.support.process.asgi import call
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from gateway.auth.policy import Access
-from gateway.web.roles import Roles
+from gateway.web.access import Roles
 
 FILE = '[roles]\nann = "operator"\nhistorian = "application"\nplc = "device"\n'
 

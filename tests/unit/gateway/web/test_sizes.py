@@ -13,8 +13,8 @@ import pytest
 from gateway.doctor.snapshot import Gateway
 from gateway.status.diagnostics import Client, Session
 from gateway.status.drop_reasons import DROP_REASONS
+from gateway.web.page_state import VIEWS
 from gateway.web.render import HERE
-from gateway.web.site import VIEWS
 from gateway.web.views.history import POINTS, History
 from tests.support.sparkplug import spb_bytes as spb
 from tests.unit.gateway.web.reports import report, session, uplink

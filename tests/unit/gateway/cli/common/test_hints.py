@@ -1,6 +1,6 @@
 """Suggested commands address the gateway that suggested them."""
 
-from gateway.cli.common.hints import with_options
+from gateway.cli.common.remote import with_options
 
 
 def test_only_commands_that_work_remotely_get_the_options() -> None:

@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.common.notify import tell_broker
+from gateway.cli.appliance import tell_broker
 from gateway.manage.errors import RefusedError
 from gateway.settings.table import Sources, load
 from tests.support.mqtt.wire import Wire

@@ -1,7 +1,6 @@
 """Conversion of series to chart points."""
 
-from gateway.web.views.charts import EMPTY, HEIGHT, WIDTH, chart, peaks
-from gateway.web.views.history import Series
+from gateway.web.views.history import EMPTY, HEIGHT, WIDTH, Series, chart, peaks
 
 
 def series(*values: float) -> Series:

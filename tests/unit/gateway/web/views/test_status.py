@@ -5,8 +5,7 @@ from typing import Any
 import pytest
 
 from gateway.web.views import status
-from gateway.web.views.charts import EMPTY
-from gateway.web.views.history import History
+from gateway.web.views.history import EMPTY, History
 from tests.unit.gateway.web.reports import report, session, uplink
 
 

@@ -33,7 +33,7 @@ SHARE: Final = 50  # an answer takes at most a fiftieth of the broker's time
 
 
 @final
-class Site:
+class PageState:
     """The state shared by the pages. ``control`` serves requests outside the regular poll. Raises TokenError."""
 
     def __init__(self, settings: Settings, access: Access, poll: Poll, control: Control, log: Log) -> None:
@@ -69,7 +69,7 @@ class Site:
         self._made[name, subject] = number, made
         return made
 
-    def state(self) -> Markup:
+    def status_line(self) -> Markup:
         """Return the status line at the top of each page."""
         return self.pages.fragment("live/state", status.state(self.poll.report, self.poll.error, self._errors))
 
@@ -116,52 +116,52 @@ class Site:
         return self._profiles
 
 
-async def _overview(site: Site, _: str) -> tuple[str, Values]:
-    return "overview", status.overview(await site.poll.fresh(), site.poll.history)
+async def _overview(state: PageState, _: str) -> tuple[str, Values]:
+    return "overview", status.overview(await state.poll.fresh(), state.poll.history)
 
 
-async def _sessions(site: Site, _: str) -> tuple[str, Values]:
-    return "sessions", status.sessions(await site.poll.fresh(), site.poll.history)
+async def _sessions(state: PageState, _: str) -> tuple[str, Values]:
+    return "sessions", status.sessions(await state.poll.fresh(), state.poll.history)
 
 
-async def _session(site: Site, client_id: str) -> tuple[str, Values]:
-    row = await site.ask({"cmd": "session", "client_id": client_id})
-    return "session", status.session(row, site.poll.history)
+async def _session(state: PageState, client_id: str) -> tuple[str, Values]:
+    row = await state.ask({"cmd": "session", "client_id": client_id})
+    return "session", status.session(row, state.poll.history)
 
 
-async def _flows(site: Site, _: str) -> tuple[str, Values]:
-    return "flows", flows.flows(await site.ask({"cmd": "doctor"}, _judged))
+async def _flows(state: PageState, _: str) -> tuple[str, Values]:
+    return "flows", flows.flows(await state.ask({"cmd": "doctor"}, _judged))
 
 
 def _judged(told: Any) -> Report:
     return report(told, Ask())
 
 
-async def _uplinks(site: Site, _: str) -> tuple[str, Values]:
-    return "uplinks", status.uplinks(await site.poll.fresh())
+async def _uplinks(state: PageState, _: str) -> tuple[str, Values]:
+    return "uplinks", status.uplinks(await state.poll.fresh())
 
 
-async def _sparkplug(site: Site, _: str) -> tuple[str, Values]:
-    rows = await site.ask({"cmd": "sparkplug_nodes"})
-    decoded = (await site.ask({"cmd": "status"})).get("decoded") if site.settings.decoded_enabled else None
-    return "sparkplug", nodes.tree(rows, site.known(), site.settings.bridge_host_id) | {"decoded": decoded}
+async def _sparkplug(state: PageState, _: str) -> tuple[str, Values]:
+    rows = await state.ask({"cmd": "sparkplug_nodes"})
+    decoded = (await state.ask({"cmd": "status"})).get("decoded") if state.settings.decoded_enabled else None
+    return "sparkplug", nodes.tree(rows, state.known(), state.settings.bridge_host_id) | {"decoded": decoded}
 
 
-async def _node(site: Site, key: str) -> tuple[str, Values]:
-    rows = await site.ask({"cmd": "sparkplug_nodes"})
+async def _node(state: PageState, key: str) -> tuple[str, Values]:
+    rows = await state.ask({"cmd": "sparkplug_nodes"})
     row = next((row for row in rows if row["node"] == key), None)
     if row is None:
         raise RefusedError(f"{key} is not a known node")
-    values = await site.values_of(key)
-    return "node", nodes.node(row, site.known(), site.settings.bridge_host_id, values)
+    values = await state.values_of(key)
+    return "node", nodes.node(row, state.known(), state.settings.bridge_host_id, values)
 
 
-async def _log(site: Site, text: str) -> tuple[str, Values]:
-    await site.poll.fresh()
-    return "log", status.log(site.poll.log, text) | {"filtered": bool(text)}
+async def _log(state: PageState, text: str) -> tuple[str, Values]:
+    await state.poll.fresh()
+    return "log", status.log(state.poll.log, text) | {"filtered": bool(text)}
 
 
-VIEWS: Final[dict[str, Callable[[Site, str], Awaitable[tuple[str, Values]]]]] = {
+VIEWS: Final[dict[str, Callable[[PageState, str], Awaitable[tuple[str, Values]]]]] = {
     "overview": _overview,
     "sessions": _sessions,
     "session": _session,

@@ -8,7 +8,7 @@ import pytest
 
 from gateway.doctor.snapshot import Gateway
 from gateway.net.control import CommandError
-from gateway.web.site import LOOKED_AT_MAX, VIEWS
+from gateway.web.page_state import LOOKED_AT_MAX, VIEWS
 from tests.unit.gateway.web.reports import session
 from tests.unit.gateway.web.rig import Rig
 from tests.unit.gateway.web.views.test_nodes import row
