@@ -32,7 +32,7 @@ from gateway.settings.groups.http import HttpSettings
 from gateway.settings.groups.kafka import KafkaSettings
 from gateway.settings.groups.listeners import ListenerSettings
 from gateway.settings.groups.mapping import MappingSettings
-from gateway.settings.groups.mqtt import POLICIES, STRATEGIES, MqttSettings
+from gateway.settings.groups.mqtt import MqttSettings
 from gateway.settings.groups.outbound import OutboundSettings
 from gateway.settings.groups.replay import NODE_TOPICS, ReplaySettings
 from gateway.settings.groups.security import SecuritySettings
@@ -53,12 +53,6 @@ from gateway.system import container
 from gateway.system.boards import NONE
 from gateway.system.partition_quota import appliance_quota
 
-STARTS = {"end": 0, "earliest": 1}
-_CODES: dict[str, dict[str, int]] = {  # limit -> word -> value
-    "mqueue_policy": POLICIES,
-    "shared_strategy": STRATEGIES,
-    "app_start": STARTS,
-}
 _OF_COMMANDS = (  # variables that are no settings
     "FOREBAY_CONFIG", "FOREBAY_PASSWORD", "FOREBAY_ROOT_SOCKET", container.VARIABLE, container.HOSTS_VARIABLE,
     container.PORTS_VARIABLE, container.ADMIN_VARIABLE,
@@ -113,8 +107,7 @@ class Settings(
         for entry in TABLE.values():
             if entry.limit:
                 value = getattr(self, entry.field)
-                codes = _CODES.get(entry.limit)
-                setattr(limits, entry.limit, value if codes is None else codes[value])
+                setattr(limits, entry.limit, value if entry.codes is None else entry.codes[value])
         limits.acl = Acl(self.acl, [], {}) if self.acl else None
         limits.bridge_elide = self.bridge_elide is True
         limits.bridge_elide_single = self.bridge_elide is not False

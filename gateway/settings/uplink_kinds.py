@@ -63,7 +63,7 @@ class Text:
 @final
 class Password(Text):
     def show(self, value: object) -> str:
-        return quoted(MASK)
+        return quoted(MASK if value else "")
 
 
 @final

@@ -66,7 +66,7 @@ GAUGES: Final = (
     ("store_limit_bytes", "Disk quota of the message store.", "store.max_bytes", 1),
     ("store_file_bytes", "Size of the store's files.", "store.file_bytes", 1),
     ("store_free_bytes", "Space left on the file system.", "store.free_bytes", 1),
-    ("store_kept_bytes", "Delivered messages kept for replay.", "store.kept_bytes", 1),
+    ("store_kept_bytes", "Delivered messages in the retained log.", "store.kept_bytes", 1),
     ("store_segments", "Segments of the log.", "store.segments", 1),
     ("store_full", "1 while the disk quota is reached.", "store.full", 1),
     ("store_evicting", "1 while a full store evicts without backpressure.", "store.evicting", 1),

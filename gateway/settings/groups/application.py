@@ -46,5 +46,5 @@ class ApplicationSettings:
         "application_log.keep_age",
         Duration(words={"unlimited": 0}),
         "log_keep_age_s",
-        "Maximum age of the messages kept for replay.",
+        "Maximum age of the messages in the retained log.",
     )
