@@ -4,17 +4,17 @@ import json
 import shlex
 import socket
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypedDict
 
 import typer
 
 from gateway.auth import renewal
 from gateway.auth.passwords import check_user
 from gateway.auth.policy import Access
+from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.discovery import default_file
-from gateway.cli.common.options import ConfigOption, DataDirOption, PasswordFileOption, read_password
+from gateway.cli.common.options import PasswordFileOption, read_password
 from gateway.cli.common.target import Local, gateway_at
-from gateway.cli.monitor.status import JsonOption
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.operations import certificates, users
 from gateway.manage.operations import config as configuration
@@ -31,7 +31,22 @@ PERMISSIONS: Final = {
 _UNRESTRICTED: Final = "publish and read everything, including commands to devices; restrict it with: forebay user role"
 
 
+class SetUp(TypedDict):
+    file: str
+    data_dir: str
+    listen: list[str]
+    listen_tls: list[str]
+    ca: str
+    user: str
+    password: str | None  # None unless it was generated
+    running: bool
+    role: str | None
+    restricted: bool
+
+
+@command()
 def init(
+    cli: Invocation,
     user: Annotated[str, typer.Option(metavar="NAME", help="Name of the first user, for a device.")] = "plc",
     role: Annotated[
         str, typer.Option("--role", metavar="ROLE", help=f"Its role: {', '.join(PERMISSIONS)} (default: unrestricted).")
@@ -46,9 +61,6 @@ def init(
     tls_port: Annotated[int, typer.Option(min=1, max=65_535, help="MQTT port with TLS.")] = 8883,
     tls_only: Annotated[bool, typer.Option("--tls-only", help="Bind the plain MQTT port to loopback only.")] = False,
     rsa: Annotated[bool, typer.Option("--rsa", help="Use RSA keys, for clients that lack ECDSA.")] = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Set up network listeners, TLS and the first user, in ./forebay.toml by default.
 
@@ -63,17 +75,17 @@ def init(
     password = "" if given is None else given.decode(errors="surrogateescape")
     where = f"[{bind}]" if ":" in bind else bind
     listeners = {"listen": [f"{'127.0.0.1' if tls_only else where}:{port}"], "listeners.tls": [f"{where}:{tls_port}"]}
-    path = (config or default_file(data_dir)).absolute()
+    path = (cli.config or default_file(cli.data_dir)).absolute()
     is_new = not path.exists()
     if is_new:
         path.write_text("# Forebay settings. forebay config show lists all of them.\n")
     try:
-        told = _set_up(path, data_dir, listeners, user, role, password, hosts or [], rsa)
+        told = _set_up(path, cli.data_dir, listeners, user, role, password, hosts or [], rsa)
     except BaseException:
         if is_new:
             path.unlink()
         raise
-    typer.echo(json.dumps(told, indent=2, ensure_ascii=False) if as_json else _summary(told, config))
+    typer.echo(json.dumps(told, indent=2, ensure_ascii=False) if cli.as_json else _summary(told, cli.config))
 
 
 def _set_up(
@@ -85,7 +97,7 @@ def _set_up(
     password: str,
     hosts: list[str],
     rsa: bool,
-) -> dict[str, Any]:
+) -> SetUp:
     """Set up the gateway. The listeners are opened last, once a user exists to keep anonymous clients out."""
     local = gateway_at(path, data_dir and str(Path(data_dir).expanduser().absolute()))  # as the file will have it
     assert isinstance(local, Local)
@@ -117,7 +129,7 @@ def _set_up(
     }  # fmt: skip
 
 
-def _summary(told: dict[str, Any], config: Path | None) -> str:
+def _summary(told: SetUp, config: Path | None) -> str:
     option = "" if config is None else f" --config {shlex.quote(str(config))}"
     if told["role"]:
         permissions = f"{told['role']}: it may {PERMISSIONS[told['role']]}"

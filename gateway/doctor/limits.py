@@ -1,7 +1,7 @@
 """Check the gateway's own limits: disk, expiry, retention and durability."""
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from gateway.commission.sizing import PAGE, Load, pages_of, row_bytes
 from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
@@ -16,8 +16,8 @@ from gateway.doctor.finding import (
     WARNING,
     Finding,
 )
-from gateway.doctor.snapshot import Session
 from gateway.doctor.snapshot_index import Case, setting_span, span
+from gateway.status.diagnostics import Session
 from gateway.status.drop_reasons import REFUSED, drop_reason
 
 HERE: Final = "this gateway"
@@ -151,7 +151,7 @@ def _expiry(case: Case) -> Iterator[Finding]:
 
 def _queue(case: Case, session: Session) -> Iterator[Finding]:
     """Check the limits of one persistent queue against the measured rate."""
-    gateway, common = case.gateway, _common(session)
+    gateway, collector = case.gateway, session.client_id
     if not session.persistent or session.kind == "group" or session.client_id.startswith(STREAM_PREFIX):
         return
     outage, rate = case.ask.outage_s, session.rate or 0.0
@@ -163,7 +163,7 @@ def _queue(case: Case, session: Session) -> Iterator[Finding]:
         if session.max_age_s is not None and session.max_age_s < outage:
             yield _queue_limit(
                 "retention_age", f"unread messages of {session.client_id} are deleted after {span(session.max_age_s)}",
-                f'max_age = "{setting_span(outage)}" {row}', session.max_age_s, common,
+                f'max_age = "{setting_span(outage)}" {row}', session.max_age_s, collector,
             )  # fmt: skip
         if session.max_bytes is not None and rate >= RATE_LEAST:
             lasts = session.max_bytes / (rate * (gateway.message_bytes + RECORD_BYTES))
@@ -171,27 +171,27 @@ def _queue(case: Case, session: Session) -> Iterator[Finding]:
                 need = rate * (gateway.message_bytes + RECORD_BYTES) * outage * 1.2
                 yield _queue_limit(
                     "retention_bytes", f"the backlog of {session.client_id} is limited to {_size(session.max_bytes)}",
-                    f'max_bytes = "{_mib(need)}" {row}', lasts, common,
+                    f'max_bytes = "{_mib(need)}" {row}', lasts, collector,
                 )  # fmt: skip
         return
     prefix = "mqtt.persistent-session.device.persisted-messages"
     if 0 < gateway.device_ttl_s < outage and not gateway.message_expiry_s:  # an expiry takes its place
         yield _queue_limit(
             "device_ttl", f"messages for {session.client_id} are dropped after {span(gateway.device_ttl_s)}",
-            f'{prefix}.ttl = "{setting_span(outage)}"', gateway.device_ttl_s, common,
+            f'{prefix}.ttl = "{setting_span(outage)}"', gateway.device_ttl_s, collector,
         )  # fmt: skip
     if gateway.device_limit and rate >= RATE_LEAST and gateway.device_limit < rate * outage:
         yield _queue_limit(
             "device_limit", f"only the newest {gateway.device_limit} messages are queued for {session.client_id}",
-            f"{prefix}.limit = {round(rate * outage * 1.2)}", gateway.device_limit / rate, common,
+            f"{prefix}.limit = {round(rate * outage * 1.2)}", gateway.device_limit / rate, collector,
         )  # fmt: skip
 
 
-def _queue_limit(code: str, what: str, setting: str, lasts: float, common: Mapping[str, Any]) -> Finding:
+def _queue_limit(code: str, what: str, setting: str, lasts: float, collector: str) -> Finding:
     return Finding(
         code, ERROR, what, f"that covers {span(lasts)} of traffic; the oldest messages are dropped first",
         setting, GATEWAY, HERE,
-        loses=(AWAY_TOO_LONG,), only_while=f"the collector is offline for less than {span(lasts)}", **common,
+        loses=(AWAY_TOO_LONG,), only_while=f"the collector is offline for less than {span(lasts)}", collector=collector,
     )  # fmt: skip
 
 
@@ -206,7 +206,7 @@ def _drops(case: Case, session: Session) -> Iterator[Finding]:
         yield Finding(
             "messages_dropped", WARNING, f"messages for {session.client_id} were dropped: {shown}",
             "counted over the session's lifetime; forebay size estimates the limits for an outage",
-            fix, GATEWAY, HERE, **_common(session),
+            fix, GATEWAY, HERE, collector=session.client_id,
         )  # fmt: skip
 
 
@@ -228,10 +228,6 @@ def _flush_and_clock(case: Case) -> Iterator[Finding]:
             "an NTP server (systemd-timesyncd or chrony); on a flashed gateway: forebay network set --ntp SERVER",
             GATEWAY, HERE,
         )  # fmt: skip
-
-
-def _common(session: Session) -> dict[str, Any]:
-    return {"collector": session.client_id}
 
 
 def _size(count: float) -> str:

@@ -6,8 +6,7 @@ from typing import TypedDict, final
 
 from gateway.settings.groups.collector import CollectorRule
 from gateway.status.alarms import WebhookStatus
-from gateway.status.diagnostics import Client, Route
-from gateway.status.diagnostics import Session as Session
+from gateway.status.diagnostics import Client, Route, Session
 from gateway.status.engine import EngineStatus, LocalEngine
 from gateway.status.process import CertificateRow, SettingsFault
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow

@@ -7,11 +7,10 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.table import Table
 
-from gateway.cli.common.options import ConfigOption, DataDirOption
-from gateway.cli.common.target import for_target, gateway_at, is_remote
-from gateway.cli.common.terminal import stdout
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.target import for_target, is_remote
+from gateway.cli.common.terminal import stdout, table
 from gateway.cli.common.timestamp_options import (
     Timestamp,
     TimestampField,
@@ -20,7 +19,6 @@ from gateway.cli.common.timestamp_options import (
     timestamp_keys,
 )
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
-from gateway.cli.monitor.status import JsonOption, say
 from gateway.commission.collector_config import CA_COMMAND
 from gateway.manage.operations import collectors
 from gateway.settings.groups.collector import PRODUCTS
@@ -32,8 +30,9 @@ app = typer.Typer(
 Product = enum.StrEnum("Product", {name: name for name in PRODUCTS})  # type: ignore[misc]
 
 
-@app.command()
+@command(app)
 def add(
+    cli: Invocation,
     product: Annotated[Product, typer.Argument(help="Collector software.")],
     name: Annotated[str, typer.Argument(help="Collector name, used as the user name and default client id.")],
     topics: Annotated[list[str], typer.Option("--topic", "-t", help="Topic filter to collect; may be repeated.")],
@@ -76,20 +75,16 @@ def add(
     timestamp_field: TimestampField = "",
     timestamp_format: TimestampFormat = "",
     outage: OutageOption = "8h",
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Start queueing for a collector, and print its configuration. Its password is shown once."""
     outage_s = seconds_of("--outage", outage)
-    added = gateway_at(config, data_dir).call(
+    added = cli.call(
         collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded, payload,
         max_inflight, drain_rate, failover_client_id, port=port,
         **timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format),
     )  # fmt: skip
-    added["set"] = [line.replace(CA_COMMAND, _ca_command(config, data_dir)) for line in added["set"]]
-    if as_json:
-        typer.echo(json.dumps(added, indent=2, ensure_ascii=False))
+    added["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in added["set"]]
+    if cli.printed_json(added):
         return
     changed = "".join(f", {key} = {json.dumps(value)}" for key, value in added.get("changed", {}).items())
     typer.echo(f"# {added['file']}: collector {name} added{changed}")
@@ -107,24 +102,21 @@ def _ca_command(config: Path | None, data_dir: str | None) -> str:
     return f"{CA_COMMAND} {shlex.join(options)}".strip()
 
 
-@app.command()
-def remove(name: str, config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app)
+def remove(cli: Invocation, name: str) -> None:
     """Remove a collector's user and settings. Use forebay sessions remove to delete its session."""
-    say(as_json, f"{name}: removed", **gateway_at(config, data_dir).call(collectors.remove, name))
+    cli.say(f"{name}: removed", **cli.call(collectors.remove, name))
 
 
-@app.command("list")
-def list_collectors(config: ConfigOption = None, data_dir: DataDirOption = None, as_json: JsonOption = False) -> None:
+@command(app, "list")
+def list_collectors(cli: Invocation) -> None:
     """List the collectors that the settings declare."""
-    found = gateway_at(config, data_dir).call(collectors.list_)
-    if as_json:
-        typer.echo(json.dumps(found, indent=2, ensure_ascii=False))
+    found = cli.call(collectors.list_)
+    if cli.printed_json(found):
         return
-    table = Table(box=None, pad_edge=False)
-    for heading in ("name", "kind", "client id", "topics", "user", "timestamp"):
-        table.add_column(heading, overflow="fold")
+    rows = []
     for row in found:
-        user = "yes" if row["user"] else "no"
         ids = " or ".join(filter(None, (row["client_id"], row.get("failover_client_id"))))
-        table.add_row(row["name"], row["product"], ids, ", ".join(row["topics"]), user, row.get("timestamp", "off"))
-    stdout().print(table)
+        user = "yes" if row["user"] else "no"
+        rows.append([row["name"], row["product"], ids, ", ".join(row["topics"]), user, row.get("timestamp", "off")])
+    stdout().print(table(("name", "kind", "client id", "topics", "user", "timestamp"), rows))

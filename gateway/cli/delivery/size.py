@@ -8,16 +8,14 @@ from typing import Annotated, Final
 
 import typer
 from rich.progress import Progress, TimeRemainingColumn
-from rich.table import Table
 
 from gateway.auth.passwords import AuthError
-from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.common.target import Target, gateway_at
-from gateway.cli.common.terminal import stdout
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import UsageError
+from gateway.cli.common.target import Target
+from gateway.cli.common.terminal import stdout, table
 from gateway.cli.config.edit import print_outcome
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
-from gateway.cli.monitor.status import JsonOption, span
-from gateway.cli.monitor.status import size as shown_size
 from gateway.commission.queued_load import Measured, Reading, queued_load
 from gateway.commission.sizing import Load, Sized, measured_compression, size, typical_compression
 from gateway.doctor.limits import LASTS_YEARS
@@ -31,6 +29,8 @@ from gateway.status.broker import Status
 from gateway.system.boards import CLASSES, NONE, Board
 from gateway.system.boards import board as board_of
 from gateway.system.boards import names as board_names
+from gateway.util.units import size as shown_size
+from gateway.util.units import span
 
 _SIZE: Final = Size(1)
 _BUNDLE_BYTES: Final = 768 << 20  # that the default quota sets aside, mostly for an update
@@ -38,7 +38,9 @@ _PAYLOAD: Final = 100.0
 _SPARKPLUG_PAYLOAD: Final = 1250.0  # 30 named metrics
 
 
+@command()
 def size_command(
+    cli: Invocation,
     rate: Annotated[float, typer.Option("--rate", min=0, help="Total messages per second.")] = 0.0,
     payload: Annotated[
         float | None,
@@ -99,15 +101,12 @@ def size_command(
     do_write: Annotated[
         bool, typer.Option("--write", help="Save the recommended settings to the settings file.")
     ] = False,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Estimate the limits, disk, RAM, flash wear and drain time for an outage.
 
     Exit code 1 if the load does not fit on the board.
     """
-    gateway = gateway_at(config, data_dir)
+    gateway = cli.gateway
     host = gateway.call(machine.board)
     own = host["board"]
     where = _board(board or (own if own != NONE else "x86"), endurance)
@@ -138,13 +137,13 @@ def size_command(
     sized = size(load, where)
     notes["compression"] = f"{load.compression:.2g}x {origin}"
     warnings = _warnings(load, where, sized)
-    if as_json:
+    if cli.as_json:
         told = {"load": dataclasses.asdict(load), "board": where.name, **dataclasses.asdict(sized)}
         typer.echo(json.dumps({**told, "longest_s": round(sized.longest_s), "warnings": warnings}, indent=2))
     else:
-        _print(_lines(load, where, sized, notes, warnings))
+        stdout().print(table(None, _lines(load, where, sized, notes, warnings)))
     if do_write:
-        print_outcome(gateway.call(configuration.change, dict(sized.settings)), err=as_json)
+        print_outcome(gateway.call(configuration.change, dict(sized.settings)), err=cli.as_json)
     if not sized.fits:
         raise typer.Exit(1)
 
@@ -222,15 +221,6 @@ def _warnings(load: Load, board: Board, sized: Sized) -> list[str]:
     if sized.drain_s is None:
         found.append("The backlog never drains: the collector is not faster than the publishers (--drain).")
     return found
-
-
-def _print(lines: list[tuple[str, str]]) -> None:
-    table = Table(show_header=False, box=None, pad_edge=False)
-    table.add_column(style="bold")
-    table.add_column(overflow="fold")
-    for name, text in lines:
-        table.add_row(name, text)
-    stdout().print(table)
 
 
 def _lines(

@@ -10,7 +10,6 @@ from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.rollout import faults
 from gateway.cli.common.summary import summarize
 from gateway.cli.common.terminal import JsonOption as JsonOption
-from gateway.cli.common.terminal import say as say
 from gateway.cli.common.terminal import table
 from gateway.cli.common.watch import WatchOption, show
 from gateway.doctor.pacing import check as pacing_findings
@@ -21,9 +20,7 @@ from gateway.status.engine import ExternalEngine
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
 from gateway.status.store import WearStatus
 from gateway.status.uplinks import UPLINK_UP, UplinkStatus
-from gateway.util.units import hours
-from gateway.util.units import size as size
-from gateway.util.units import span as span
+from gateway.util.units import hours, size, span
 
 
 class Summary(TypedDict):
