@@ -1,12 +1,16 @@
-"""Describe a collector (a subscriber that stores messages) to set up, and its rows in the gateway's settings."""
+"""Describe a collector (a subscriber that stores messages) to set up, with its settings rows and ACL rules."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, final
 
+from gateway.auth.policy import Access
+from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
+from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.topics import split_share
-from gateway.settings.groups.collector import CollectorRule
+from gateway.settings.groups.bridge import state_topics
+from gateway.settings.groups.collector import CollectorRule, is_sparkplug
 
 KEPT_LEAST_S: Final = 7 * 86_400  # of a session that is granted: a weekend and a public holiday
 DRAIN_RATES: Final = {"node-red": 100}  # messages/s for products that would move a backlog into their memory
@@ -83,3 +87,27 @@ def is_ours(name: str, client_id: str) -> dict[str, Callable[[Mapping[str, Any]]
         "client_type": lambda row: row.get("username") == name and "client_id" not in row,
         "min_session_expiry": lambda row: row.get("client_id") == client_id,
     }
+
+
+def grant(access: Access, wanted: CollectorSpec, replace: bool = False) -> None:
+    """Grant the collector read access to its topics. A user with its own ACL rules is denied everything else.
+
+    A primary host may also publish its STATE, and commands to the groups that it reads. With ``replace``,
+    the user's earlier rules are removed.
+    """
+    filters = [split_share(topic)[1] for topic in wanted.topics]
+    if prefix := wanted.decoded_prefix:  # a reader of decoded values needs permission for their source
+        filters += [source for one in filters if one.startswith(f"{prefix}/") for source in sources_of(prefix, one)]
+    rules = [Rule(True, READ, one, wanted.name) for one in filters]
+    rules += [Rule(True, READ | WRITE, topic, wanted.name) for topic in state_topics(wanted.host_id)]
+    everything = bool(wanted.host_id) and "spBv1.0/#" in wanted.topics
+    for topic in filter(is_sparkplug, wanted.topics) if wanted.host_id and not everything else ():
+        group, _, *node = [*topic.split("/")[1:], "#"][:3]
+        scope = f"{node[0]}/#" if node and node[0] != "#" else "#"
+        rules += [Rule(True, WRITE, f"spBv1.0/{group}/{kind}/{scope}", wanted.name) for kind in ("NCMD", "DCMD")]
+    with access.change():
+        if replace:
+            access.rules = [rule for rule in access.rules if rule.username != wanted.name]
+        access.rules += [rule for rule in dict.fromkeys(rules) if rule not in access.rules]
+        if everything:
+            access.roles[wanted.name] = SPARKPLUG_HOST

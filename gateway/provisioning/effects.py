@@ -13,9 +13,8 @@ from typing import Any, Final, final
 from gateway.appliance.service_install import listening
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import ADMIN, Access
-from gateway.commission.collector_presets import CollectorSpec, is_ours, rows
-from gateway.core.base.acl import OPERATOR, READ, ROLES, Rule
-from gateway.core.base.topics import split_share
+from gateway.commission.collector_presets import CollectorSpec, grant, is_ours, rows
+from gateway.core.base.acl import OPERATOR, ROLES
 from gateway.doctor import start_check
 from gateway.net.listeners import is_loopback
 from gateway.provisioning import setup_code
@@ -199,10 +198,7 @@ def add_collector(places: Places, preset: Preset, stamp: str) -> None:
     )  # fmt: skip
     earlier = is_ours(preset.name, preset.client_id)
     _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), rows(wanted)), stamp)
-    access = Access(places.access)
-    with access.change():
-        mine = [Rule(True, READ, split_share(topic)[1], preset.name) for topic in preset.topics]
-        access.rules = [rule for rule in access.rules if rule.username != preset.name] + mine
+    grant(Access(places.access), wanted, replace=True)
     if preset.password:
         Passwords(places.users).add(preset.name, preset.password.encode())
 

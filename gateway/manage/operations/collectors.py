@@ -1,12 +1,12 @@
 """Collectors: subscribers that must not miss messages."""
 
-from typing import Annotated, Any
+from typing import Annotated, NotRequired, TypedDict, cast
 
 from gateway.auth.passwords import AuthError, Passwords, check_user, generate
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.commission.collector_config import PAYLOADS, WITHOUT_MQTT5, WITHOUT_SPARKPLUG, client_config
-from gateway.commission.collector_presets import CollectorSpec, is_ours, rows
+from gateway.commission.collector_presets import CollectorSpec, grant, is_ours, rows
 from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.stamp import NO_STAMP, OFF, PROPERTY, Stamp
@@ -16,7 +16,7 @@ from gateway.manage.endpoint import endpoint
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
-from gateway.manage.settings_edit import save
+from gateway.manage.settings_edit import save_or_warn
 from gateway.settings.entry import RowError
 from gateway.settings.file import check, planned, read
 from gateway.settings.groups.bridge import state_topics
@@ -27,15 +27,38 @@ from gateway.settings.table import Settings
 from sparkplug.topic import TopicError, check_id
 
 
+class CollectorRow(TypedDict):
+    name: str
+    product: str
+    client_id: str
+    topics: list[str]
+    user: bool  # its user exists
+    failover_client_id: NotRequired[str]
+    timestamp: NotRequired[str]
+    timestamp_field: NotRequired[str]
+    timestamp_format: NotRequired[str]
+
+
+class AddedCollector(TypedDict):
+    name: str
+    client_id: str
+    password: str
+    set: list[str]  # the lines of its own configuration
+    file: str
+    raised: dict[str, int]  # always empty; earlier releases read it
+    changed: NotRequired[dict[str, object]]  # settings with their new TOML values
+    running: NotRequired[bool]
+
+
 @operation("GET", "/collectors", READ_ONLY)
-def list_(gateway: Gateway) -> list[dict[str, Any]]:
+def list_(gateway: Gateway) -> list[CollectorRow]:
     """List the collectors that the settings declare."""
     users = Passwords(gateway.settings.passwords).names()
     return [
-        {
+        cast(CollectorRow, {
             "name": rule.name, "product": rule.product, "client_id": rule.client_id, "topics": list(rule.topics),
             "user": rule.name in users,
-        } | rule.options()
+        } | rule.options())
         for rule in gateway.settings.collector
     ]  # fmt: skip
 
@@ -49,7 +72,7 @@ def add(
     drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None, failover_client_id: str = "",
     timestamp: str = OFF, timestamp_field: str = NO_STAMP.field, timestamp_format: str = NO_STAMP.format,
     port: Annotated[int, Range(1, 65_535)] | None = None,
-) -> dict[str, Any]:  # fmt: skip
+) -> AddedCollector:  # fmt: skip
     """Create a collector's user, ACL rules, settings and session. Return its password, once, and its configuration.
 
     Ignition with a Sparkplug topic becomes the primary host, as does any collector with a `host_id`. With `decoded`,
@@ -83,15 +106,14 @@ def add(
     secret = generate()
     password = secret.decode()
     check_user(name, secret)
-    _allow(settings, wanted)  # first: a user without rules could do more
+    grant(Access(settings.access_file), wanted)  # first: a user without rules could do more
     passwords.add(name, secret)
     try:
-        saved = save(gateway, text)
+        saved = save_or_warn(gateway, text)
     except BaseException:
         passwords.remove(name)
         _forbid(settings, name)
         raise
-    _report_fault(gateway, saved)
     rule = rule_of(gateway.settings.limits(), wanted.client_id, name)
     if rule is not None and not rule.application:
         gateway.warn(f"an earlier [[client_type]] row makes {name} a device: move it down")
@@ -108,7 +130,7 @@ def add(
 
 
 @operation("DELETE", "/collectors", ADMIN)
-def remove(gateway: Gateway, name: str) -> dict[str, Any]:
+def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a collector's user and settings. Its session and queue stay."""
     path, settings = gateway.settings_file, gateway.settings
     rule = next((rule for rule in settings.collector if rule.name == name), None)
@@ -119,7 +141,7 @@ def remove(gateway: Gateway, name: str) -> dict[str, Any]:
         bool(host) and Rule(True, READ | WRITE, state_topics(host)[0], name) in Access(settings.access_file).rules
     )
     text = planned(path, {"primary_host.id": None, "primary_host.stand_in": None}) if was_host else read(path)
-    saved = save(gateway, without_rows(path, text, is_ours(name, rule.client_id)))
+    save_or_warn(gateway, without_rows(path, text, is_ours(name, rule.client_id)))
     passwords = Passwords(settings.passwords)
     if name in Access(settings.access_file).admins:  # it may be the only one
         gateway.warn(f"the user {name} is an admin and stays; forebay user remove deletes it")
@@ -128,7 +150,6 @@ def remove(gateway: Gateway, name: str) -> dict[str, Any]:
             passwords.remove(name)
         _forbid(settings, name)
     gateway.reload_users()
-    _report_fault(gateway, saved)
     return {"name": name, "removed": True}
 
 
@@ -193,33 +214,6 @@ def _host_settings(gateway: Gateway, wanted: CollectorSpec, stand_in: bool) -> d
     else:
         return {"primary_host.id": wanted.host_id, **({"primary_host.stand_in": True} if stand_in else {})}
     return {}
-
-
-def _report_fault(gateway: Gateway, saved: dict[str, Any]) -> None:
-    if saved["fault"]:
-        gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
-
-
-def _allow(settings: Settings, wanted: CollectorSpec) -> None:
-    """Grant the collector read access to its topics. A user with its own ACL rules is denied everything else.
-
-    A primary host may also publish its STATE, and commands to the groups that it reads.
-    """
-    filters = [split_share(topic)[1] for topic in wanted.topics]
-    if prefix := wanted.decoded_prefix:  # a reader of decoded values needs permission for their source
-        filters += [source for one in filters if one.startswith(f"{prefix}/") for source in sources_of(prefix, one)]
-    rules = [Rule(True, READ, one, wanted.name) for one in filters]
-    rules += [Rule(True, READ | WRITE, topic, wanted.name) for topic in state_topics(wanted.host_id)]
-    everything = bool(wanted.host_id) and "spBv1.0/#" in wanted.topics
-    for topic in filter(is_sparkplug, wanted.topics) if wanted.host_id and not everything else ():
-        group, _, *node = [*topic.split("/")[1:], "#"][:3]
-        scope = f"{node[0]}/#" if node and node[0] != "#" else "#"
-        rules += [Rule(True, WRITE, f"spBv1.0/{group}/{kind}/{scope}", wanted.name) for kind in ("NCMD", "DCMD")]
-    access = Access(settings.access_file)
-    with access.change():
-        access.rules += [rule for rule in dict.fromkeys(rules) if rule not in access.rules]
-        if everything:
-            access.roles[wanted.name] = SPARKPLUG_HOST
 
 
 def _forbid(settings: Settings, name: str) -> None:

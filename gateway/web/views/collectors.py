@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from gateway.core.base.name_patterns import matches
+from gateway.manage.operations.collectors import CollectorRow
 from gateway.settings.groups.collector import is_sparkplug
 from gateway.status.sessions import SessionRow
 from gateway.status.sparkplug import ReplayRow
@@ -14,7 +15,7 @@ from gateway.web.views import replays
 QUEUES_MAX: Final = 4  # shown of one collector
 
 
-def with_queues(rows: list[Values], sessions: Sequence[SessionRow], hosts: Sequence[ReplayRow]) -> list[Values]:
+def with_queues(rows: list[CollectorRow], sessions: Sequence[SessionRow], hosts: Sequence[ReplayRow]) -> list[Values]:
     """Add to each collector the queues that the gateway holds for it: its sessions, and a primary host's replay."""
     by_user: dict[str | None, list[SessionRow]] = {}
     for session in sessions:
@@ -25,15 +26,15 @@ def with_queues(rows: list[Values], sessions: Sequence[SessionRow], hosts: Seque
         own = [one for one in by_user.get(row["name"], ()) if _is_collector(one, row)] + unnamed
         queues = [_replay(host) for host in hosts if _is_host(host, row, rows)]
         queues += [_session(one) for one in own if one["persistent"] or not queues]
-        found.append(row | {"queues": queues[:QUEUES_MAX]})
+        found.append({**row, "queues": queues[:QUEUES_MAX]})
     return found
 
 
-def _is_collector(session: SessionRow, row: Values) -> bool:
-    return any(matches(session["client_id"], row.get(key, "")) for key in ("client_id", "failover_client_id"))
+def _is_collector(session: SessionRow, row: CollectorRow) -> bool:
+    return any(matches(session["client_id"], one) for one in (row["client_id"], row.get("failover_client_id", "")))
 
 
-def _is_host(host: ReplayRow, row: Values, rows: list[Values]) -> bool:
+def _is_host(host: ReplayRow, row: CollectorRow, rows: list[CollectorRow]) -> bool:
     """Match by name. If no collector has the host's name, the host is the Ignition that reads Sparkplug."""
     if host["uplink"] or any(one["name"] == host["primary_host"] for one in rows):
         return not host["uplink"] and row["name"] == host["primary_host"]
