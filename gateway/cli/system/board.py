@@ -2,7 +2,7 @@
 
 import dataclasses
 import json
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -74,12 +74,12 @@ def _ask_smart(settings: Settings, as_json: bool) -> None:
     say(as_json, f"{disk.name}: {told}", disk=disk.name, used_percent=None if used < 0 else used)
 
 
-def _other(name: str) -> dict[str, Any]:
+def _other(name: str) -> machine.BoardRow:
     defaults = {key: {"default": value} for _, key, value in defaults_of(name)}
     return {"board": name, "settings": defaults, "profile": dataclasses.asdict(board(name))}
 
 
-def _lines(told: dict[str, Any]) -> list[tuple[str, str]]:
+def _lines(told: machine.BoardRow) -> list[tuple[str, str]]:
     rows = [("board", "none: standard defaults apply")]
     if told["profile"] is not None:
         rows = [("board", f"{told['profile']['title']} ({told['board']})")]
@@ -90,7 +90,9 @@ def _lines(told: dict[str, Any]) -> list[tuple[str, str]]:
     if "model" in told:
         rows.append(("model", told["model"] or "unknown"))
         disk = told["disk"]
-        storage = "no block device" if disk is None else f"{disk['name']}, {CLASSES.get(disk['storage'], 'unknown')}"
+        storage = (
+            "no block device" if disk is None else f"{disk['name']}, {CLASSES.get(disk['storage'] or '', 'unknown')}"
+        )
         rows.append(("data disk", storage))
     if told["profile"] is not None:
         rows += _profile_lines(board(told["board"]))

@@ -2,7 +2,7 @@
 
 import dataclasses
 import json
-from typing import Annotated, Any
+from typing import Annotated, Any, NotRequired, TypedDict
 
 from gateway.appliance import privileged
 from gateway.auth.tokens import ADMIN, READ_ONLY
@@ -16,8 +16,31 @@ from gateway.system.clock import read_clocks, was_set
 from gateway.system.disk_info import disk_of, model, mount_of
 
 
+class BoardDisk(TypedDict):
+    name: str
+    storage: str | None
+
+
+class BoardRow(TypedDict):
+    """A board. Only the description of this machine has the optional keys."""
+
+    board: str
+    found: NotRequired[str]
+    model: NotRequired[str]
+    disk: NotRequired[BoardDisk | None]
+    file_system: NotRequired[str]
+    settings: dict[str, dict[str, object]]  # the TOML values ``default`` and ``in_force`` of each setting
+    profile: dict[str, Any] | None  # the values of its TOML document
+
+
+class Clock(TypedDict):
+    time_ms: int
+    synchronised: bool
+    set_by_hand: NotRequired[bool]
+
+
 @operation("GET", "/board", READ_ONLY)
-def board(gateway: Gateway) -> dict[str, Any]:
+def board(gateway: Gateway) -> BoardRow:
     """Describe the active and the detected board, and each default with its effective value."""
     settings = gateway.settings
     disk = disk_of(settings.data_dir)
@@ -41,28 +64,28 @@ def board(gateway: Gateway) -> dict[str, Any]:
 
 
 @operation("POST", "/reboot", ADMIN)
-def reboot(gateway: Gateway) -> dict[str, Any]:
+def reboot(gateway: Gateway) -> dict[str, bool]:
     """Reboot a flashed gateway, two seconds after the response."""
     privileged.reboot()
     return {"rebooting": True}
 
 
 @operation("POST", "/restart", ADMIN)
-def restart(gateway: Gateway) -> dict[str, Any]:
+def restart(gateway: Gateway) -> dict[str, bool]:
     """Restart the gateway service, two seconds after the response."""
     privileged.restart()
     return {"restarting": True}
 
 
 @operation("GET", "/time", READ_ONLY)
-def clock(gateway: Gateway) -> dict[str, Any]:
+def clock(gateway: Gateway) -> Clock:
     """Return the time in milliseconds since 1970, and whether the clock is synchronised or was set by hand."""
     now = read_clocks()
     return {"time_ms": now.wall_ms, "synchronised": now.synced, "set_by_hand": was_set()}
 
 
 @operation("POST", "/time", ADMIN)
-def set_time(gateway: Gateway, time_ms: int) -> dict[str, Any]:
+def set_time(gateway: Gateway, time_ms: int) -> dict[str, int]:
     """Set the system and hardware clocks of a flashed gateway."""
     privileged.set_time(time_ms)
     return {"time_ms": time_ms}
@@ -86,7 +109,7 @@ def set_network(
 
 
 @operation("POST", "/network/confirm", ADMIN)
-def confirm_network(gateway: Gateway, id: str = "") -> dict[str, Any]:
+def confirm_network(gateway: Gateway, id: str = "") -> dict[str, bool]:
     """Keep a network change. Refused until the change is in effect."""
     privileged.network_confirm(id)
     return {"confirmed": True}
