@@ -5,15 +5,15 @@ from typing import Final, final
 
 from gateway.core.base.limits import UNSET, ClientRule
 from gateway.settings.entry import RowError
-from gateway.settings.kinds import Duration, Integer, Size, one_of, quoted
-from gateway.settings.row_kinds import Key, Rows, String, Unset, parse_table
+from gateway.settings.kinds import Duration, Integer, Kind, Size, String, one_of, quoted
+from gateway.settings.row_kinds import Key, Rows, Unset, parse_table
 
 _PATTERN: Final = String("a pattern with * and ?")
 _USER: Final = "username:"
 
 
 @final
-class _Words:
+class _Words(Kind):
     """One of several keywords, each of which stands for a value."""
 
     def __init__(self, any_case: bool, **values: object) -> None:
@@ -25,9 +25,6 @@ class _Words:
         if word not in self._values:
             raise ValueError
         return self._values[word]
-
-    def from_text(self, text: str) -> object:
-        return text
 
     def show(self, value: object) -> str:
         return quoted(next(word for word, one in self._values.items() if one == value))

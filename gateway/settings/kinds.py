@@ -9,7 +9,7 @@ import json
 import os
 import re
 import tomllib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final, Protocol, final
 
@@ -55,17 +55,16 @@ def one_of(words: Iterable[str]) -> str:
 
 
 class Kind(Protocol):
-    """A value type: how it is parsed and formatted."""
+    """A value type: how it is parsed and formatted. A subclass inherits ``from_text`` for values that are text."""
 
-    @property
-    def allowed(self) -> str:
-        """Describe the allowed values, for errors and the reference: "an integer from 1 to 65535"."""
+    allowed: str  # describes the allowed values, for errors and the reference: "an integer from 1 to 65535"
 
     def parse(self, value: object) -> object:
         """Return the value in the program's unit. Raises an empty ValueError if it is not allowed."""
 
     def from_text(self, text: str) -> object:
         """Convert an environment or --set value to its TOML value. Unparsable text is returned unchanged."""
+        return text
 
     def show(self, value: object) -> str:
         """Format the parsed value as TOML."""
@@ -101,6 +100,45 @@ def _quantity(text: str, units: dict[str, int]) -> float:
     if match is None or match[2].lower() not in units:
         raise ValueError
     return float(match[1]) * units[match[2].lower()]
+
+
+class String(Kind):
+    """Text that satisfies ``rule``."""
+
+    def __init__(self, allowed: str, rule: Callable[[str], object] = lambda text: True) -> None:
+        self.allowed = allowed
+        self._rule = rule
+
+    def parse(self, value: object) -> str:
+        with contextlib.suppress(ValueError):  # the error says what is allowed, not what the rule found
+            if isinstance(value, str) and self._rule(value):
+                return value
+        raise ValueError
+
+    def show(self, value: object) -> str:
+        return quoted(str(value))
+
+
+@final
+class Strings:
+    """A list of at least ``least`` texts that satisfy ``rule``. The value is a tuple if it is ``frozen``."""
+
+    def __init__(self, allowed: str, rule: Callable[[str], object], least: int = 0, frozen: bool = False) -> None:
+        self.allowed = allowed
+        self._item, self._least, self._frozen = String(allowed, rule), least, frozen
+
+    def parse(self, value: object) -> Sequence[str]:
+        if not isinstance(value, list | tuple) or len(value) < self._least:
+            raise ValueError
+        items = [self._item.parse(item) for item in value]
+        return tuple(items) if self._frozen else items
+
+    def from_text(self, text: str) -> object:
+        return listed(text)
+
+    def show(self, value: object) -> str:
+        assert isinstance(value, list | tuple)
+        return "[" + ", ".join(map(quoted, value)) + "]"
 
 
 @final
@@ -189,7 +227,7 @@ class Size:
 
 
 @final
-class Duration:
+class Duration(Kind):
     """A time span: 30 (seconds), "30s", "5m", "2h", "7d"; kept in seconds, or in milliseconds with ``ms``.
 
     ``low`` and ``high`` are seconds.
@@ -216,9 +254,6 @@ class Duration:
         if value != int(value):
             raise ValueError
         return int(value)
-
-    def from_text(self, text: str) -> object:
-        return text
 
     def show(self, value: object) -> str:
         assert isinstance(value, int)
@@ -256,7 +291,7 @@ class Boolean:
 
 
 @final
-class Choice:
+class Choice(Kind):
     """One of several keywords. A TOML boolean is accepted if "true" or "false" is among them."""
 
     def __init__(self, *words: str) -> None:
@@ -271,15 +306,12 @@ class Choice:
                 return word
         raise ValueError
 
-    def from_text(self, text: str) -> object:
-        return text
-
     def show(self, value: object) -> str:
         return quoted(str(value))
 
 
 @final
-class FilePath:
+class FilePath(Kind):
     """A file path; a relative path starts at the working directory. Empty = none, unless the setting is required."""
 
     def __init__(self, required: bool = False) -> None:
@@ -297,9 +329,6 @@ class FilePath:
             return _own_copy(Path(value).expanduser()) if value else None
         except RuntimeError:  # ~name of an unknown user
             raise ValueError from None
-
-    def from_text(self, text: str) -> object:
-        return text
 
     def show(self, value: object) -> str:
         return quoted("" if value is None else str(value))

@@ -11,7 +11,7 @@ from typing import Final, final
 from gateway.core.base.acl import Rule
 from gateway.core.base.realm import UNKNOWN_REALM
 from gateway.settings.entry import RowError
-from gateway.settings.kinds import Address, Addresses, Boolean, Choice, FilePath, quoted
+from gateway.settings.kinds import Address, Addresses, Boolean, Choice, FilePath, Kind, quoted
 from gateway.settings.row_kinds import Rows, Unset, keys_of, parse_table, row_key
 from gateway.settings.rule_kinds import AclRules
 from gateway.settings.uplink_kinds import Text
@@ -21,16 +21,13 @@ CERTIFICATE_USER: Final = Choice("cn", "san", "off")
 
 
 @final
-class _Listeners:
+class _Listeners(Kind):
     allowed = 'a list of listeners, each "HOST:PORT" or "unix"'
 
     def parse(self, value: object) -> list[Address]:
         if not isinstance(value, list) or not value:
             raise ValueError
         return [UNIX_SOCKET if item == "unix" else Addresses().parse([item])[0] for item in value]
-
-    def from_text(self, text: str) -> object:
-        return text
 
     def show(self, value: object) -> str:
         assert isinstance(value, list)

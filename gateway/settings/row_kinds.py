@@ -8,10 +8,10 @@ import dataclasses
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter
-from typing import Any, Generic, NamedTuple, TypeVar, final
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from gateway.settings.entry import RowError
-from gateway.settings.kinds import Kind, quoted
+from gateway.settings.kinds import Kind
 
 R = TypeVar("R")
 
@@ -120,23 +120,3 @@ class Rows(Generic[R]):
     def show(self, value: object) -> str:
         assert isinstance(value, list | tuple)
         return "[" + ", ".join(map(self.show_row, value)) + "]"
-
-
-@final
-class String:
-    """Any text that satisfies ``rule``."""
-
-    def __init__(self, allowed: str, rule: Callable[[str], object] = lambda text: True) -> None:
-        self.allowed = allowed
-        self._rule = rule
-
-    def parse(self, value: object) -> str:
-        if not isinstance(value, str) or not self._rule(value):
-            raise ValueError
-        return value
-
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        return quoted(str(value))

@@ -5,7 +5,7 @@ from typing import Final, final
 
 from gateway.core.base.acl import READ, WRITE, Rule
 from gateway.core.base.topics import check_filter
-from gateway.settings.kinds import listed, quoted
+from gateway.settings.kinds import Kind, Strings, quoted
 
 ACCESS: Final = {"read": READ, "write": WRITE, "readwrite": READ | WRITE}
 _NAMES: Final = {access: word for word, access in ACCESS.items()}
@@ -72,30 +72,14 @@ class AclRules:
         return "[" + ", ".join(self.show_one(rule) for rule in value) + "]"
 
 
-@final
-class Origins:
-    """A list of SCHEME://HOST[:PORT], or "*"."""
-
-    allowed = 'a list of origins of web pages such as ["https://gateway.example"] or ["*"]'
-
-    def parse(self, value: object) -> list[str]:
-        if not isinstance(value, list | tuple):
-            raise ValueError
-        for origin in value:
-            if not isinstance(origin, str) or not re.fullmatch(r"\*|[a-z][a-z0-9+.-]*://[^\s/]+", origin):
-                raise ValueError
-        return list(value)
-
-    def from_text(self, text: str) -> object:
-        return listed(text)
-
-    def show(self, value: object) -> str:
-        assert isinstance(value, list)
-        return "[" + ", ".join(quoted(origin) for origin in value) + "]"
+ORIGINS: Final = Strings(
+    'a list of origins of web pages such as ["https://gateway.example"] or ["*"]',
+    re.compile(r"\*|[a-z][a-z0-9+.-]*://[^\s/]+").fullmatch,
+)
 
 
 @final
-class Rates:
+class Rates(Kind):
     """Rate limits as MESSAGES:SECONDS, separated by commas, all of which apply: 100:1,1000:60. Empty = none."""
 
     allowed = 'limits MESSAGES:SECONDS such as "100:1,1000:60"'
@@ -110,9 +94,6 @@ class Rates:
                 raise ValueError
             rates.append((int(match[1]), int(match[2])))
         return rates
-
-    def from_text(self, text: str) -> object:
-        return text
 
     def show(self, value: object) -> str:
         assert isinstance(value, list)

@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 from gateway.core.base.topics import check_filter
 from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.settings.entry import RowError
-from gateway.settings.kinds import Boolean, Choice, Integer, quoted
-from gateway.settings.row_kinds import Key, Rows, String, parse_table
+from gateway.settings.kinds import Boolean, Choice, Integer, Kind, String, Strings, quoted
+from gateway.settings.row_kinds import Key, Rows, parse_table
 from gateway.util.hostname import is_host
 from gateway.util.masking import MASK, mask_urls
 
@@ -39,7 +39,7 @@ class Remote(NamedTuple):
         return f"{self.scheme}://{host}:{self.port}{self.path}"
 
 
-class Text:
+class Text(Kind):
     """Printable text; empty = none unless it is required. ``rule`` is a pattern or a predicate that it must satisfy."""
 
     def __init__(self, allowed: str, rule: re.Pattern[str] | Callable[[str], bool] | None = None) -> None:
@@ -53,9 +53,6 @@ class Text:
             raise ValueError
         return value
 
-    def from_text(self, text: str) -> object:
-        return text
-
     def show(self, value: object) -> str:
         return quoted(mask_urls(str(value)))
 
@@ -67,7 +64,7 @@ class Password(Text):
 
 
 @final
-class DeadLetters:
+class DeadLetters(Kind):
     """The dead-letter setting: true for the uplink's private queue, or a topic prefix.
 
     False equals the empty prefix.
@@ -80,15 +77,12 @@ class DeadLetters:
     def parse(self, value: object) -> str | bool:
         return (value or "") if isinstance(value, bool) else self._topic.parse(value)
 
-    def from_text(self, text: str) -> object:
-        return text
-
     def show(self, value: object) -> str:
         return "true" if value is True else self._topic.show(value)
 
 
 @final
-class Version:
+class Version(Kind):
     """A version of MQTT, kept as its protocol level."""
 
     allowed = '"3.1.1" or "5"'
@@ -98,9 +92,6 @@ class Version:
         if isinstance(value, bool) or text not in VERSIONS:
             raise ValueError
         return VERSIONS[text]
-
-    def from_text(self, text: str) -> object:
-        return text
 
     def show(self, value: object) -> str:
         return quoted(next(text for text, level in VERSIONS.items() if level == value))
@@ -146,47 +137,21 @@ class Remotes:
         return json.dumps([mask_urls(str(remote)) for remote in value])
 
 
-@final
-class Proxy:
-    allowed = 'an address such as "http://proxy.example:3128", without user and password, or empty'
-
-    def parse(self, value: object) -> str:
-        if not isinstance(value, str) or not value.isprintable():
-            raise ValueError
-        if not value:
-            return ""
-        found = urlsplit(value)
-        if found.scheme != "http" or not is_host(found.hostname or "") or found.port == 0 or "@" in found.netloc:
-            raise ValueError
-        if found.path not in ("", "/") or found.query or found.fragment:
-            raise ValueError
-        return value
-
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        return quoted(str(value))
+def _is_proxy(text: str) -> bool:
+    found = urlsplit(text)
+    if found.scheme != "http" or not is_host(found.hostname or "") or found.port == 0 or "@" in found.netloc:
+        return not text
+    return text.isprintable() and found.path in ("", "/") and not found.query and not found.fragment
 
 
-@final
-class Names:
-    allowed = 'a list of protocol names such as ["mqtt"], each of 1 to 255 characters of ASCII'
+PROXY: Final = String('an address such as "http://proxy.example:3128", without user and password, or empty', _is_proxy)
 
-    def parse(self, value: object) -> tuple[str, ...]:
-        if not isinstance(value, list):
-            raise ValueError
-        for item in value:
-            if not isinstance(item, str) or not item.isascii() or not 1 <= len(item) <= 255:
-                raise ValueError
-        return tuple(value)
 
-    def from_text(self, text: str) -> object:
-        return [part.strip() for part in text.split(",") if part.strip()]
-
-    def show(self, value: object) -> str:
-        assert isinstance(value, tuple)
-        return json.dumps(list(value))
+ALPN: Final = Strings(
+    'a list of protocol names such as ["mqtt"], each of 1 to 255 characters of ASCII',
+    lambda name: name.isascii() and 1 <= len(name) <= 255,
+    frozen=True,
+)
 
 
 _PREFIX: Final = String('a topic prefix without wildcards, such as "site1/"', lambda text: not set(text) & set("+#\0"))

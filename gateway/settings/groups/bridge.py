@@ -3,8 +3,8 @@
 from typing import Final, final
 
 from gateway.settings.entry import core_setting, group, setting
-from gateway.settings.kinds import Boolean, Duration, Integer, quoted
-from sparkplug.topic import TopicError, build_state, check_id
+from gateway.settings.kinds import Boolean, Duration, Integer, String, quoted
+from sparkplug.topic import build_state, check_id
 
 AUTO: Final = "auto"
 
@@ -23,25 +23,9 @@ class AutoBoolean:
         return quoted(AUTO) if value == AUTO else Boolean().show(value)
 
 
-@final
-class TopicLevel:
-    """One level of a topic; empty = none."""
-
-    allowed = "one level of a topic, without + # and /"
-
-    def parse(self, value: object) -> str:
-        if not isinstance(value, str) or (value and not value.isprintable()):
-            raise ValueError
-        try:
-            return check_id("", value) if value else ""
-        except TopicError:
-            raise ValueError from None
-
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        return quoted(str(value))
+TOPIC_LEVEL: Final = String(  # empty = none
+    "one level of a topic, without + # and /", lambda text: not text or (text.isprintable() and check_id("", text))
+)
 
 
 def state_topics(host_id: str) -> list[str]:
@@ -98,7 +82,7 @@ class BridgeSettings:
     )
     bridge_host_id: str = setting(
         "bridge.host_id",
-        TopicLevel(),
+        TOPIC_LEVEL,
         "",
         "Host id for the gateway's STATE messages, which report whether it can store data; empty = none.",
     )

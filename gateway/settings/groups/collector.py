@@ -11,8 +11,8 @@ from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.topics import check_filter, split_share
 from gateway.settings.entry import group, setting
 from gateway.settings.groups import timestamps
-from gateway.settings.kinds import one_of, quoted
-from gateway.settings.row_kinds import Key, Rows, String, parse_table, show_table, table_of
+from gateway.settings.kinds import String, Strings, one_of
+from gateway.settings.row_kinds import Key, Rows, parse_table, show_table, table_of
 
 PRODUCTS: Final = ("factry", "telegraf", "ignition", "node-red", "redpanda", "other")
 BATCHING: Final = ("telegraf", "redpanda")  # they acknowledge a batch at a time
@@ -54,23 +54,6 @@ def _rule(**fields: Any) -> CollectorRule:
 
 
 @final
-class _Filters:
-    allowed = "a list of topic filters"
-
-    def parse(self, value: object) -> tuple[str, ...]:
-        if not isinstance(value, list):
-            raise ValueError
-        return tuple(map(String("", lambda one: check_filter(split_share(one)[1], 0)).parse, value))
-
-    def from_text(self, text: str) -> object:
-        return text
-
-    def show(self, value: object) -> str:
-        assert isinstance(value, tuple)
-        return "[" + ", ".join(map(quoted, value)) + "]"
-
-
-@final
 class Collectors(Rows[CollectorRule]):
     allowed = (
         f"tables with name, client_id (a pattern with * and ?), product (one of {', '.join(PRODUCTS)}) and topics "
@@ -80,7 +63,9 @@ class Collectors(Rows[CollectorRule]):
         "name": Key(String("a name in quotes", bool)),
         "client_id": Key(String("a pattern with * and ?", bool)),
         "product": Key(String(one_of(PRODUCTS), lambda word: word in PRODUCTS)),
-        "topics": Key(_Filters()),
+        "topics": Key(
+            Strings("a list of topic filters", lambda one: check_filter(split_share(one)[1], 0), frozen=True)
+        ),
         **_OPTIONS,
     }
     unique = "name"

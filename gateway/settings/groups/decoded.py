@@ -3,7 +3,7 @@
 from typing import Final
 
 from gateway.settings.entry import group, setting
-from gateway.settings.groups.replay import NodeNames
+from gateway.settings.groups.replay import NODE_NAMES
 from gateway.settings.kinds import Boolean, Choice
 from gateway.settings.uplink_kinds import Text
 
@@ -39,5 +39,5 @@ class DecodedSettings:
         "decoded.retain", Boolean(), False, "Retain the live value of each metric. Every change is then a disk write."
     )
     decoded_nodes: tuple[str, ...] = setting(
-        "decoded.nodes", NodeNames(), [], "Groups or edge nodes to decode; empty = all."
+        "decoded.nodes", NODE_NAMES, [], "Groups or edge nodes to decode; empty = all."
     )

@@ -1,64 +1,32 @@
 """The settings of an external log engine for APPLICATION clients (docs/how-to/use-nats-or-kafka.md)."""
 
-import json
 import re
 from pathlib import Path
-from typing import Final, final
+from typing import Final
 
 from gateway.core.base.topics import check_filter, split_share
 from gateway.settings.entry import group, setting
-from gateway.settings.kinds import Choice, Duration, FilePath, Integer, Size, listed
+from gateway.settings.kinds import Choice, Duration, FilePath, Integer, Size, Strings
 from gateway.settings.uplink_kinds import Text
 from gateway.util.hostname import is_host
 
-
-@final
-class Filters:
-    """A list of topic filters, none of them shared."""
-
-    allowed = 'a list of topic filters such as ["plant/#"], without $share'
-
-    def parse(self, value: object) -> list[str]:
-        if not isinstance(value, list) or not value:
-            raise ValueError
-        return [self._one(item) for item in value]
-
-    def _one(self, item: object) -> str:
-        if not isinstance(item, str) or split_share(item)[0] or not check_filter(item, 0):
-            raise ValueError
-        return item
-
-    def from_text(self, text: str) -> object:
-        return listed(text)
-
-    def show(self, value: object) -> str:
-        return json.dumps(value)
+FILTERS: Final = Strings(
+    'a list of topic filters such as ["plant/#"], without $share',
+    lambda one: not split_share(one)[0] and check_filter(one, 0),
+    least=1,
+)
 
 
-@final
-class Servers:
-    """A list of addresses with one of these schemes, or HOST:PORT if there are none. As text, separated by commas."""
+def servers(example: str, schemes: tuple[str, ...] = (), least: int = 1) -> Strings:
+    """Return the type of a list of addresses with one of these schemes, or of HOST:PORT if there are none."""
+    before = f"(?:{'|'.join(schemes)})://" if schemes else ""
+    pattern = re.compile(before + r"(?:\[[0-9A-Fa-f:.]+\]|([^\s:/,@\[\]]+)):(\d{1,5})")
 
-    def __init__(self, example: str, schemes: tuple[str, ...] = (), least: int = 1) -> None:
-        self.allowed = f'a list of addresses such as ["{example}"]'
-        before = f"(?:{'|'.join(schemes)})://" if schemes else ""
-        self._pattern: Final = re.compile(before + r"(?:\[[0-9A-Fa-f:.]+\]|([^\s:/,@\[\]]+)):(\d{1,5})")
-        self._least = least
+    def is_address(item: str) -> bool:
+        found = pattern.fullmatch(item)
+        return found is not None and 0 < int(found[2]) < 65536 and (not found[1] or is_host(found[1]))
 
-    def parse(self, value: object) -> list[str]:
-        if not isinstance(value, list) or len(value) < self._least:
-            raise ValueError
-        for item in value:
-            found = self._pattern.fullmatch(item) if isinstance(item, str) else None
-            if found is None or not 0 < int(found[2]) < 65536 or (found[1] and not is_host(found[1])):
-                raise ValueError
-        return list(value)
-
-    def from_text(self, text: str) -> object:
-        return listed(text)
-
-    def show(self, value: object) -> str:
-        return json.dumps(value)
+    return Strings(f'a list of addresses such as ["{example}"]', is_address, least)
 
 
 @group("Log engine")
@@ -72,7 +40,7 @@ class EngineSettings:
     )
     application_log_capture: list[str] = setting(
         "application_log.capture",
-        Filters(),
+        FILTERS,
         ["#"],
         "Topics that APPLICATION sessions read from the external engine. Other topics use the local store.",
         restart=True,
@@ -121,7 +89,7 @@ class EngineSettings:
     )
     application_log_nats_servers: list[str] = setting(
         "application_log.nats.servers",
-        Servers("nats://127.0.0.1:4222", ("nats", "tls")),
+        servers("nats://127.0.0.1:4222", ("nats", "tls")),
         ["nats://127.0.0.1:4222"],
         "Servers of the NATS cluster; tls:// = TLS.",
         restart=True,
@@ -149,7 +117,7 @@ class EngineSettings:
     )
     application_log_nats_monitors: list[str] = setting(
         "application_log.nats.monitors",
-        Servers("http://127.0.0.1:8222", ("http", "https"), 0),
+        servers("http://127.0.0.1:8222", ("http", "https"), 0),
         [],
         "NATS monitoring URLs, used to check that the servers sync each message to disk.",
         restart=True,

@@ -3,7 +3,7 @@
 import re
 
 from gateway.settings.entry import group, setting
-from gateway.settings.groups.engine import Servers
+from gateway.settings.groups.engine import servers
 from gateway.settings.kinds import Boolean, Choice, Integer
 from gateway.settings.uplink_kinds import Text
 
@@ -12,7 +12,7 @@ from gateway.settings.uplink_kinds import Text
 class KafkaSettings:
     application_log_kafka_servers: list[str] = setting(
         "application_log.kafka.servers",
-        Servers("kafka-1:9092"),
+        servers("kafka-1:9092"),
         ["127.0.0.1:9092"],
         "Bootstrap servers of the Kafka or Kafka-compatible cluster.",
         foreign_env="TB_KAFKA_SERVERS",

@@ -7,7 +7,7 @@ from typing import Any, Final, final
 
 from gateway.core.base.topics import check_filter, overlap
 from gateway.settings.entry import RowError, group, setting
-from gateway.settings.kinds import Choice, Duration, Integer, quoted
+from gateway.settings.kinds import Choice, Duration, Integer, Kind, quoted
 from gateway.settings.row_kinds import Rows, keys_of, parse_table, row_key, show_table, table_of
 from gateway.settings.uplink_kinds import Text
 
@@ -17,16 +17,13 @@ _SPARKPLUG_DATA: Final = ("spBv1.0/+/NDATA/+", "spBv1.0/+/DDATA/+/+")
 
 
 @final
-class _Types:
+class _Types(Kind):
     allowed = f"a table of metric names, each with one of {', '.join(TYPES)}"
 
     def parse(self, value: object) -> dict[str, str]:
         if not isinstance(value, dict) or not all(name and name.isprintable() for name in value):
             raise ValueError
         return {name: Choice(*TYPES).parse(word) for name, word in value.items()}
-
-    def from_text(self, text: str) -> object:
-        return text
 
     def show(self, value: object) -> str:
         assert isinstance(value, dict)

@@ -5,8 +5,8 @@ import json
 from typing import Final, final
 
 from gateway.settings.entry import RowError, group, setting
-from gateway.settings.groups.bridge import TopicLevel
-from gateway.settings.kinds import Boolean, Choice, Duration, Integer, listed, quoted
+from gateway.settings.groups.bridge import TOPIC_LEVEL
+from gateway.settings.kinds import Boolean, Choice, Duration, Integer, Strings
 from gateway.settings.row_kinds import keys_of, parse_table, row_key, show_table
 from sparkplug.topic import check_id
 
@@ -22,26 +22,13 @@ _WINDOW_HELP: Final = "Data sent this long before the loss of the host or the li
 _STAND_IN_HELP: Final = "Tell local nodes that the host is online while the gateway can store their data."
 
 
-@final
-class NodeNames:
-    allowed = 'a list of groups or edge nodes, such as ["Plant", "Yard/crane"]'
+def _is_node_name(name: str) -> bool:
+    return name.isprintable() and all(check_id("", level) for level in name.split("/", 1))
 
-    def parse(self, value: object) -> tuple[str, ...]:
-        if not isinstance(value, list):
-            raise ValueError
-        for name in value:
-            if not isinstance(name, str) or not name.isprintable():
-                raise ValueError
-            for level in name.split("/", 1):
-                check_id("", level)
-        return tuple(value)
 
-    def from_text(self, text: str) -> object:
-        return listed(text)
-
-    def show(self, value: object) -> str:
-        assert isinstance(value, tuple)
-        return "[" + ", ".join(quoted(name) for name in value) + "]"
+NODE_NAMES: Final = Strings(
+    'a list of groups or edge nodes, such as ["Plant", "Yard/crane"]', _is_node_name, frozen=True
+)
 
 
 @final
@@ -49,13 +36,13 @@ class NodeNames:
 class SparkplugRow:
     """The ``[uplink.sparkplug]`` table of an uplink."""
 
-    primary_host: str = row_key(TopicLevel(), "")  # "" = send whenever the link is up
+    primary_host: str = row_key(TOPIC_LEVEL, "")  # "" = send whenever the link is up
     legacy_state: bool = row_key(Boolean(), False)
     history: str = row_key(_HISTORY, LIVE_FIRST)
     replay_window_ms: int = row_key(_WINDOW, "2m", name="replay_window")
     commands: bool = row_key(Boolean(), True)
     stand_in: bool = row_key(Boolean(), False)
-    nodes: tuple[str, ...] = row_key(NodeNames(), [])  # empty = all
+    nodes: tuple[str, ...] = row_key(NODE_NAMES, [])  # empty = all
     keep_timestamps: bool = row_key(Boolean(), False)
     unlimited: bool = False  # the uplink's max_rate says so explicitly
 
@@ -93,7 +80,7 @@ class SparkplugTable:
 class ReplaySettings:
     primary_host_id: str = setting(
         "primary_host.id",
-        TopicLevel(),
+        TOPIC_LEVEL,
         "",
         "Id of a Sparkplug primary host that connects to this gateway and gets the data it missed; empty = none.",
     )

@@ -6,7 +6,7 @@ from gateway.core.base.acl import Rule
 from gateway.settings.entry import core_setting, group, setting
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer
 from gateway.settings.realm_kinds import RealmRow, Realms
-from gateway.settings.rule_kinds import AclRules, Origins, Rates
+from gateway.settings.rule_kinds import ORIGINS, AclRules, Rates
 
 _UNLIMITED = {"unlimited": 0}
 
@@ -24,7 +24,7 @@ class SecuritySettings:
     )
     websocket_origins: list[str] = setting(
         "websocket.origins",
-        Origins(),
+        ORIGINS,
         [],
         "Origins allowed to open a WebSocket, in addition to the listener's own.",
     )

@@ -4,11 +4,11 @@ See docs/reference/arrival-time.md.
 """
 
 from collections.abc import Mapping
-from typing import Final, final
+from typing import Final
 
 from gateway.core.base.stamp import ISO8601, NO_STAMP, OFF, PAYLOAD, PROPERTY, UNIX_MS, Stamp
 from gateway.settings.entry import core_setting, group
-from gateway.settings.kinds import Choice, listed, quoted
+from gateway.settings.kinds import Choice, Strings
 from gateway.settings.row_kinds import Key, parse_table
 from gateway.settings.uplink_kinds import Text
 
@@ -34,30 +34,11 @@ def keys_of(stamp: Stamp) -> dict[str, str]:
     return {key: value for key, value, default in zip(KEYS, stamp, NO_STAMP, strict=True) if value != default}
 
 
-@final
-class UserNames:
-    """A list of user names. As text: NAME,NAME."""
-
-    allowed = 'a list of user names such as ["line-4"]'
-
-    def parse(self, value: object) -> list[str]:
-        if not isinstance(value, list) or not all(isinstance(name, str) and name for name in value):
-            raise ValueError
-        return list(value)
-
-    def from_text(self, text: str) -> object:
-        return listed(text)
-
-    def show(self, value: object) -> str:
-        assert isinstance(value, list)
-        return "[" + ", ".join(quoted(name) for name in value) + "]"
-
-
 @group("Arrival time")
 class TimestampSettings:
     timestamp_trusted_users: list[str] = core_setting(
         "timestamp.trusted_users",
-        UserNames(),
+        Strings('a list of user names such as ["line-4"]', bool),
         "trusted_time_users",
         "Users, such as those of other gateways' uplinks, whose forebay-received property becomes the arrival time.",
     )

@@ -19,11 +19,11 @@ from gateway.settings.groups.replay import SparkplugRow, SparkplugTable
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Size
 from gateway.settings.row_kinds import Rows, Unset, keys_of, parse_table, row_key, show_table
 from gateway.settings.uplink_kinds import (
+    ALPN,
+    PROXY,
     VERSIONS,
     DeadLetters,
-    Names,
     Password,
-    Proxy,
     Remote,
     Remotes,
     Rules,
@@ -69,13 +69,13 @@ class UplinkRow:
     server_name: str = row_key(
         Text("a host name"), "", "Name expected in the broker's certificate; empty = the host of the address."
     )
-    alpn: tuple[str, ...] = row_key(Names(), [], "Protocols offered in the TLS handshake.")
+    alpn: tuple[str, ...] = row_key(ALPN, [], "Protocols offered in the TLS handshake.")
     insecure: bool = row_key(Boolean(), False, "Skip certificate verification. For tests only.")
     verify_name: bool = row_key(
         Boolean(), True, "Check the host name in the broker's certificate, and not only its CA."
     )
     tls_min_version: str = row_key(Choice("1.2", "1.3"), "1.2", "Oldest TLS version to accept.")
-    proxy: str = row_key(Proxy(), "", "HTTP proxy that is asked to CONNECT to the broker; empty = none.", secret=True)
+    proxy: str = row_key(PROXY, "", "HTTP proxy that is asked to CONNECT to the broker; empty = none.", secret=True)
     proxy_user: str = row_key(Text("a user name", re.compile("[^:]*")), "", "User name at the proxy.")
     proxy_password_file: Path | None = row_key(FilePath(), "", "File with that user's password.")
     origin_property: bool = row_key(

@@ -3,7 +3,7 @@ import tomllib
 import pytest
 
 from gateway.core.base.acl import READ, WRITE, Rule
-from gateway.settings.rule_kinds import AclRules, Origins, Rates
+from gateway.settings.rule_kinds import ORIGINS, AclRules, Rates
 
 ACL = AclRules()
 
@@ -58,7 +58,7 @@ def test_acl_rules_survive_a_round_trip_through_text() -> None:
 
 
 def test_valid_origins_are_parsed_and_invalid_ones_refused() -> None:
-    kind = Origins()
+    kind = ORIGINS
     origins = ["https://gateway.example", "http://10.0.0.1:8080", "*"]
     assert kind.parse(origins) == origins
     assert kind.parse(kind.from_text("https://a.example, *")) == ["https://a.example", "*"]

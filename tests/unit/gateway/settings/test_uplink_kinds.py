@@ -6,7 +6,7 @@ from gateway.core.base.uplink_config import BOTH, IN, OUT, Rule
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import Integer
 from gateway.settings.row_kinds import Key
-from gateway.settings.uplink_kinds import Names, Remote, Remotes, Rules, Text, Version
+from gateway.settings.uplink_kinds import ALPN, Remote, Remotes, Rules, Text, Version
 
 
 @pytest.mark.parametrize(
@@ -60,12 +60,12 @@ def test_only_mqtt_versions_5_and_311_are_accepted() -> None:
 
 
 def test_name_lists_reject_long_and_non_ascii_names() -> None:
-    assert Names().parse(["mqtt"]) == ("mqtt",)
-    assert Names().from_text("a, b") == ["a", "b"]
-    assert Names().show(("a", "b")) == '["a", "b"]'
+    assert ALPN.parse(["mqtt"]) == ("mqtt",)
+    assert ALPN.from_text("a, b") == ["a", "b"]
+    assert ALPN.show(("a", "b")) == '["a", "b"]'
     for value in ("mqtt", [""], ["x" * 256], ["\u00e4"], [1]):
         with pytest.raises(ValueError, match=r"^$"):
-            Names().parse(value)
+            ALPN.parse(value)
 
 
 def test_text_settings_reject_newlines_and_oversized_values() -> None:
