@@ -5,8 +5,8 @@ import json
 import typer
 
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.monitor.status import safe_mode_summary
 from gateway.manage.operations import broker
-from gateway.util.units import span
 
 app = typer.Typer(
     help="Show or leave safe mode (last good settings, no uplinks), which follows repeated crashes.",
@@ -20,12 +20,8 @@ def show(cli: Invocation) -> None:
     found = cli.call(broker.status)["safe_mode"]
     if cli.as_json:
         typer.echo(json.dumps(found))
-    elif found is None:
-        typer.echo("not in safe mode")
     else:
-        which = "the last good settings" if found["last_good"] else "the current settings"
-        ends = span(found["ends_in_s"] * 1000)
-        typer.echo(f"after {found['crashes']} crashes, with {which}, uplinks paused; ends in {ends}")
+        typer.echo("not in safe mode" if found is None else safe_mode_summary(found))
     if found is not None:
         raise typer.Exit(1)
 

@@ -67,6 +67,12 @@ class NodeRow(NodeFactsRow):
     devices: dict[str, dict[str, list[int]]]  # like ``qos``, for each device
 
 
+def data_qos_levels(row: NodeRow) -> str:
+    """List the QoS levels seen on a node's data messages."""
+    counts = [row["qos"][kind] for kind in ("NDATA", "DDATA") if kind in row["qos"]]
+    return ", ".join(str(level) for level in (0, 1, 2) if any(count[level] for count in counts)) or "-"
+
+
 class DestinationFields(TypedDict):
     """The receiver of a replay: an uplink's remote broker, or a directly connected primary host."""
 

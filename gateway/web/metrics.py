@@ -21,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from gateway.status.broker import Report
 from gateway.status.drop_reasons import DROP_REASONS
+from gateway.status.sparkplug import DecodedStatus, MappingStatus
 from gateway.status.uplinks import UPLINK_UP
 
 PREFIX: Final = "forebay_"
@@ -273,7 +274,9 @@ class Exposition(Collector):
                 family.add_metric([row["uplink"] or "", row["primary_host"] or ""], value)
             yield family
 
-    def _service(self, service: str, row: Mapping[str, Any] | None, table: _ServiceMetrics) -> Iterator[Metric]:
+    def _service(
+        self, service: str, row: DecodedStatus | MappingStatus | None, table: _ServiceMetrics
+    ) -> Iterator[Metric]:
         if row:
             values = {**row, "up": row["state"] == "running"}
             for kind, name, help, key in table:

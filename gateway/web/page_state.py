@@ -77,14 +77,15 @@ class PageState:
         """Refresh the ``forebay doctor`` errors in the page header, at most every FINDINGS_S."""
         if time.monotonic() >= self._errors_until:
             with contextlib.suppress(NoBrokerError, RefusedError):  # the header reports a missing broker itself
-                findings = (await self.ask({"cmd": "doctor"}, _judged)).findings
+                findings = (await self.ask("doctor", _judged)).findings
                 self._errors = [finding.what for finding in findings if finding.severity == "error"]
             self._errors_until = time.monotonic() + FINDINGS_S
 
-    async def ask(self, question: dict[str, Any], made: Callable[[Any], Any] | None = None) -> Any:
+    async def ask(self, command: str, made: Callable[[Any], Any] | None = None, **arguments: str) -> Any:
         """Send a request to the broker, optionally transform the result, and cache it for a time proportional to the
         request's cost.
         """
+        question = {"cmd": command, **arguments}
         key = repr(question)
         until, answer = self._answers.get(key, (0.0, None))
         began = time.monotonic()
@@ -125,12 +126,12 @@ async def _sessions(state: PageState, _: str) -> tuple[str, Values]:
 
 
 async def _session(state: PageState, client_id: str) -> tuple[str, Values]:
-    row = await state.ask({"cmd": "session", "client_id": client_id})
+    row = await state.ask("session", client_id=client_id)
     return "session", status.session(row, state.poll.history)
 
 
 async def _flows(state: PageState, _: str) -> tuple[str, Values]:
-    return "flows", flows.flows(await state.ask({"cmd": "doctor"}, _judged))
+    return "flows", flows.flows(await state.ask("doctor", _judged))
 
 
 def _judged(told: Any) -> Report:
@@ -142,13 +143,13 @@ async def _uplinks(state: PageState, _: str) -> tuple[str, Values]:
 
 
 async def _sparkplug(state: PageState, _: str) -> tuple[str, Values]:
-    rows = await state.ask({"cmd": "sparkplug_nodes"})
-    decoded = (await state.ask({"cmd": "status"})).get("decoded") if state.settings.decoded_enabled else None
+    rows = await state.ask("sparkplug_nodes")
+    decoded = (await state.ask("status")).get("decoded") if state.settings.decoded_enabled else None
     return "sparkplug", nodes.tree(rows, state.known(), state.settings.bridge_host_id) | {"decoded": decoded}
 
 
 async def _node(state: PageState, key: str) -> tuple[str, Values]:
-    rows = await state.ask({"cmd": "sparkplug_nodes"})
+    rows = await state.ask("sparkplug_nodes")
     row = next((row for row in rows if row["node"] == key), None)
     if row is None:
         raise RefusedError(f"{key} is not a known node")

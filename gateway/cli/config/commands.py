@@ -13,10 +13,9 @@ from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption
 from gateway.cli.common.target import gateway_at, is_remote
 from gateway.cli.common.terminal import JsonOption, print_error, say
 from gateway.cli.config import as_code, edit
-from gateway.cli.config.import_broker import import_settings
+from gateway.cli.config.import_broker import import_settings, write_generated
 from gateway.manage.operations import config as operations
 from gateway.provisioning import card_check
-from gateway.settings.file import create
 from gateway.settings.table import TABLE, as_toml
 
 app = typer.Typer(help="Validate, show, edit, export, apply and import settings.", no_args_is_help=True)
@@ -102,12 +101,4 @@ def init(
     for entry in TABLE.values():
         default = entry.kind.show(entry.kind.parse(entry.default))
         text += f"\n# {entry.help}\n# Allowed: {entry.kind.allowed}\n# {entry.name} = {default}\n"
-    try:
-        create(file, text, force)
-    except FileExistsError:
-        typer.echo(f"forebay: {file}: already exists; use --force to overwrite", err=True)
-        raise typer.Exit(1) from None
-    except OSError as error:
-        typer.echo(f"forebay: {file}: cannot be written: {error.strerror}", err=True)
-        raise typer.Exit(1) from None
-    typer.echo(f"{file}: written")
+    write_generated(file, text, force)

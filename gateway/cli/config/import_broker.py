@@ -14,6 +14,7 @@ from gateway.cli.common.target import chosen_remote
 from gateway.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.imports.convert import Imported, convert
 from gateway.imports.table import ImportFileError
+from gateway.manage.errors import RefusedError
 from gateway.settings.file import create
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.util.text import TextError, decode, require_utf8
@@ -74,17 +75,20 @@ def import_settings(
     if out is None:
         typer.echo(text, nl=False)
         return
+    if force or not out.exists():
+        _validate(text, out)
+    write_generated(out, text, force, any(taken.secret for taken in imported.taken.values()))
+
+
+def write_generated(file: Path, text: str, force: bool, is_secret: bool = False) -> None:
+    """Write a settings file, and say so. Raises RefusedError."""
     try:
-        if force or not out.exists():
-            _validate(text, out)
-        create(out, text, force, any(taken.secret for taken in imported.taken.values()))
+        create(file, text, force, is_secret)
     except FileExistsError:
-        typer.echo(f"forebay: {out}: already exists; use --force to overwrite", err=True)
-        raise typer.Exit(1) from None
+        raise RefusedError(f"{file}: already exists; use --force to overwrite") from None
     except OSError as error:
-        typer.echo(f"forebay: {out}: cannot be written: {error.strerror}", err=True)
-        raise typer.Exit(1) from None
-    typer.echo(f"{out}: written")
+        raise RefusedError(f"{file}: cannot be written: {error.strerror}") from None
+    typer.echo(f"{file}: written")
 
 
 def _validate(text: str, out: Path) -> None:

@@ -17,6 +17,7 @@ from gateway.doctor.store import check as store_findings
 from gateway.manage.operations import broker
 from gateway.status.broker import DelayedStatus, DrainStatus, Status
 from gateway.status.engine import ExternalEngine
+from gateway.status.process import SafeModeStatus
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
 from gateway.status.store import WearStatus
 from gateway.status.uplinks import UPLINK_UP, UplinkStatus
@@ -119,12 +120,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
 
 
 def _alarms(answer: Status) -> list[tuple[str, str]]:
-    rows = []
-    if answer["safe_mode"] is not None:
-        found = answer["safe_mode"]
-        which = "the last good settings" if found["last_good"] else "the current settings"
-        ends = span(found["ends_in_s"] * 1000)
-        rows.append(("SAFE MODE", f"after {found['crashes']} crashes, with {which}, uplinks paused; ends in {ends}"))
+    rows = [] if answer["safe_mode"] is None else [("SAFE MODE", safe_mode_summary(answer["safe_mode"]))]
     rows += [(row["source"].upper(), row["text"]) for row in answer.get("settings_faults", ())]
     if pending := answer.get("restart_pending"):
         rows.append(("RESTART", f"needed to apply {', '.join(pending)}"))
@@ -132,6 +128,11 @@ def _alarms(answer: Status) -> list[tuple[str, str]]:
         rows.append(("READ-ONLY", f"messages cannot be stored: {answer['read_only']}"))
     findings = (*store_findings(answer["store"]), *pacing_findings(answer["store"]))
     return rows + [(finding.severity.upper(), finding.what) for finding in findings]
+
+
+def safe_mode_summary(found: SafeModeStatus) -> str:
+    which = "the last good settings" if found["last_good"] else "the current settings"
+    return f"after {found['crashes']} crashes, with {which}, uplinks paused; ends in {span(found['ends_in_s'] * 1000)}"
 
 
 def _wear(wear: WearStatus) -> str:

@@ -1,13 +1,12 @@
 """``forebay cert``: a private certificate authority."""
 
 import io
-import json
 from pathlib import Path
 from typing import Annotated, BinaryIO
 
 import typer
 
-from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Issued
+from gateway.auth.ca import AUTHORITY_DAYS, DAYS
 from gateway.auth.certificates import day
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import read_password
@@ -165,20 +164,14 @@ def revoke(cli: Invocation, name: str, folder: FolderOption = None) -> None:
 @command(app, "list")
 def list_certificates(cli: Invocation, folder: FolderOption = None) -> None:
     """List issued certificates and their expiry dates."""
-    rows = [Issued(**row) for row in _gateway(cli, folder).call(certificates.list_)]
-    if cli.as_json:
-        typer.echo(json.dumps([one._asdict() for one in rows], indent=2))
-        return
-    lines = [
-        (one.name, "server" if one.server else "client", ", ".join(one.hosts), _until(one), one.serial) for one in rows
-    ]
-    stdout().print(table(("name", "for", "hosts", "until", "serial"), lines))
-
-
-def _until(one: Issued) -> str:
-    if one.revoked:
-        return f"revoked {day(one.revoked)}"
-    return day(one.expires)
+    rows, lines = _gateway(cli, folder).call(certificates.list_), []
+    for row in rows:
+        until = f"revoked {day(row['revoked'])}" if row["revoked"] else day(row["expires"])
+        lines.append(
+            (row["name"], "server" if row["server"] else "client", ", ".join(row["hosts"]), until, row["serial"])
+        )
+    if not cli.printed_json(rows):
+        stdout().print(table(("name", "for", "hosts", "until", "serial"), lines))
 
 
 def _copies(name: str, out: Path | None, is_client: bool) -> list[Path]:

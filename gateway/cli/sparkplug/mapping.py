@@ -1,7 +1,7 @@
 """``forebay mapping``: present plain topics as Sparkplug edge nodes."""
 
 import sys
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -146,7 +146,7 @@ def _show(result: mappings.Sample) -> None:
         typer.echo(f"dead letter: {shown(result['dead_letter'])}")
 
 
-def _keys(types: list[str] | None, **keys: object) -> dict[str, Any]:
+def _keys(types: list[str] | None, **keys: object) -> dict[str, object]:
     """Return the options that were given as the keys of a ``[[mapping]]``."""
     for pair in types or ():
         if "=" not in pair:

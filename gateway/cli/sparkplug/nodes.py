@@ -5,7 +5,7 @@ import typer
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
 from gateway.manage.operations import nodes as operations
-from gateway.status.sparkplug import NodeRow
+from gateway.status.sparkplug import NodeRow, data_qos_levels
 
 
 @command()
@@ -38,7 +38,7 @@ def _cells(row: NodeRow) -> list[object]:
         row["node"],
         _state(row),
         row["client_id"],
-        _data_qos(row["qos"]),
+        data_qos_levels(row),
         "-" if row["keep_alive_s"] is None else f"{row['keep_alive_s']} s",
         len(row["devices"]),
         row["seq_gaps"],
@@ -95,9 +95,3 @@ def _state(row: NodeRow) -> str:
     if row["connected"]:
         return "online" if row["born"] else "connected"
     return "offline"
-
-
-def _data_qos(qos: dict[str, list[int]]) -> str:
-    """List the QoS levels seen on data messages."""
-    counts = [qos[kind] for kind in ("NDATA", "DDATA") if kind in qos]
-    return ", ".join(str(level) for level in (0, 1, 2) if any(count[level] for count in counts)) or "-"

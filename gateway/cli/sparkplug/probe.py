@@ -198,8 +198,7 @@ def _write(values: dict[str, Any], path: Path) -> None:
     try:
         path.write_text(_heading(text) + text, encoding="utf-8")
     except OSError as error:
-        typer.echo(f"forebay: {path}: cannot be written: {error.strerror}", err=True)
-        raise typer.Exit(1) from None
+        raise RefusedError(f"{path}: cannot be written: {error.strerror}") from None
     for fault in check(values, schema()):
         typer.echo(f"forebay: {path}: {fault}", err=True)  # of a name that --out gave
     typer.echo(f"{path}: written", err=True)

@@ -2,8 +2,9 @@
 
 import re
 import ssl
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Any, BinaryIO, Final, NotRequired, TypedDict
+from typing import Annotated, BinaryIO, Final, NotRequired, TypedDict, cast
 
 from gateway.auth import trust
 from gateway.auth.ca import AUTHORITY_DAYS, DAYS, Authority
@@ -25,6 +26,16 @@ FILES_MAX: Final = 200
 _FILE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,99}")
 
 Days = Annotated[int, Range(1, 36_525)]
+
+
+class IssuedRow(TypedDict):
+    serial: str
+    name: str
+    server: bool
+    hosts: Sequence[str]
+    issued: int  # times are UTC seconds
+    expires: int
+    revoked: int  # 0 = not revoked
 
 
 class CaCertificate(TypedDict):
@@ -80,9 +91,9 @@ def create_ca(
 
 
 @operation("GET", "/certificates", READ_ONLY)
-def list_(gateway: Gateway) -> list[dict[str, Any]]:
+def list_(gateway: Gateway) -> list[IssuedRow]:
     """List the certificates that the CA has issued."""
-    return [one._asdict() for one in _authority(gateway).issued()]
+    return [cast(IssuedRow, one._asdict()) for one in _authority(gateway).issued()]
 
 
 @operation("POST", "/certificates", ADMIN)

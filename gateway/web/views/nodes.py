@@ -7,7 +7,7 @@ from gateway.commission.guarantee_levels import Step
 from gateway.commission.node_level import standing
 from gateway.commission.profiles import Profile
 from gateway.services.nodes.facts import NodeFacts
-from gateway.status.sparkplug import NodeRow
+from gateway.status.sparkplug import NodeRow, data_qos_levels
 from gateway.web.render import Values
 from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
@@ -61,7 +61,7 @@ def brief(row: NodeRow, known: dict[str, Profile], host_id: str) -> Values:
     return {
         "node": row["node"], "online": _online(row), "state": _state(row), "client_id": row["client_id"],
         "verdict": VERDICTS.get(stands.verdict, stands.verdict), "safe": stands.step in (Step.DEVICE, Step.NATIVE),
-        "step": STEPS[stands.step], "qos": _qos(row["qos"]), "devices": sorted(row["devices"])[:DEVICES_MAX],
+        "step": STEPS[stands.step], "qos": data_qos_levels(row), "devices": sorted(row["devices"])[:DEVICES_MAX],
         "more_devices": max(0, len(row["devices"]) - DEVICES_MAX),
         "gaps": row["seq_gaps"], "losses": len(row["loss_windows"]), "profile": profile,
     }  # fmt: skip
@@ -105,9 +105,3 @@ def _state(row: NodeRow) -> str:
     if _online(row):
         return "online"
     return "connected, no birth yet" if row["connected"] else "offline"
-
-
-def _qos(qos: dict[str, list[int]]) -> str:
-    """List the QoS levels seen on data messages."""
-    counts = [qos[kind] for kind in ("NDATA", "DDATA") if kind in qos]
-    return ", ".join(str(level) for level in (0, 1, 2) if any(count[level] for count in counts)) or "-"

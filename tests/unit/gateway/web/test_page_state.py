@@ -68,7 +68,7 @@ async def test_large_broker_responses_are_shared_between_pages(tmp_path: Path) -
     async with Rig(tmp_path) as rig:
         all_answers(rig)
         for _ in range(5):
-            await rig.site.ask({"cmd": "sparkplug_nodes"})
+            await rig.site.ask("sparkplug_nodes")
         assert len([one for one in rig.asked if one["cmd"] == "sparkplug_nodes"]) == 1
 
 
