@@ -7,7 +7,7 @@ import os
 import ssl
 import tempfile
 from pathlib import Path, PurePosixPath
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -161,20 +161,20 @@ def _restore_remote(remote: Remote, file: Path, data_only: bool, replace: bool) 
     with open_upload(file) as source:
         started = remote.call(operations.restore, source, data_only, replace)
     print_error("restoring; waiting for the gateway to start again")
-    outcome: dict[str, Any] = {}
+    outcome = started
     rejected: list[Remote] = []
     own_ca = None if remote.ca is None else remote.ca.read_bytes()
 
     def has_ended(candidate: Remote) -> bool:
+        nonlocal outcome
         if candidate in rejected:
             return False
         try:
-            status = candidate.call(operations.restore_status)
+            outcome = candidate.call(operations.restore_status)
         except UnauthorizedError:  # the gateway has the backup's tokens if it has lost this one, or has changed its CA
             rejected.append(candidate)
             return candidate is remote or (candidate.url == remote.url and ca != own_ca)
-        outcome.update(status)
-        return bool(status["id"] == started["id"] and status["state"] != "running")
+        return outcome["id"] == started["id"] and outcome["state"] != "running"
 
     with tempfile.TemporaryDirectory() as folder:
         (Path(folder) / "ca.crt").write_bytes(ca)

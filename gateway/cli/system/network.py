@@ -67,7 +67,8 @@ def set_(
         given["routes"] = [] if route == ["none"] else route
     changes: dict[str, Any] = {"hostname": hostname} if hostname else {}
     if given or interface or vlan is not None or remove:
-        changes["network"] = _entries(dict(gateway.call(machine.network)), interface, vlan, None if remove else given)
+        now = gateway.call(machine.network)
+        changes["network"] = _entries(dict(now), interface, vlan, None if remove else given)
     if ssid:
         password = read_password(password_file, f"Password for {ssid}") or b""
         changes["wifi"] = _set({"ssid": ssid, "country": country, "password": password.decode(errors="replace")})

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, NoReturn
+from typing import TYPE_CHECKING, Annotated, NoReturn, TypeVar
 
 import typer
 
@@ -20,11 +20,13 @@ from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import JsonOption, bar, shown
 from gateway.cli.common.transfer import open_upload
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.operation import Operation
 from gateway.manage.operations import broker, machine, updates
 
 if TYPE_CHECKING:
     from gateway.appliance.updater import Updater
 
+R = TypeVar("R")
 ROOT = Path("/")
 TRIAL_S = 2400.0  # an unconfirmed version reboots after 30 minutes
 POLL_S = 2.0
@@ -48,7 +50,7 @@ def check(cli: Invocation, source: SourceArgument = "", *, root: RootOption = RO
         found = _send(remote, source, updates.check, updates.check_upload)
     else:
         with _local(root, cli.config, cli.data_dir) as updater, bar("checking") as show:
-            found = dict(updater.check(source, show))
+            found = updater.check(source, show)
     if cli.as_json:
         typer.echo(json.dumps(found))
     else:
@@ -177,16 +179,18 @@ def _local(root: Path, config: Path | None = None, data_dir: str | None = None) 
         raise RefusedError(str(error)) from None
 
 
-def _send(remote: Remote, source: str, fetching: Any, uploading: Any, **options: object) -> dict[str, Any]:
+def _send(
+    remote: Remote, source: str, fetching: Operation[..., R], uploading: Operation[..., R], **options: object
+) -> R:
     """Upload a local bundle file. For a URL or a USB stick, the gateway fetches the bundle itself."""
     if not source or source.startswith(("http://", "https://")):
-        return dict(remote.call(fetching, source, **options))
+        return remote.call(fetching, source, **options)
     with open_upload(Path(source)) as file:
-        return dict(remote.call(uploading, file, **options))
+        return remote.call(uploading, file, **options)
 
 
 def _roll(source: str, no_rollback: bool, wait_s: float, as_json: bool) -> NoReturn:
-    def update(member: fleet.Member) -> dict[str, Any]:
+    def update(member: fleet.Member) -> dict[str, str]:
         remote = member.target
         assert isinstance(remote, Remote)
         before, file = remote.call(broker.status), member.fill(source)
