@@ -1,0 +1,364 @@
+"""Find the values in a JSON document, by its structure and the usual names of fields.
+
+An object is a tuple of pairs here, so that a repeated key is not lost. Each object can give a name, a time and a quality
+to everything within it.
+"""
+
+import re
+from typing import Any, Final, TypeAlias, final
+
+from gateway.core.values import roles
+from gateway.core.values.model import DEPTH_MAX, GOOD, UNCERTAIN, Options, Result, UnreadableError, joined
+from gateway.core.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, TYPE, UNIT, VALUE, VALUES, Role
+from gateway.core.values.scalars import NO_QUALITY, number_in, quality_of, value_of
+from gateway.core.values.series import series_name
+from gateway.core.values.times import NO_DATE, Clock
+
+Pairs: TypeAlias = tuple[tuple[str, Any], ...]
+
+TOO_DEEP: Final = f"the JSON is nested deeper than {DEPTH_MAX} levels"
+_HEADERS: Final = ("header", "head", "meta", "metadata")  # objects whose time applies to the object around them
+_COLUMNS: Final = ("columns", "cols", "names", "tagnames", "tags", "keys", "dsnames", "fields", "headers")
+_ROWS: Final = ("values", "vals", "rows", "data")
+_NUMERIC: Final = re.compile(r"int|float|real|double|single|num|decimal|word|long|short|byte|analog|^[uif]\d", re.I)
+
+
+@final
+class Place:
+    """What an object passes on to its contents."""
+
+    def __init__(self, name: str, origin: int, time: int, quality: int, depth: int) -> None:
+        self.name = name
+        self.origin = origin
+        self.time = time
+        self.quality = quality
+        self.depth = depth
+        self.unit: str = ""
+        self.type: str = ""  # how the tag wants a text to be read: "number", "bool" or ""
+        self.variant: int = 0
+
+    def within(self, name: str, key: object) -> "Place":
+        """Return the place one level down; a ``name`` of "" adds nothing to the values' names."""
+        if self.depth >= 2 * DEPTH_MAX:
+            raise UnreadableError(TOO_DEEP)
+        full = joined(self.name, name) if name else self.name
+        place = Place(full, hash((self.origin, key)), self.time, self.quality, self.depth + 1)
+        place.variant = self.variant
+        if not name:
+            place.unit = self.unit
+            place.type = self.type
+        return place
+
+
+@final
+class Field:
+    def __init__(self, key: str, content: Any, role: Role) -> None:
+        self.key = key
+        self.content = content
+        self.role = role
+        self.used: bool = False  # it describes the values, and is none itself
+
+
+@final
+class Walker:
+    """With ``in_full``, names keep every level and every identifier, which tells all tags apart."""
+
+    def __init__(self, bare: str, clock: Clock, options: Options, result: Result, in_full: bool) -> None:
+        self._bare = bare  # names a value that has no name of its own
+        self._clock = clock
+        self._options = options
+        self._result = result
+        self._in_full = in_full
+        self._chosen = roles.chosen_roles(options)
+
+    def read(self, document: Any) -> None:
+        top = Place("", 0, 0, GOOD, 0)
+        if "/" in self._options.time_field:
+            top.time = self._clock.time_for(self._clock.instant(_at_path(document, self._options.time_field)))
+        self._result.shape = "JSON"
+        self._any(document, top)
+
+    def _any(self, content: Any, place: Place) -> None:
+        if isinstance(content, tuple):
+            self._object(content, place, -1)
+        elif isinstance(content, list):
+            self._list(content, place)
+        else:
+            self._scalar(content, place)
+
+    def _scalar(self, content: Any, place: Place) -> None:
+        if isinstance(content, str) and place.type == "number":
+            content = number_in(content, self._options)
+        elif place.type == "bool" and str(content).lower() in ("0", "1", "true", "false"):
+            content = str(content).lower() in ("1", "true")
+        value = value_of(place.name or self._bare, content, place.time, place.quality, place.unit, place.origin)
+        value.variant = place.variant
+        self._result.add(value)
+
+    def _part(self, text: str) -> str:
+        if self._in_full:
+            return text.replace("%", "%25").replace("/", "%2F") or "%"
+        return text.strip("/")
+
+    def _list(self, items: list[Any], place: Place) -> None:
+        for at, item in enumerate(items):
+            position = at if len(items) > 1 else -2
+            if isinstance(item, tuple):
+                self._object(item, place, position)
+            elif not (isinstance(item, list) and self._row(item, place)):
+                named = place if place.name or position < 0 else place.within(self._bare, "")
+                self._any(item, self._positioned(named, position))
+
+    def _positioned(self, place: Place, position: int) -> Place:
+        if position < 0:
+            return place.within("", "")
+        made = place.within(f"%{position}" if self._in_full else str(position), position)
+        made.unit = place.unit
+        made.type = place.type
+        return made
+
+    def _row(self, row: list[Any], place: Place) -> bool:
+        """Read a list that holds a name or a time, then a value, and perhaps a time or a quality."""
+        if not 2 <= len(row) <= 4 or any(isinstance(cell, list) for cell in row):
+            return False
+        times = [at for at, cell in enumerate(row) if self._clock.instant(cell) != NO_DATE][:1]
+        rest = [cell for at, cell in enumerate(row) if at not in times]
+        named = len(rest) > 1 and isinstance(rest[0], str) and rest[0] != "" and not isinstance(rest[1], str)
+        if not named and not times:
+            return False
+        made = place.within(self._part(rest[0]), rest[0]) if named else place.within("", "")
+        if times:
+            made.time = self._clock.time_for(self._clock.instant(row[times[0]]))
+        self._any(rest[int(named) :], made)
+        return True
+
+    def _role(self, key: str) -> Role:
+        if self._chosen:
+            role = self._chosen.get(key)
+            if role is not None:
+                return role
+            if any(one.kind == roles.usual_role(key).kind for one in self._chosen.values()):
+                return roles.NO_ROLE
+        return roles.usual_role(key)
+
+    def _object(self, pairs: Pairs, outer: Place, position: int) -> None:
+        """``position`` is the index in a list, -2 for a list's only item, and -1 outside a list."""
+        fields = [Field(key, content, self._role(key)) for key, content in pairs]
+        value: Field | None = None
+        place = outer
+        if position != -1 or any(
+            field.role.kind != DATA or isinstance(field.content, tuple | list) for field in fields
+        ):
+            if self._table(fields, outer):
+                return
+            value = _best(fields, VALUE) or self._samples(fields)
+            place = self._described(fields, value, outer, position)
+            if value is not None and place.name == outer.name and _has_other_data(fields, value):
+                if len(value.key) == 1 or value.role.kind == VALUES or not place.name:
+                    value = None  # such as a voltage "v" beside a current "i"
+        own = place if value is None else self._typed(fields, place)
+        for field in fields:
+            if field is value:
+                self._any(field.content, own)
+            elif not field.used:
+                self._member(field, fields, place)
+
+    def _member(self, field: Field, fields: list[Field], place: Place) -> None:
+        key = field.key
+        if len(key) >= 10 and key[0].isdigit() and (instant := self._clock.instant(key)) != NO_DATE:
+            made = place.within("", "")
+            made.time = self._clock.time_for(instant)
+        elif field.role.kind == VALUES and not self._in_full and _holds_objects(field.content):
+            made = place.within("", key)
+        else:
+            made = place.within(self._part(key) or "_", key)
+            if field.role.kind == QUALITY:
+                made.quality = GOOD
+            elif type(field.content) in (int, float) and len(fields) <= 4 and field.role.kind == DATA:
+                made.unit = _only_unit(fields)
+        self._any(field.content, made)
+
+    def _samples(self, fields: list[Field]) -> Field | None:
+        """Return the field that holds one tag's value or samples, if it is not a wrapper of several tags."""
+        for field in fields:
+            content = field.content
+            if field.role.kind == VALUES and not isinstance(content, tuple):
+                first = content[0] if isinstance(content, list) and content else None
+                if not isinstance(first, tuple) or not any(self._role(key).kind in (NAME, ID) for key, _ in first):
+                    return field
+        return None
+
+    def _described(self, fields: list[Field], value: Field | None, outer: Place, position: int) -> Place:
+        """Return the place that the object's name, time and quality make, and mark those fields as used."""
+        names = self._names(fields, value, position)
+        time = self._time(fields, bool(names) and value is not None)
+        place = outer
+        for name in names:
+            place = place.within(self._part(name) or "_", name)
+        if not names:
+            place = self._positioned(outer, position if time is None else -1)
+        if value is not None or position != -1:
+            others = [field for field in fields if field.role.kind in (NAME, ID) and not field.used and names]
+            place.variant = hash((place.variant, *[field.content for field in others if _is_label(field.content)]))
+        if time is not None:
+            place.time = time
+        self._quality(fields, value is not None, place)
+        return place
+
+    def _names(self, fields: list[Field], value: Field | None, position: int) -> list[str]:
+        labels = [field for field in fields if field.role.kind in (DEVICE, NAME, ID) and _is_label(field.content)]
+        tags = _content_of(fields, "tags")
+        if (
+            labels and isinstance(tags, tuple) and isinstance(_content_of(fields, "fields"), tuple)
+        ):  # as Telegraf has it
+            for field in fields:
+                field.used = field is labels[0] or field.key == "tags"
+            return series_name(str(labels[0].content), [(key, str(tag)) for key, tag in tags]).split("/")
+        found = [_best(labels, DEVICE)]
+        if value is not None or position != -1:
+            kinds = [field for field in fields if field.role.kind == TYPE and _is_quantity(field.content)]
+            found.append(_best(labels, NAME) or _best(labels, ID))
+            if kinds and (value is not None or not any(found)):  # such as {"type": "humidity", "value": 40}
+                found.append(kinds[0])
+            if self._in_full:
+                found += [field for field in labels if field not in found]
+            if position >= 0 and not any(found) and value is not None:
+                texts = [field for field in fields if field.role.kind == DATA and isinstance(field.content, str)]
+                found = [texts[0]] if len(texts) == 1 and texts[0].content else []
+        chosen = [field for field in found if field is not None]
+        for field in chosen:
+            field.used = True
+        return [str(field.content) for field in chosen]
+
+    def _time(self, fields: list[Field], is_tag: bool) -> int | None:
+        """Return the object's time, 0 for the arrival time, or None if it has no time field."""
+        best: Field | None = None
+        instant = NO_DATE
+        for field in fields:
+            if field.role.kind != TIME or isinstance(field.content, list):
+                continue
+            found = self._clock.instant(field.content)
+            if found == NO_DATE and not (is_tag or field.role.certain):
+                continue
+            field.used = found != NO_DATE or is_tag  # otherwise it may be a duration
+            if best is None or (found > 0, -field.role.rank) > (instant > 0, -best.role.rank):
+                best = field
+                instant = found
+        if best is not None:
+            return self._clock.time_for(instant)
+        for field in fields:
+            if isinstance(field.content, tuple) and field.key.lower() in _HEADERS:
+                for key, content in field.content:
+                    if self._role(key).kind == TIME and (instant := self._clock.instant(content)) > 0:
+                        return self._clock.time_for(instant)
+        return None
+
+    def _quality(self, fields: list[Field], has_value: bool, place: Place) -> None:
+        for field in fields:
+            role = field.role
+            if role.kind != QUALITY:
+                continue
+            quality = quality_of(role.key, field.content, self._options)
+            if has_value or role.rank == 0:
+                if quality == NO_QUALITY and role.key != "status" and field.content is not None:
+                    quality = UNCERTAIN
+                    self._result.notes["a quality is unknown; --good-quality names the good one"] = True
+                field.used = quality != NO_QUALITY
+            elif role.key not in ("quality", "statuscode") or not isinstance(field.content, str):
+                continue  # beside plain fields, it may be a flow or a rate of good parts
+            if quality != NO_QUALITY:
+                place.quality = min(place.quality, quality)
+
+    def _typed(self, fields: list[Field], outer: Place) -> Place:
+        """Return the place of a tag's value, with its unit and type, and mark those fields as used."""
+        place = outer.within("", "")
+        for field in fields:
+            if isinstance(field.content, str) and field.role.kind == UNIT and field.content:
+                place.unit = field.content
+                place.type = place.type or "number"
+                field.used = True
+            elif isinstance(field.content, str) and field.role.kind == TYPE and not field.used:
+                text = field.content.lower()
+                place.type = (
+                    "bool" if text.startswith(("bool", "bit")) else "number" if _NUMERIC.search(text) else "text"
+                )
+                field.used = True
+        return place
+
+    def _table(self, fields: list[Field], place: Place) -> bool:
+        """Read lists that run in parallel, or rows under a list of column names, as the objects that they stand for."""
+        lists = [field for field in fields if isinstance(field.content, list) and field.content]
+        if len(lists) < 2:
+            return False
+        head = next((one for one in lists if roles.plain(one.key) in _COLUMNS and _all_text(one.content)), None)
+        body = next((one for one in lists if one.key.lower() in _ROWS), None)
+        times = next((one for one in lists if one.role.kind == TIME), None)
+        if head is not None and body is not None:
+            rows = body.content if isinstance(body.content[0], list) else [body.content]
+            if not all(isinstance(row, list) and len(row) == len(head.content) for row in rows):
+                return False
+            objects = [tuple(zip(head.content, row, strict=True)) for row in rows]
+            lists = [head, body]
+        elif times is not None:
+            lists = [one for one in lists if len(one.content) == len(times.content)]
+            keys = ["value" if one.role.kind == VALUES else one.key for one in lists]
+            objects = [tuple(zip(keys, row, strict=True)) for row in zip(*[one.content for one in lists], strict=True)]
+        else:
+            return False
+        rest = [(field.key, field.content) for field in fields if field not in lists]
+        self._object((*rest, ("values", objects)), place.within("", ""), -1)
+        return True
+
+
+def _best(fields: list[Field], kind: int) -> Field | None:
+    best: Field | None = None
+    for field in fields:
+        if field.role.kind == kind and (best is None or field.role.rank < best.role.rank):
+            best = field
+    return best
+
+
+def _content_of(fields: list[Field], key: str) -> Any:
+    return next((field.content for field in fields if field.key == key), None)
+
+
+def _is_label(content: Any) -> bool:
+    return type(content) is int or (isinstance(content, str) and content != "")
+
+
+def _is_quantity(content: Any) -> bool:
+    """Tell whether the content of a field "type" says what is measured, rather than how it is encoded."""
+    if not isinstance(content, str) or not content or len(content) > 64:
+        return False
+    return not re.fullmatch(
+        r"(?:[a-z]{0,3}|system\.|xs:|unsigned ?)(?:int|integer|float|real|double|single|number|numeric|decimal|word|long"
+        r"|short|byte|bool|boolean|bit|string|str|text|char|analog|digital|time|datetime|array|[uif]\d)\d*(?:\[\d*\])?",
+        content.lower(),
+    )
+
+
+def _all_text(items: list[Any]) -> bool:
+    return all(isinstance(item, str) for item in items)
+
+
+def _holds_objects(content: Any) -> bool:
+    return isinstance(content, tuple) or (isinstance(content, list) and all(isinstance(one, tuple) for one in content))
+
+
+def _has_other_data(fields: list[Field], value: Field) -> bool:
+    return any(field is not value and not field.used and field.role.kind == DATA for field in fields)
+
+
+def _only_unit(fields: list[Field]) -> str:
+    """Return the unit of an object that has a unit and one number."""
+    unit = _best(fields, UNIT)
+    numbers = [field for field in fields if type(field.content) in (int, float) and field.role.kind != TIME]
+    return unit.content if unit is not None and isinstance(unit.content, str) and len(numbers) == 1 else ""
+
+
+def _at_path(content: Any, path: str) -> Any:
+    for step in path.split("/"):
+        if isinstance(content, list):
+            content = tuple([(str(at), item) for at, item in enumerate(content)])
+        content = dict(content).get(step) if isinstance(content, tuple) else None
+    return content

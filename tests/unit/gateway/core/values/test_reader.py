@@ -1,0 +1,263 @@
+"""The reader finds named, dated values by the structure of a payload."""
+
+import json
+import os
+import random
+from datetime import UTC, datetime
+
+import pytest
+
+from gateway.core.values.model import BAD, GOOD, UNCERTAIN, VALUES_MAX, Options
+from gateway.core.values.reader import read
+
+T = 1_772_439_300_000  # 2026-03-02T08:15:00Z
+ARRIVED = T + 100_000
+SEEDS = range(int(os.environ.get("FOREBAY_SEEDS", "20")))
+
+
+def options(**given):
+    made = Options()
+    for name, value in given.items():
+        setattr(made, name, value)
+    return made
+
+
+def result_of(payload, synchronised=True, arrived=ARRIVED, **given):
+    data = (
+        payload
+        if isinstance(payload, bytes)
+        else (payload if isinstance(payload, str) else json.dumps(payload)).encode()
+    )
+    return read("plant/line/top", data, arrived, synchronised, options(**given))
+
+
+def values_of(payload, **given):
+    result = result_of(payload, **given)
+    assert result.error == ""
+    return [(value.name, value.value, value.time) for value in result.values]
+
+
+@pytest.mark.parametrize(
+    ("payload", "expected"),
+    [
+        ("310.5", [("top", 310.5, ARRIVED)]),
+        (b"  +21\0\0", [("top", 21, ARRIVED)]),
+        ("TRUE", [("top", True, ARRIVED)]),
+        ("0012345", [("top", "0012345", ARRIVED)]),
+        ("1,2,3", [("top", "1,2,3", ARRIVED)]),
+        (b'{"a":1}\0old"}', [("a", 1, ARRIVED)]),
+        (b'{"note":"20 \xb0C"}', [("note", "20 °C", ARRIVED)]),
+        ('{"a":1}'.encode("utf-16"), [("a", 1, ARRIVED)]),
+        ('{"a":nan,"b":-inf,"c":"nan",}', [("a", None, ARRIVED), ("b", None, ARRIVED), ("c", "nan", ARRIVED)]),
+        ({"energy": {"total": 2}, "ts": T}, [("energy/total", 2, T)]),
+        ({"header": {"stamp": {"sec": T // 1000, "nanosec": 7_000_000}}, "x": 1}, [("x", 1, T + 7)]),
+        ({"v": 230, "i": 5, "t": 21}, [("v", 230, ARRIVED), ("i", 5, ARRIVED), ("t", 21, ARRIVED)]),
+        ({"time": 12.5}, [("time", 12.5, ARRIVED)]),
+        ({"value": 1, "timestamp": T}, [("top", 1, T)]),
+        ({"d": {"level": [61], "xy": [1, 2]}}, [("level", 61, ARRIVED), ("xy/0", 1, ARRIVED), ("xy/1", 2, ARRIVED)]),
+        ({"timestamp": T, "values": [{"id": "a", "v": 1, "t": T + 1}, {"id": "b", "v": "x"}]}, [("a", 1, T + 1), ("b", "x", T)]),
+        ({"Tag": "O2", "Value": "20.75", "Unit": "%"}, [("O2", 20.75, ARRIVED)]),
+        ({"tag": "n", "value": "12", "type": "Int32"}, [("n", 12, ARRIVED)]),
+        ({"tag": "code", "value": "0120"}, [("code", "0120", ARRIVED)]),
+        ({"device": "press1", "tag": "force", "value": 3}, [("press1/force", 3, ARRIVED)]),
+        ([{"type": "humidity", "value": 40}, {"type": "co2", "value": 9}], [("humidity", 40, ARRIVED), ("co2", 9, ARRIVED)]),
+        ([{"what": "a", "value": 1}, {"what": "b", "value": 2}], [("a", 1, ARRIVED), ("b", 2, ARRIVED)]),
+        ([["a", 1], ["b", 2, T]], [("a", 1, ARRIVED), ("b", 2, T)]),
+        ({"oven": [{"ts": T, "values": {"x": 1}}, {"ts": T + 5, "values": {"x": 2}}]}, [("oven/x", 1, T), ("oven/x", 2, T + 5)]),
+        ({"name": "x", "datapoints": [[T, 1], [T + 5, 2]]}, [("x", 1, T), ("x", 2, T + 5)]),
+        ({"tag": "x", "timestamps": [T, T + 5], "values": [1, 2]}, [("x", 1, T), ("x", 2, T + 5)]),
+        ({"columns": ["time", "a"], "values": [[T, 1], [T + 5, 2]]}, [("a", 1, T), ("a", 2, T + 5)]),
+        ({str(T): 1, str(T + 5): 2}, [("top", 1, T), ("top", 2, T + 5)]),
+        (f'{{"ts":{T},"a":1}}\n{{"ts":{T + 5},"a":2}}', [("a", 1, T), ("a", 2, T + 5)]),
+        ({"name": "cpu", "tags": {"host": "a"}, "fields": {"idle": 1}, "timestamp": T // 1000}, [("cpu/host=a/idle", 1, T)]),
+        ([{"bn": "tank:", "bt": T / 1000, "n": "a", "v": 1}, {"n": "b", "t": 2, "vb": True}], [("tank:a", 1, T), ("tank:b", True, T + 2000)]),
+        ([{"bn": "x", "t": -5, "v": 1}], [("x", 1, ARRIVED - 5000)]),
+        (f'm,z=2,a=b\\ c f=1.5,n=2i,s="x\\"y" {T}000000\nm ok=t\n', [("m/a=b c/z=2/f", 1.5, T), ("m/a=b c/z=2/n", 2, T), ("m/a=b c/z=2/s", 'x"y', T), ("m/ok", True, ARRIVED)]),
+        ({"temp": 1, "data": {"temp": 2}}, [("temp", 1, ARRIVED), ("data/temp", 2, ARRIVED)]),
+        ([{"id": 1, "name": "T", "value": 1}, {"id": 2, "name": "T", "value": 2}], [("T/1", 1, ARRIVED), ("T/2", 2, ARRIVED)]),
+        ([{"id": "a", "v": 1, "t": T}, {"id": "a", "v": 2, "t": T}], [("a", 1, T), ("a", 2, T + 1)]),
+    ],
+)  # fmt: skip
+def test_structures(payload, expected):
+    found = [one for one in values_of(payload) if not one[0].startswith("header/")]
+    assert found == expected
+    assert [type(one[1]) for one in found] == [type(one[1]) for one in expected]
+
+
+@pytest.mark.parametrize(
+    "time",
+    [
+        T // 1000, T / 1000, T, T * 1000, T * 10**6, str(T), f"/Date({T}+0100)/", (T + 11_644_473_600_000) * 10_000,
+        "2026-03-02T08:15:00Z", "2026-03-02T08:15:00.0000000Z", "2026-03-02 16:15:00+0800", "2026-03-02T03:15:00-05",
+        "20260302T081500Z", "2026-03-02 08:15:00 UTC", "Mon, 02 Mar 2026 08:15:00 GMT", "2026-03-02T09:15+01:00[Europe/Berlin]",
+    ],
+)  # fmt: skip
+def test_spellings_of_a_time(time):
+    assert values_of({"timestamp": time, "a": 1}) == [("a", 1, T)]
+
+
+@pytest.mark.parametrize(
+    "time", [93_012, 1_300_000_000, 0, "1970-01-01T00:02:11Z", "2026-03-02T09:15:00", "2031-01-01T00:00:00Z", "2026-02-30T00:00:00Z"]
+)  # fmt: skip
+def test_time_that_cannot_be_believed_gives_way_to_the_arrival_time_and_is_counted(time):
+    result = result_of({"timestamp": time, "a": 1})
+    assert (result.values[-1].time, result.values[-1].from_device, result.rejected_times) == (ARRIVED, False, 1)
+    assert result.notes
+
+
+def test_every_day_of_the_window_is_read_as_the_calendar_has_it():
+    for day in range(-1095, 1):
+        time = T + day * 86_400_000
+        assert values_of({"ts": datetime.fromtimestamp(time / 1000, UTC).isoformat(), "a": 1}) == [("a", 1, time)]
+
+
+def test_unsynchronised_gateway_clock_does_not_overrule_a_date():
+    assert values_of({"ts": T, "a": 1}, synchronised=False, arrived=60_000) == [("a", 1, T)]
+
+
+@pytest.mark.parametrize("time", ["2026-03-02T09:15:00", "02.03.2026 09:15:00", "DT#2026-03-02-09:15:00"])
+def test_zone_settles_a_local_time(time):
+    assert values_of({"time": time, "a": 1}, zone=lambda local: local - 3_600_000) == [("a", 1, T)]
+
+
+def test_user_can_choose_the_arrival_time():
+    assert values_of({"ts": T, "a": 1}, arrival_time=True) == [("a", 1, ARRIVED)]
+
+
+@pytest.mark.parametrize(
+    ("key", "given", "quality"),
+    [
+        ("q", True, GOOD), ("q", False, BAD), ("quality", 192, GOOD), ("quality", 0, BAD), ("quality", 68, UNCERTAIN),
+        ("qc", 3, GOOD), ("qc", 1, UNCERTAIN), ("qc", 0, BAD), ("Quality", "Bad_NotConnected", BAD), ("quality", "GOOD", GOOD),
+        ("StatusCode", 0, GOOD), ("StatusCode", 0x8000_0000, BAD), ("StatusCode", {"Symbol": "UncertainInitialValue"}, UNCERTAIN),
+        ("status", "running", GOOD), ("quality", "purple", UNCERTAIN), ("valid", False, BAD),
+    ],
+)  # fmt: skip
+def test_spellings_of_a_quality(key, given, quality):
+    assert result_of({"tag": "a", "value": 1, key: given}).values[0].quality == quality
+
+
+def test_options_describe_an_unknown_shape():
+    payload = {
+        "at": {"when": T},
+        "list": [{"k": "a", "x": "1,5", "ok": 0, "dim": "m"}, {"k": "b", "x": 2, "ok": 1, "dim": "s"}],
+    }
+    fields = {
+        "name_field": "k",
+        "value_field": "x",
+        "quality_field": "ok",
+        "unit_field": "dim",
+        "time_field": "at/when",
+    }
+    result = result_of(payload, good_quality="0", decimal_comma=True, **fields)
+    found = [(value.name, value.value, value.time, value.quality, value.unit) for value in result.values]
+    assert found == [("list/a", 1.5, T, GOOD, "m"), ("list/b", 2, T, BAD, "s")]
+
+
+@pytest.mark.parametrize("payload", ["500,25", '{"top":500,25}', '{"value":"500,25","unit":"kg"}'])
+def test_decimal_comma_is_refused_with_the_option_that_settles_it(payload):
+    assert "--decimal-comma" in result_of(payload).error
+    assert values_of(payload, decimal_comma=True) == [("top", 500.25, ARRIVED)]
+
+
+@pytest.mark.parametrize(
+    ("payload", "reason"),
+    [
+        (b"", "empty"), (b"\x01\x02", "binary"), (b'{"a":', "not valid JSON"), (b"{}", "no values"), (b"[" * 100_000, "nested"),
+        (b'{"a":' * 60 + b"1" + b"}" * 60, "nested"), (b"[" + b"1," * VALUES_MAX + b"1]", "more than"),
+        (b'{"' + b"x" * 2000 + b'":1}', "longer than"), (b"1" * 5_000_000, "larger than"),
+    ],
+    ids=lambda value: value[:12] if isinstance(value, str) else "",
+)  # fmt: skip
+def test_unreadable_payload_has_a_reason_and_no_values(payload, reason):
+    result = result_of(payload)
+    assert reason in result.error
+    assert result.values == []
+
+
+def test_list_of_2000_tags_is_ordinary():
+    tags = [{"id": f"Line1.Tag{number}", "v": number, "q": True, "t": T} for number in range(2000)]
+    assert values_of({"values": tags}) == [(tag["id"], tag["v"], T) for tag in tags]
+
+
+KEYS = [
+    "a",
+    "b",
+    "a/b",
+    "",
+    "0",
+    "%0",
+    "id",
+    "name",
+    "tag",
+    "value",
+    "v",
+    "values",
+    "data",
+    "ts",
+    "t",
+    "q",
+    "unit",
+    "type",
+    "device",
+]
+KEYS += ["columns", "tags", "fields", "timestamps", "bn", "n", "bt", "s", "e", "bv", "header", str(T)]
+LEAVES = [
+    0,
+    1,
+    -1.5,
+    1e308,
+    10**400,
+    True,
+    None,
+    "",
+    "a",
+    "b",
+    "1,5",
+    "\ud800",
+    "Good",
+    "Int32",
+    T,
+    "2026-03-02T08:15:00Z",
+]
+
+
+def document(chance, depth):
+    kind = chance.random()
+    if depth == 0 or kind < 0.3:
+        return chance.choice(LEAVES)
+    if kind < 0.55:
+        return [document(chance, depth - 1) for _ in range(chance.randrange(4))]
+    return {chance.choice(KEYS): document(chance, depth - 1) for _ in range(chance.randrange(6))}
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_reader_never_raises_and_no_value_overwrites_another(seed):
+    chance = random.Random(seed)
+    for _ in range(150):
+        data = bytearray(json.dumps(document(chance, 4)).encode() if chance.random() < 0.9 else b'm,a=b f=1,s="x" 17')
+        for _ in range(chance.choice([0, 0, 0, 1, 3])):
+            data[chance.randrange(len(data))] = chance.randrange(256)
+        result = result_of(bytes(data), decimal_comma=chance.random() < 0.5, time_field=chance.choice(["", "a/0"]))
+        assert bool(result.error) != bool(result.values)
+        assert len({(value.name, value.time) for value in result.values}) == len(result.values), data
+        assert all(value.name for value in result.values), data
+        json.dumps([vars_of(value) for value in result.values], allow_nan=False, ensure_ascii=False).encode()
+
+
+def vars_of(value):
+    return [value.name, value.value, value.time, value.quality, value.unit]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_tag_keeps_its_own_name_whichever_others_are_sent_with_it(seed):
+    chance = random.Random(seed)
+    name, value, wrapper = (
+        chance.choice(keys) for keys in (["id", "tag", "Name"], ["v", "value", "Val"], ["values", "list"])
+    )
+    numbers = {}
+    for _ in range(30):
+        tags = [{name: f"tag{number}", value: number} for number in chance.sample(range(8), chance.randint(1, 8))]
+        for found, number, _ in values_of({wrapper: tags}):
+            assert numbers.setdefault(found, number) == number
+    assert len(numbers) == len(set(numbers.values()))
