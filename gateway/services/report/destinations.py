@@ -6,12 +6,11 @@ from typing import Final, final
 from gateway.core.base.acl import covers
 from gateway.core.base.store_batch import ORPHAN_PREFIX
 from gateway.core.base.topics import SHARE
-from gateway.core.base.uplink_config import DEAD_PREFIX
 from gateway.core.model.outcomes import JOIN_MS, UNCERTAIN, Ended
 from gateway.core.status.outcome_port import REVOKED, OutcomePort, Subscriber
 from gateway.services.report import sources
 from gateway.services.report.records import Key, Step
-from gateway.services.report.state import SERVICE, Destination, pack
+from gateway.services.report.state import DEAD_LETTERS, SERVICE, Destination, kind_of, pack
 from gateway.status.drop_reasons import ACL, DAMAGED
 from gateway.status.report import NO_RECORDS, NO_SESSION
 
@@ -75,7 +74,7 @@ class Destinations:
     def check(self, sid: int, now: int, has_traffic: bool = False) -> None:
         """Compare a destination with its session, and open or close its gaps."""
         found = self._port.subscriber(sid)
-        if found is None or found.name.startswith((DEAD_PREFIX, ORPHAN_PREFIX)):
+        if found is None or kind_of(found.name) == DEAD_LETTERS or found.name.startswith(ORPHAN_PREFIX):
             return
         one = self.by_sid.get(sid)
         if one is None and not found.filters and not has_traffic:
@@ -115,7 +114,7 @@ class Destinations:
     def find_ended(self, ended: Ended) -> None:
         """Register a session that has ended before it was seen, so that its losses have a destination."""
         filters = [filter for filter in ended.filters if not filter.startswith(SHARE)]
-        if ended.sid not in self.by_sid and filters and not ended.name.startswith(DEAD_PREFIX):
+        if ended.sid not in self.by_sid and filters and kind_of(ended.name) != DEAD_LETTERS:
             self._add_topics(self._begin(ended.sid, ended.name, ended.utc_ms), filters)
 
     def end(self, ended: Ended) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from typing import Any, Final, TypeVar, final
 
-from gateway.core.base.uplink_config import MAPPING_ID, STREAM_PREFIX
+from gateway.core.base.uplink_config import MAPPING_ID
 from gateway.core.model.message import PROVISIONAL
 from gateway.core.model.outcomes import (
     ACKNOWLEDGED,
@@ -164,11 +164,7 @@ class Recorder:
     def _oldest_unpublished(self, filter: str, utc: int) -> int:
         """Return the arrival time of the oldest message that a service may yet publish to a filter, or else ``utc``."""
         mapped = sources.concerns(sources.SPARKPLUG + "#", filter)
-        sids = [
-            sid
-            for sid, one in self._destinations.by_sid.items()
-            if one.name.startswith(STREAM_PREFIX) and one.kind == SERVICE
-        ]
+        sids = [sid for sid, one in self._destinations.by_sid.items() if one.kind == SERVICE]
         if len(sids) == 1 and self._destinations.by_sid[sids[0]].name == MAPPING_ID and not mapped:
             return utc  # without decoded topics, which pass its output on
         return min([utc, *(one[0] for queue in self._queues(sids, True) for one in queue.waiting)])

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from gateway.core.base.counters import DROPPED
-from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX, is_replay
+from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, STREAM_PREFIX, is_replay
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.core.model.outcomes import HOUR_MS, JOIN_MS, LATE_MS, LOST, UNCERTAIN
 from gateway.services.report.archive import PREFIX, Row, stored_rows
@@ -31,6 +31,16 @@ CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_rea
 SERVICE: Final = "service"
 ENGINE: Final = "engine"
 SPARKPLUG_HOST: Final = "sparkplug_host"
+DEAD_LETTERS: Final = "dead_letters"
+_KINDS: Final = {SESSION_PREFIX: "uplink", STREAM_PREFIX: SERVICE, DEAD_PREFIX: DEAD_LETTERS, "$share/": "group"}
+
+
+def kind_of(name: str) -> str:
+    """Return the kind of a destination that is known only by name, from a stored record or from a user."""
+    if is_replay(name):
+        return SPARKPLUG_HOST
+    named = (kind for prefix, kind in _KINDS.items() if name.startswith(prefix))
+    return ENGINE if name == ENGINE_ID else next(named, "session")
 
 
 @dataclass(slots=True)
@@ -51,11 +61,7 @@ class Destination:
 
     @property
     def kind(self) -> str:
-        if is_replay(self.name):
-            return SPARKPLUG_HOST
-        kinds = {SESSION_PREFIX: "uplink", STREAM_PREFIX: SERVICE, "$share/": "group"}
-        named = (kind for prefix, kind in kinds.items() if self.name.startswith(prefix))
-        return ENGINE if self.name == ENGINE_ID else next(named, "session")
+        return kind_of(self.name)
 
 
 class Queued(NamedTuple):

@@ -5,9 +5,10 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final, final
 
-from gateway.core.base.uplink_config import DEAD_PREFIX, HOST_STREAM_ID, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
+from gateway.core.base.uplink_config import HOST_STREAM_ID, REPLAY_PREFIX, SESSION_PREFIX
 from gateway.net.control import CommandError
 from gateway.services.base import Context, Service
+from gateway.services.report.state import DEAD_LETTERS, SERVICE, kind_of
 from gateway.services.resend.job import Job
 from gateway.settings.table import Settings
 from gateway.status.resend import Resend
@@ -76,8 +77,7 @@ class Resends(Service):
     def _queues(self, name: str) -> list[str]:
         """Return the queues of a client id, a shared group, an uplink, the primary host or a collector's user."""
         port = self.context.turn.router.resends
-        is_service = name.startswith(STREAM_PREFIX) and name != HOST_STREAM_ID and not name.startswith(REPLAY_PREFIX)
-        if is_service or name.startswith(DEAD_PREFIX):
+        if kind_of(name) in (SERVICE, DEAD_LETTERS):
             raise CommandError(f"{name} is an internal queue: name the collector, uplink or host that lacks the data")
         host = [HOST_STREAM_ID] if name and name == self._settings.primary_host_id else []
         for names in ([name], [SESSION_PREFIX + name, REPLAY_PREFIX + name], host, port.sessions_of(name)):
