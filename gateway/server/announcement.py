@@ -7,9 +7,16 @@ import contextlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import TypedDict
 
 from gateway.settings.table import Settings
+
+
+class SettingsSources(TypedDict):
+    folder: str
+    config: str | None
+    sets: list[str]
+    options: list[tuple[str, object]]
 
 
 def _folder() -> Path:
@@ -43,7 +50,7 @@ def announced(control_socket: Path) -> Iterator[None]:
             link.unlink()
 
 
-def sources_of(settings: Settings) -> dict[str, Any]:
+def sources_of(settings: Settings) -> SettingsSources:
     """Describe where the running broker's settings come from."""
     sources = settings.sources
     return {

@@ -13,11 +13,11 @@ from gateway.server import session_commands as sessions
 from gateway.server.access_control import AccessControl
 from gateway.server.announcement import sources_of
 from gateway.server.status import Reporter
+from gateway.services.base import Request
 from gateway.services.nodes.bridge import Bridge, BridgeError
 from gateway.services.registry import Services
 from gateway.settings.table import Settings, as_toml
 
-Request = dict[str, Any]
 _NODE_COMMANDS: Final = ("sparkplug_nodes", "sparkplug_values", "sparkplug_rebirth", "sparkplug_write")
 
 
@@ -64,27 +64,22 @@ class Commands:
             **dict.fromkeys(_NODE_COMMANDS, self._node_command),
             **{name: functools.partial(services.command, name) for name in services.commands},
         }
-        self._with_peer: dict[str, Callable[[Request, ControlProtocol], Any]] = {  # these last as long as the caller
-            "mqtt": self._become_mqtt,
-            **dict.fromkeys(("probe", "probe_do", "probe_events"), self._probes.command),
-        }
 
     def close(self) -> None:
         """Undo all probes."""
         self._probes.undo_all()
 
-    def answer(self, command: Request, peer: ControlProtocol) -> Any:
+    def answer(self, command: dict[str, Any], peer: ControlProtocol) -> Any:
         """Run a command and return a JSON value. Raises CommandError."""
         name = str(command.get("cmd"))
-        if name in self._with_peer:
-            return self._with_peer[name](command, peer)
+        if name == "mqtt":  # like a probe, it lasts as long as the caller's connection
+            who = VOUCHED if command.get("vouched") else "control socket"
+            return peer.become(cast(asyncio.Protocol, Connection(self._turn, who, True)))
+        if name in ("probe", "probe_do", "probe_events"):
+            return self._probes.command(command, peer)
         if name not in self._table:
             raise CommandError(f"no such command: {name}")
-        return self._table[name](command)
-
-    def _become_mqtt(self, request: Request, peer: ControlProtocol) -> bool:
-        name = VOUCHED if request.get("vouched") else "control socket"
-        return peer.become(cast(asyncio.Protocol, Connection(self._turn, name, True)))
+        return self._table[name](cast(Request, command))
 
     def _report(self, request: Request) -> Any:
         numbers = request.get("sessions", 0), request.get("log_after", 0)

@@ -10,7 +10,7 @@ import hashlib
 import json
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 
 from gateway.appliance.slots import TRIAL
 from gateway.auth.passwords import AuthError, Passwords
@@ -41,6 +41,11 @@ _RECORDED: Final = (TABLE.keys() - _NEVER_REVERTED) | {*_MANAGEMENT, *MQTT_KEYS,
 
 Values = dict[str, Any]
 """TOML values by dotted name."""
+
+
+class _Record(TypedDict, total=False):
+    values: Values
+    reverted: dict[str, str]  # the ``text`` of the last fallback, and the ``digest`` of the file that it wrote
 
 
 def keep(settings: Settings, pending: Collection[str] = ()) -> None:
@@ -235,13 +240,13 @@ def _digest(path: Path) -> str:
     return ""
 
 
-def _record(path: Path) -> dict[str, Any]:
+def _record(path: Path) -> _Record:
     with contextlib.suppress(OSError, ValueError, TypeError, AttributeError):
         found = json.loads(Path(f"{path}.good").read_bytes())
         if found.get("reverted", {}).keys() in (set(), {"text", "digest"}):
-            return {name: dict(part) for name, part in found.items()}
+            return cast(_Record, {name: dict(part) for name, part in found.items()})
     return {}
 
 
-def _store(path: Path, record: Mapping[str, Any]) -> None:
+def _store(path: Path, record: _Record) -> None:
     replace_durably(Path(f"{path}.good"), json.dumps(record, default=str).encode(), 0o600)

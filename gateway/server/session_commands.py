@@ -1,21 +1,28 @@
 """The control commands for one session and its queue. They raise CommandError."""
 
-from typing import Any
+from typing import Any, TypedDict
 
 from gateway.core.session.purge import NO_QUEUE, PRESENT
 from gateway.net.control import CommandError
-from gateway.services.base import Context
+from gateway.services.base import Context, Request
 from gateway.status.sessions import SessionRow
 
 
-def client_id_of(request: dict[str, Any]) -> str:
+class EditProgress(TypedDict):
+    done: bool
+    messages: int
+    expired: int
+    error: str | None
+
+
+def client_id_of(request: Request) -> str:
     client_id = request.get("client_id")
     if not isinstance(client_id, str):
         raise CommandError(f"{request['cmd']} needs a client_id")
     return client_id
 
 
-def show(context: Context, request: dict[str, Any]) -> SessionRow:
+def show(context: Context, request: Request) -> SessionRow:
     turn, client_id = context.turn, client_id_of(request)
     session = turn.router.session(client_id, turn.now())
     if session is None:
@@ -23,7 +30,7 @@ def show(context: Context, request: dict[str, Any]) -> SessionRow:
     return session
 
 
-def remove(context: Context, request: dict[str, Any]) -> bool:
+def remove(context: Context, request: Request) -> bool:
     turn, client_id = context.turn, client_id_of(request)
     if not turn.router.remove_session(client_id, turn.now()):
         raise CommandError(f"no session for {client_id}")
@@ -31,7 +38,7 @@ def remove(context: Context, request: dict[str, Any]) -> bool:
     return True
 
 
-def reassign(context: Context, request: dict[str, Any]) -> bool:
+def reassign(context: Context, request: Request) -> bool:
     turn, client_id, user = context.turn, client_id_of(request), request.get("user")
     if not isinstance(user, str) or not user.isprintable() or len(user.encode()) > 65_535:
         raise CommandError('reassign needs a user: a user name, or "" for none')
@@ -41,7 +48,7 @@ def reassign(context: Context, request: dict[str, Any]) -> bool:
     return True
 
 
-def discard(context: Context, request: dict[str, Any]) -> int:
+def discard(context: Context, request: Request) -> int:
     turn, client_id = context.turn, client_id_of(request)
     dropped = turn.router.discard(client_id, turn.now())
     if dropped == NO_QUEUE:
@@ -53,7 +60,7 @@ def discard(context: Context, request: dict[str, Any]) -> int:
     return dropped
 
 
-def start_edit(context: Context, request: dict[str, Any]) -> dict[str, Any]:
+def start_edit(context: Context, request: Request) -> EditProgress:
     """Start ``queue_drop`` or ``queue_requeue``."""
     turn, client_id = context.turn, client_id_of(request)
     name = request["cmd"]
@@ -70,7 +77,7 @@ def start_edit(context: Context, request: dict[str, Any]) -> dict[str, Any]:
     return edit_progress(context, request)
 
 
-def edit_progress(context: Context, request: dict[str, Any]) -> dict[str, Any]:
+def edit_progress(context: Context, request: Request) -> EditProgress:
     client_id, edit = client_id_of(request), context.turn.router.queue_editor.edit
     if edit is None or edit.session.client_id != client_id:
         raise CommandError(f"the queue of {client_id} is not being changed")

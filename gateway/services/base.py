@@ -1,14 +1,36 @@
 """The interface between the broker and its services. ``registry.py`` lists the services and loads them."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, final
+from typing import Any, Required, TypedDict, final
 
 from gateway.net.connection import Turn
 from gateway.services.report.recorder import Recorder
 from gateway.settings.table import Settings
 from gateway.status.broker import Status
 from gateway.util.log import Log
+
+
+class Request(TypedDict, total=False):
+    """A control command and its arguments. It is unchecked JSON, so a handler validates the fields that it uses."""
+
+    cmd: Required[str]
+    client_id: str
+    user: str
+    positions: list[int] | None  # log offsets; None = all queued messages
+    node: str  # GROUP/NODE
+    after: int
+    metric: str
+    datatype: str
+    value: int | bool | str
+    name: str  # an uplink's name; ``to`` is its new one
+    to: str
+    id: int  # identifies a resend
+    destination: str
+    since: str
+    until: str
+    sessions: int
+    log_after: int
 
 
 @final
@@ -18,13 +40,13 @@ class Context:
 
     turn: Turn
     log: Log
-    request_rebirth: Callable[[str], None] = lambda node: None  # of a local "GROUP/NODE", within the rate limit
+    request_rebirth: Callable[[str], None] = lambda node: None  # asks a local GROUP/NODE, within the rate limit
     broker_status: Callable[[], Status] = field(init=False)  # without the totals over all sessions
     service_status: Callable[[str], Any] = lambda name: None
     rows: dict[str, bytes] = field(default_factory=dict)  # stored by the last run, until their service takes them
     held: bool = False  # in safe mode or on a read-only disk: messages queue, but no service sends any
     renamed_uplink: tuple[str, str] | None = None  # old and new name, while the settings that rename it are applied
-    recorder: Recorder | None = None  # of the completeness report
+    recorder: Recorder | None = None  # collects the data of the completeness report
 
     def utc(self) -> int:
         return self.turn.router.bridge.utc_ms(self.turn.now())
@@ -61,6 +83,6 @@ class Service:
     def status(self) -> Any:
         """Return the service's part of the status, as JSON values."""
 
-    def command(self, name: str, request: Mapping[str, Any]) -> Any:
+    def command(self, name: str, request: Request) -> Any:
         """Run one of the control commands in the service's registration. Raises CommandError."""
         raise NotImplementedError(name)

@@ -2,8 +2,8 @@
 
 import asyncio
 import importlib
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, final
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, NamedTuple, cast, final
 
 from gateway.core.base.uplink_config import (
     DECODED_ID,
@@ -13,8 +13,9 @@ from gateway.core.base.uplink_config import (
     SESSION_PREFIX,
 )
 from gateway.core.model.engine_state import ENGINE_ID
-from gateway.services.base import Context, Service
+from gateway.services.base import Context, Request, Service
 from gateway.settings.table import Settings
+from gateway.status.broker import ServicesStatus
 
 
 class Registration(NamedTuple):
@@ -28,7 +29,7 @@ class Registration(NamedTuple):
     absent: Any = None  # its status while it is not loaded
     sessions: tuple[str, ...] = ()  # prefixes of the client ids that it looks after
     rows: tuple[str, ...] = ()  # prefixes of its keys in the store's ``bridge`` table
-    commands: tuple[str, ...] = ()  # of the control socket
+    commands: tuple[str, ...] = ()  # the control commands that it handles
     in_status: bool = True
 
 
@@ -126,14 +127,14 @@ class Services:
     async def finish(self) -> None:
         await asyncio.gather(*(service.finish() for service in self._loaded.values()))
 
-    def status(self) -> dict[str, Any]:
-        return {name: self.status_of(name) for name, entry in self._table.items() if entry.in_status}
+    def status(self) -> ServicesStatus:
+        return cast(ServicesStatus, {name: self.status_of(name) for name, one in self._table.items() if one.in_status})
 
     def status_of(self, name: str) -> Any:
         service = self._loaded.get(name)
         return self._table[name].absent if service is None else service.status()
 
-    def command(self, name: str, request: Mapping[str, Any]) -> Any:
+    def command(self, name: str, request: Request) -> Any:
         """Run a command on the service that owns it, loading the service if needed. Raises CommandError."""
         return self._load(self.commands[name]).command(name, request)
 

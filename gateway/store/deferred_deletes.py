@@ -8,7 +8,7 @@ from typing import Final, final
 from gateway.store.db.write_batch import delete_segments
 from gateway.util.backoff import backoff
 
-_IDS_MAX: Final = 100_000  # beyond this, rows stay until the next start finds that nobody needs them
+_IDS_MAX: Final = 100_000  # further rows stay until the next start finds them unused
 _ROUND_S: Final = 0.1
 _PAUSE_S_MIN: Final = 0.1
 _PAUSE_S_MAX: Final = 30.0
@@ -22,7 +22,7 @@ class DeferredDeletes:
 
     def __init__(self) -> None:
         self.count = 0
-        self.bytes = 0  # that they will free, roughly
+        self.bytes = 0  # estimate of the bytes that the deletes will free
         self._groups: deque[list[int]] = deque()
         self._rounds = 0
         self._due = 0.0

@@ -3,12 +3,13 @@
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, TypedDict, final
 
 from gateway.auth.certificates import WARN_S, kind_of
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.services.alarms.collectors import CollectorSession
 from gateway.settings.groups.alarms import AlarmSettings
+from gateway.status.alarms import AlarmRow
 from gateway.status.broker import Status
 from gateway.status.drop_reasons import (
     drop_reason,
@@ -47,6 +48,19 @@ RECOVERED: Final = {
 QUIET_MS: Final = {DROPS: 300_000, DISK: 60_000}  # before a recovery, since these come in bursts
 _RANGE: Final = re.compile(r"; the gaps are between (\S+Z) and (\S+Z) ")
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
+
+
+class Notice(TypedDict):
+    """The JSON document that announces an alarm or its recovery."""
+
+    id: str
+    time: int  # UTC ms
+    gateway: str
+    alarm: str
+    subject: str
+    state: str
+    text: str
+    active: list[AlarmRow]
 
 
 class Key(NamedTuple):

@@ -7,13 +7,12 @@ import json
 import os
 import socket
 import time
-from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Final, cast, final
 
 from gateway.services.alarms.collectors import sessions_by_collector
-from gateway.services.alarms.conditions import RECOVERED, Conditions, Key, Observed
-from gateway.services.base import Context, Service
+from gateway.services.alarms.conditions import RECOVERED, Conditions, Key, Notice, Observed
+from gateway.services.base import Context, Request, Service
 from gateway.settings.table import Settings
 from gateway.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
 from gateway.util.backoff import backoff
@@ -28,7 +27,6 @@ FILE: Final = "alarms.json"  # in the data folder; written only when an alarm or
 CHECK_S: Final = 5.0
 RETRY_S, RETRY_S_MAX = 2.0, 60.0
 PENDING_MAX: Final = 200  # notices that wait for the webhook
-Notice = dict[str, Any]
 
 
 @final
@@ -76,7 +74,7 @@ class Alarms(Service):
         }
         return {"active": self._active(), "webhook": webhook if self._has_webhook() else None}
 
-    def command(self, name: str, request: Mapping[str, Any]) -> AlarmsStatus | None:
+    def command(self, name: str, request: Request) -> AlarmsStatus | None:
         if name == "alarms":
             return self.status()
         self._tell(Key("test", ""), "test", "this is a test notice")
@@ -114,9 +112,9 @@ class Alarms(Service):
     def _tell(self, key: Key, state: str, text: str) -> None:
         gateway = socket.gethostname()
         (self._log.warning if state == "alarm" else self._log.info)(f"{state}: {text}")
-        notice = {
-            "id": os.urandom(8).hex(), "time": time.time_ns() // 1_000_000, "gateway": gateway, **key._asdict(),
-            "state": state, "text": f"{gateway}: {state}: {text}", "active": self._active(),
+        notice: Notice = {
+            "id": os.urandom(8).hex(), "time": time.time_ns() // 1_000_000, "gateway": gateway, "alarm": key.alarm,
+            "subject": key.subject, "state": state, "text": f"{gateway}: {state}: {text}", "active": self._active(),
         }  # fmt: skip
         if topic := self._settings.alarms_topic:
             self._turn.router.publish_own(topic, json.dumps(notice).encode(), self._turn.now())
@@ -192,7 +190,7 @@ def _read(path: Path, log: Log) -> tuple[dict[Key, str], dict[str, int] | None, 
         state = json.loads(path.read_bytes())
         active = {Key(row["alarm"], str(row["subject"])): str(row["text"]) for row in state["active"]}
         dropped = state["dropped"] and {str(reason): int(count) for reason, count in state["dropped"].items()}
-        pending = [{**notice, "text": str(notice["text"])} for notice in state["pending"]]
+        pending = [cast(Notice, {**notice, "text": str(notice["text"])}) for notice in state["pending"]]
     except FileNotFoundError:
         return {}, None, []
     except (OSError, ValueError, TypeError, KeyError, AttributeError) as error:

@@ -7,13 +7,14 @@ import json
 import ssl
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, Generic, TypeVar, final
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from gateway import __version__
 from gateway.net.tls import TlsError, trusting
+from gateway.services.alarms.conditions import Notice
 from gateway.settings.groups.alarms import AlarmSettings, is_webhook
 from gateway.util.text import decode
 
@@ -66,7 +67,7 @@ class Webhook:
             return str(error)
         return ""
 
-    def post(self, settings: AlarmSettings, notice: Mapping[str, Any]) -> str:
+    def post(self, settings: AlarmSettings, notice: Notice) -> str:
         try:
             parts, context = self._target(settings)
             headers = {"Content-Type": "application/json", "User-Agent": f"forebay/{__version__}"}

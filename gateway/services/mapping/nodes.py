@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final, final
+from typing import Any, Final, TypedDict, final
 
 from gateway.services.mapping.payloads import Value, converted
 from gateway.settings.groups.mapping import TYPES, MappingRow
@@ -29,6 +29,14 @@ class Metric:
     owner: str
 
 
+class SavedSource(TypedDict):
+    topic: str
+    alive: bool
+    heard: int
+    saved: int
+    metrics: list[tuple[str, str, Any, int, str]]  # name, datatype, value, timestamp and owner
+
+
 @final
 class Source:
     """A device, or with ``device`` None the node's own metrics. ``topic`` and ``row`` are those of its last message,
@@ -47,11 +55,11 @@ class Source:
         self.timed = False  # it has an entry among the silence deadlines
 
     def pack(self) -> bytes:
-        metrics = [[name, one.datatype.name, one.value, one.at, one.owner] for name, one in self.metrics.items()]
-        state = {"topic": self.topic, "alive": self.alive, "heard": self.heard, "saved": self.saved}
-        return json.dumps({**state, "metrics": metrics}, separators=(",", ":")).encode()
+        metrics = [(name, one.datatype.name, one.value, one.at, one.owner) for name, one in self.metrics.items()]
+        state = SavedSource(topic=self.topic, alive=self.alive, heard=self.heard, saved=self.saved, metrics=metrics)
+        return json.dumps(state, separators=(",", ":")).encode()
 
-    def restore(self, state: dict[str, Any]) -> None:
+    def restore(self, state: SavedSource) -> None:
         """Take the values from ``pack``. Raises ValueError, KeyError, TypeError or UnfitError."""
         self.alive, self.heard = bool(state["alive"]), int(state["heard"])
         self.saved = int(state["saved"])
@@ -71,7 +79,7 @@ class Node:
     def __init__(self, id: NodeId, owner: str, bd_seq: int) -> None:
         self.id = id
         self.owner = owner
-        self.bd_seq = bd_seq  # of its last session
+        self.bd_seq = bd_seq  # the bdSeq of the node's last session
         self.sources: dict[str | None, Source] = {}
         self.online = False
         self.birth_topic = self._topic("BIRTH", None)

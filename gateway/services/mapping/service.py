@@ -1,11 +1,10 @@
 """Start and stop the mappings of plain topics to Sparkplug edge nodes."""
 
-from collections.abc import Mapping
-from typing import Any, final
+from typing import final
 
 from gateway.core.sparkplug.ingest import MAPPED_KEY
 from gateway.net.control import CommandError
-from gateway.services.base import Context, Service
+from gateway.services.base import Context, Request, Service
 from gateway.services.mapping.reader import STREAM, Reader
 from gateway.settings.table import Settings
 from gateway.status.sparkplug import MappingStatus
@@ -48,7 +47,7 @@ class Mappings(Service):
     def status(self) -> MappingStatus | None:
         return self._reader.view() if self._reader is not None and self._port.exists(STREAM) else None
 
-    def command(self, name: str, request: Mapping[str, Any]) -> bool:
+    def command(self, name: str, request: Request) -> bool:
         """Tell whether the request's ``node``, as GROUP/NODE, is a real edge node. ``reclaim_node`` takes its id."""
         key = str(request.get("node"))
         real = self._mapped.is_real_node(key)

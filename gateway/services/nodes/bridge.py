@@ -2,7 +2,7 @@
 
 import base64
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, final
+from typing import Final, TypedDict, final
 
 from gateway.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
 from gateway.core.sparkplug.port import BridgePort
@@ -23,6 +23,12 @@ COUNTERS_MS: Final = 30_000  # interval at which the nodes' counters are stored
 LOOKING_MS: Final = 30_000  # how long a node's messages are kept after a request for its values
 SWITCH_MS: Final = 1000  # time that a device gets to apply a new QoS
 ROUND_MAX: Final = 200  # nodes whose counters one tick may store
+
+
+class NodeMessages(TypedDict):
+    fresh: bool  # the first call, or messages are missing: ``said`` has the node's current births only
+    number: int  # the ``after`` of the next call
+    said: list[list[str]]  # the type, device and base64 payload of each message
 
 
 class BridgeError(Exception):
@@ -144,12 +150,8 @@ class Bridge:
             "rebirths_answered": sum(one.rebirths_answered for one in facts),
         }
 
-    def values(self, key: str, after: int, now: int) -> dict[str, Any]:
-        """Return the type, device and payload of a node's messages since message ``after``, in order.
-
-        ``fresh`` is set on the first call, or if messages are missing; the result then has the node's current births
-        only. Raises BridgeError.
-        """
+    def values(self, key: str, after: int, now: int) -> NodeMessages:
+        """Return a node's messages since message ``after``, in order. Raises BridgeError."""
         node = self._known(key)
         self._looked_at[key] = node, now + LOOKING_MS
         if node.tap is None:

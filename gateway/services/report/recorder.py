@@ -8,7 +8,7 @@ import base64
 import functools
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
-from typing import Any, Final, TypeVar, final
+from typing import Final, TypedDict, TypeVar, final
 
 from gateway.core.base.uplink_config import MAPPING_ID
 from gateway.core.model.message import PROVISIONAL
@@ -80,6 +80,12 @@ def _guarded(method: Callable[["Recorder"], T]) -> Callable[["Recorder"], T | No
             return None
 
     return guarded
+
+
+class LiveRecords(TypedDict):
+    now: int
+    rows: Iterator[list[str]]  # the key and the base64 data of each
+    queues: Iterator[Queued]
 
 
 @final
@@ -448,7 +454,7 @@ class Recorder:
                 waiting.append((*self._outcomes.backdated[sid], 0))
             yield Queued(one.id, connected, backlog, waiting, handled)
 
-    def snapshot(self) -> dict[str, Any]:
+    def snapshot(self) -> LiveRecords:
         """Return all rows as they would be saved now, and the queues, for the control socket."""
         self.collect()
         recent = Records()

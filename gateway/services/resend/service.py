@@ -2,12 +2,11 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Mapping
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.core.base.uplink_config import HOST_STREAM_ID, REPLAY_PREFIX, SESSION_PREFIX
 from gateway.net.control import CommandError
-from gateway.services.base import Context, Service
+from gateway.services.base import Context, Request, Service
 from gateway.services.report.state import DEAD_LETTERS, SERVICE, kind_of
 from gateway.services.resend.job import Job
 from gateway.settings.table import Settings
@@ -39,7 +38,7 @@ class Resends(Service):
         if self._task is not None:
             self._task.cancel()
 
-    def command(self, name: str, request: Mapping[str, Any]) -> Resend:
+    def command(self, name: str, request: Request) -> Resend:
         if name == "resend":
             return self._start(*(str(request.get(key, "")) for key in ("destination", "since", "until")))
         for state in self._states:

@@ -1,11 +1,11 @@
 """Manage all uplinks: configuration, commands and status."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, Final, final
 
 from gateway.net.control import CommandError
-from gateway.services.base import Context, Service
+from gateway.services.base import Context, Request, Service
 from gateway.services.uplink import orphans
 from gateway.services.uplink.core_config import uplink_of
 from gateway.services.uplink.saved_state import SavedState
@@ -90,7 +90,7 @@ class Uplinks(Service):
         now = self._turn.now()
         return [one.view(now) for one in self._uplinks.values()] + orphans.rows(self._turn.router.uplinks, now)
 
-    def command(self, name: str, request: Mapping[str, Any]) -> Any:
+    def command(self, name: str, request: Request) -> Any:
         uplink, to = request.get("name"), str(request.get("to"))
         if name == "uplink_rename":  # its state is carried over if the next settings have the new name
             self._renaming = (self._named(uplink).row.name, to)

@@ -12,7 +12,7 @@ import logging
 import re
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, final
+from typing import Any, Final, TypedDict, cast, final
 
 import nats.errors
 from nats.aio.client import Client as Connection
@@ -32,6 +32,26 @@ READ_BYTES: Final = 1_048_576  # per pull, but at least one message
 NO_CONSUMER: Final = 10014
 
 log: Final = logging.getLogger(__name__)
+
+
+class ApiError(TypedDict, total=False):
+    """The ``error`` of a JetStream response."""
+
+    code: int
+    err_code: int
+    description: str
+
+
+class ConsumerInfo(TypedDict):
+    """The fields of JetStream's description of a consumer that are used here."""
+
+    created: str
+    config: dict[str, Any]  # an update must send back the options that are unknown here
+    delivered: dict[str, int]
+    ack_floor: dict[str, int]
+    num_pending: int
+    num_ack_pending: int
+    num_waiting: int
 
 
 @final
@@ -81,15 +101,14 @@ class Consumers:
             with contextlib.suppress(OSError, nats.errors.Error):
                 await heard.unsubscribe()
 
-    async def api(self, what: str, body: dict[str, Any]) -> dict[str, Any]:
-        data = await self.request(f"$JS.API.CONSUMER.{what}", json.dumps(body).encode(), self.timeout_s)
-        answer: dict[str, Any] = json.loads(data)
-        return answer
+    async def api(self, what: str, /, **body: object) -> Any:
+        """Call the JetStream API, and return its JSON response."""
+        return json.loads(await self.request(f"$JS.API.{what}", json.dumps(body).encode(), self.timeout_s))
 
     async def names(self) -> list[str]:
         found: list[str] = []
         while True:
-            answer = await self.api(f"NAMES.{self.stream}", {"offset": len(found)})
+            answer = await self.api(f"CONSUMER.NAMES.{self.stream}", offset=len(found))
             if "error" in answer:
                 raise EngineDown(str(answer["error"].get("description")))
             page = answer.get("consumers") or []
@@ -104,17 +123,17 @@ class Consumers:
             one for one in await self.names() if one.startswith(start) and _NUMBER.fullmatch(one[len(start) :])
         )
 
-    async def info(self, name: str) -> dict[str, Any] | None:
-        answer = await self.api(f"INFO.{self.stream}.{name}", {})
+    async def info(self, name: str) -> ConsumerInfo | None:
+        answer = await self.api(f"CONSUMER.INFO.{self.stream}.{name}")
         error = answer.get("error")
         if error is None:
             self._count_losses(name, answer)
-            return answer
+            return cast(ConsumerInfo, answer)
         if error.get("err_code") == NO_CONSUMER:
             return None
         raise _fault(name, error)
 
-    def _count_losses(self, name: str, info: dict[str, Any]) -> None:
+    def _count_losses(self, name: str, info: ConsumerInfo) -> None:
         """Count messages that left the backlog without being delivered. New arrivals can mask losses, so this is a
         lower bound.
         """
@@ -127,14 +146,14 @@ class Consumers:
             self.fallen_off += lost
             log.warning("stream %s: %d messages fell off unread by consumer %s", self.stream, lost, name)
 
-    async def all(self) -> list[dict[str, Any]]:
+    async def all(self) -> list[ConsumerInfo]:
         """Describe all consumers, including those of other gateways.
 
         Raises EngineDown if one disappears meanwhile, because it may have been replaced.
         """
         names = await self.names()
         self._idle = {name: self._idle[name] for name in names if name in self._idle}
-        infos: list[dict[str, Any]] = []
+        infos: list[ConsumerInfo] = []
         for name in names:
             info = await self.info(name)
             if info is None:
@@ -144,7 +163,7 @@ class Consumers:
 
     async def make(self, name: str, application: str, filters: Sequence[str], begin: int, earliest: bool) -> None:
         """Create a consumer at position ``begin``; 0 = the default position for a new consumer."""
-        config: dict[str, Any] = {
+        config = {
             "durable_name": name,
             "name": name,
             "ack_policy": "explicit",
@@ -176,13 +195,13 @@ class Consumers:
 
     async def _create(self, name: str, config: dict[str, Any], action: str) -> None:
         body = {"stream_name": self.stream, "config": config, "action": action}
-        answer = await self.api(f"CREATE.{self.stream}.{name}", body)
+        answer = await self.api(f"CONSUMER.CREATE.{self.stream}.{name}", **body)
         if "error" in answer:
             raise _fault(name, answer["error"])
 
     async def delete(self, names: Sequence[str]) -> None:
         for name in names:
-            await self.api(f"DELETE.{self.stream}.{name}", {})
+            await self.api(f"CONSUMER.DELETE.{self.stream}.{name}")
 
     def numbered(self, application: str, number: int) -> str:
         """Build a consumer name that is unique even if two gateways pick the same number."""
@@ -202,7 +221,7 @@ _NUMBER: Final = re.compile(r"\d{8}[0-9a-f]{8}")
 _SAFE: Final = re.compile(r"[A-Za-z0-9-]{1,64}")
 
 
-def _fault(name: str, error: dict[str, Any]) -> EngineError:
+def _fault(name: str, error: ApiError) -> EngineError:
     """Classify a JetStream API error. Only status 503 indicates a problem beyond this consumer."""
     kind = EngineDown if error.get("code") == 503 else EngineRefused
     return kind(f"consumer {name}: {error.get('description')}")
@@ -215,19 +234,19 @@ def base(application: str) -> str:
     return "x_" + hashlib.sha256(application.encode()).hexdigest()[:40]
 
 
-def floor(info: dict[str, Any]) -> int:
+def floor(info: ConsumerInfo) -> int:
     """Return the position up to which all messages are acknowledged or are older than the consumer's start."""
     acked: int = info["ack_floor"]["stream_seq"]
     begun: int = info["config"].get("opt_start_seq", 0)
     return max(acked, begun - 1)
 
 
-def subjects_of(info: dict[str, Any]) -> list[str]:
+def subjects_of(info: ConsumerInfo) -> list[str]:
     config = info["config"]
     return list(config.get("filter_subjects") or [config.get("filter_subject") or ">"])
 
 
-def filters_of(info: dict[str, Any]) -> list[str]:
+def filters_of(info: ConsumerInfo) -> list[str]:
     try:
         found = json.loads((info["config"].get("metadata") or {}).get("filters", "[]"))
     except ValueError:

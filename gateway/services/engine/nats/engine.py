@@ -12,7 +12,7 @@ import logging
 import random
 import secrets
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 import nats.errors
 from nats.aio.client import Client as Connection
@@ -29,7 +29,7 @@ from gateway.services.engine.base.protocol import (
     Rejected,
     Unconfirmed,
 )
-from gateway.services.engine.nats.consumer import Consumers, NatsCursor
+from gateway.services.engine.nats.consumer import ApiError, Consumers, NatsCursor
 from gateway.services.engine.nats.monitoring import syncs
 from gateway.services.engine.nats.stream import Stream
 from gateway.services.engine.nats.subjects import is_long, subject, topic
@@ -79,12 +79,12 @@ class NatsEngine:
         self._lost = lost
         self._connection: Connection | None = None
         self._consumers = Consumers(options.stream, options.identity, options.timeout_s, self._request)
-        self._stream = Stream(options.stream, options.replicas, options.max_bytes, self._api, self._consumers)
-        self._subjects: list[str] = []  # of the current burst
+        self._stream = Stream(options.stream, options.replicas, options.max_bytes, self._consumers)
+        self._subjects: list[str] = []  # the subjects of the current burst
         self._requests: dict[asyncio.Timeout, str] = {}  # subjects of pending requests
         self._run = secrets.token_hex(5)  # makes message IDs unique to this process
         self._size = BURST
-        self._answers: dict[int, dict[str, Any] | None] = {}
+        self._answers: dict[int, ApiError | None] = {}  # by index in the burst; None = stored
         self._all: asyncio.Future[None] | None = None
         self._expected = 0
         self._inbox = ""
@@ -183,9 +183,7 @@ class NatsEngine:
         denied = denied.strip("\"'")
         for at, to in enumerate(self._subjects):
             if to.lower() == denied:
-                self._answers.setdefault(
-                    at, {"error": {"code": DENIED, "description": f"no permission to publish to {to}"}}
-                )
+                self._answers.setdefault(at, {"code": DENIED, "description": f"no permission to publish to {to}"})
         self._finish()
         for timeout, to in self._requests.items():
             if to.lower() == denied and not timeout.expired():
@@ -212,11 +210,6 @@ class NatsEngine:
                 raise EngineRefused(f"no permission to publish to {what}") from None
             raise EngineDown(str(e) or "no answer") from e
         return answer.data
-
-    async def _api(self, what: str, body: dict[str, Any]) -> dict[str, Any]:
-        data = await self._request(f"$JS.API.{what}", json.dumps(body).encode(), self._options.timeout_s)
-        answer: dict[str, Any] = json.loads(data)
-        return answer
 
     # appending
 
@@ -303,9 +296,9 @@ class NatsEngine:
         if int(burst) != self._burst:
             return
         if message.data:
-            self._answers[int(at)] = json.loads(message.data)
+            self._answers[int(at)] = json.loads(message.data).get("error")
         else:
-            self._answers[int(at)] = {"error": {"code": 503, "description": "the stream has no leader"}}
+            self._answers[int(at)] = {"code": 503, "description": "the stream has no leader"}
         self._finish()
 
     def _finish(self) -> None:
@@ -315,8 +308,7 @@ class NatsEngine:
 
     def _judge(self) -> tuple[int, bool]:
         for at in range(self._expected):
-            answer = self._answers.get(at)
-            error = answer.get("error") if answer is not None else {"description": "no answer"}
+            error = self._answers.get(at, {})
             if error is None:
                 continue
             conflict = error.get("err_code") in CONFLICTS
@@ -324,7 +316,7 @@ class NatsEngine:
                 return at, conflict
             raise (
                 _fault(self._options.stream, error)
-                if answer is not None
+                if at in self._answers
                 else Unconfirmed(f"stream {self._options.stream}: no answer")
             )
         return self._expected, False
@@ -377,7 +369,7 @@ class NatsEngine:
         }
 
 
-def _fault(stream: str, error: dict[str, Any]) -> EngineError:
+def _fault(stream: str, error: ApiError) -> EngineError:
     """Classify the error reply to a message. An unknown "bad request" may be temporary, so it is treated like a missing
     reply.
     """

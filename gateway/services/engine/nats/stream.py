@@ -3,11 +3,11 @@
 import contextlib
 import logging
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from typing import Any, Final, final
 
 from gateway.services.engine.base.protocol import EngineDown, EngineError, EngineRefused
-from gateway.services.engine.nats.consumer import Consumers, base, floor, subjects_of
+from gateway.services.engine.nats.consumer import ConsumerInfo, Consumers, base, floor, subjects_of
 from gateway.services.engine.nats.subjects import collide
 
 DUPLICATES_S: Final = 30  # the deduplication window
@@ -15,7 +15,7 @@ RECORD_BYTES: Final = 64  # upper bound of the storage overhead of a message
 RESERVED: Final = "forebay.start."  # prefix of the metadata keys that hold reserved positions
 REQUIRED: Final = ("subjects", "retention", "discard", "storage")
 UNSUPPORTED: Final = ("sealed", "no_ack", "subject_transform")
-UNLIMITED: Final[dict[str, Any]] = {"max_age": 0, "max_msgs_per_subject": -1, "consumer_limits": {}}
+UNLIMITED: Final = {"max_age": 0, "max_msgs_per_subject": -1, "consumer_limits": {}}
 
 # error codes of the server
 NO_STREAM: Final = 10059
@@ -24,17 +24,15 @@ TEMPORARY: Final = (10008, 10023)
 
 log: Final = logging.getLogger(__name__)
 
-Api = Callable[[str, dict[str, Any]], Awaitable[dict[str, Any]]]
-
 
 @final
 class Stream:
     """Manages the JetStream stream. All coroutines raise EngineDown and EngineRefused."""
 
-    def __init__(self, name: str, replicas: int, max_bytes: int, api: Api, consumers: Consumers) -> None:
+    def __init__(self, name: str, replicas: int, max_bytes: int, consumers: Consumers) -> None:
         self.warnings: dict[str, str] = {}
         self._name = name
-        self._api = api
+        self._api = consumers.api
         self._consumers = consumers
         self._sizes = {"num_replicas": replicas, "max_bytes": max_bytes or -1}
         self._message_bytes = sys.maxsize
@@ -47,7 +45,7 @@ class Stream:
 
     async def ensure(self) -> None:
         """Create the stream, or check and update the existing one."""
-        config: dict[str, Any] = {
+        config = {
             "name": self._name,
             "description": "Forebay: the log of the applications",
             "subjects": [f"{self._name}.>"],
@@ -57,9 +55,9 @@ class Stream:
             "duplicate_window": DUPLICATES_S * 1_000_000_000,
             **self._sizes,
         }
-        found = await self._api(f"STREAM.INFO.{self._name}", {})
+        found = await self._api(f"STREAM.INFO.{self._name}")
         if found.get("error", {}).get("err_code") == NO_STREAM:
-            found = await self._api(f"STREAM.CREATE.{self._name}", config)
+            found = await self._api(f"STREAM.CREATE.{self._name}", **config)
         there = self._checked(found)["config"]
         self._consumers.epoch = found["created"]
         for key in REQUIRED:
@@ -70,7 +68,7 @@ class Stream:
                 raise EngineRefused(f"stream {self._name}: {key} is set: expected a stream without it")
         await self._adopt(there, self._sizes)
 
-    async def _adopt(self, config: dict[str, Any], wanted: dict[str, Any]) -> None:
+    async def _adopt(self, config: dict[str, Any], wanted: dict[str, int]) -> None:
         """Record the stream's settings.
 
         Apply ``wanted``, and remove limits that delete unread messages or consumers.
@@ -89,7 +87,7 @@ class Stream:
         named = ", ".join(f"{key} = {config[key]}" for key in lossy)
         update = {**config, **wanted, **lossy, "discard_new_per_subject": False}
         try:
-            self._checked(await self._api(f"STREAM.UPDATE.{self._name}", update))
+            self._checked(await self._api(f"STREAM.UPDATE.{self._name}", **update))
         except EngineRefused as e:
             if not lossy:
                 raise
@@ -115,10 +113,10 @@ class Stream:
             log.warning("%s", text)
 
     async def info(self) -> dict[str, Any]:
-        info = await self._api(f"STREAM.INFO.{self._name}", {})
+        info = await self._api(f"STREAM.INFO.{self._name}")
         if "error" in info:
             raise EngineDown(str(info["error"].get("description")))
-        return info
+        return dict(info)
 
     # applications without a consumer
 
@@ -151,7 +149,7 @@ class Stream:
             metadata.setdefault(key, str(info["state"]["last_seq"] + 1))
         else:
             metadata.pop(key, None)
-        self._checked(await self._api(f"STREAM.UPDATE.{self._name}", config))
+        self._checked(await self._api(f"STREAM.UPDATE.{self._name}", **config))
         await self._adopt(config, {})
 
     # trimming
@@ -167,14 +165,14 @@ class Stream:
             return
         floors = [(subjects_of(one), await self._floor(one, last)) for one in consumers]
         lowest = min([last, *(at for _, at in floors)])
-        await self._purge(lowest, {})
+        await self._purge(lowest)
         # One consumer's backlog must not keep the subjects that only others read.
         for subject in sorted({subject for subjects, at in floors if at > lowest for subject in subjects}):
             upto = min(at for subjects, at in floors if any(collide(subject, other) for other in subjects))
             if upto > lowest:
-                await self._purge(upto, {"filter": subject})
+                await self._purge(upto, filter=subject)
 
-    async def _floor(self, consumer: dict[str, Any], last: int) -> int:
+    async def _floor(self, consumer: ConsumerInfo, last: int) -> int:
         """Return the position up to which the consumer needs no message, at most ``last``."""
         acked = floor(consumer)
         if acked >= last or consumer["num_ack_pending"] or (consumer["num_pending"] and consumer["num_waiting"]):
@@ -182,7 +180,7 @@ class Stream:
         # Ask the stream: the consumer's num_pending is updated asynchronously.
         for subject in subjects_of(consumer):
             try:
-                found = await self._api(f"STREAM.MSG.GET.{self._name}", {"seq": acked + 1, "next_by_subj": subject})
+                found = await self._api(f"STREAM.MSG.GET.{self._name}", seq=acked + 1, next_by_subj=subject)
             except EngineRefused as e:
                 self._warn("get", f"absent applications prevent trimming: {e}")
                 return acked
@@ -193,11 +191,11 @@ class Stream:
         self._warn("get", "")
         return last
 
-    async def _purge(self, upto: int, more: dict[str, Any]) -> None:
+    async def _purge(self, upto: int, **more: str) -> None:
         if upto < 1:
             return
         try:
-            self._checked(await self._api(f"STREAM.PURGE.{self._name}", {"seq": upto + 1, **more}))
+            self._checked(await self._api(f"STREAM.PURGE.{self._name}", seq=upto + 1, **more))
         except EngineRefused as e:
             self._warn("purge", f"read messages cannot be deleted, so it keeps growing ({e})")
         else:

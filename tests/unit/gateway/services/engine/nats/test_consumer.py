@@ -197,7 +197,7 @@ async def test_recreated_stream_is_read_from_its_start(engines: tuple[NatsEngine
     cursor = await here.open("a", ["#"], True, False)
     await put(here, 1, 5)
     await got(cursor, 5)
-    await here._api("STREAM.DELETE.LOG", {})
+    await here._consumers.api("STREAM.DELETE.LOG")
     await here.connect()
     await cursor.resume()
     await put(here, 6, 2)

@@ -140,9 +140,7 @@ async def test_lost_connection_is_reported_and_the_engine_can_reconnect(server: 
 async def test_incompatible_stream_is_refused(server: NatsServer) -> None:
     with server:
         async with connected(server) as engine:
-            await engine._api(
-                "STREAM.CREATE.OTHER", {"name": "OTHER", "subjects": ["OTHER.>"], "retention": "interest"}
-            )
+            await engine._consumers.api("STREAM.CREATE.OTHER", name="OTHER", subjects=["OTHER.>"], retention="interest")
         with pytest.raises(EngineRefused, match="stream OTHER: retention is 'interest': expected 'limits'"):
             await NatsEngine(options(server, stream="OTHER"), lambda: None).connect()
 
