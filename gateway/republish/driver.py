@@ -110,7 +110,9 @@ class RepublishDriver:
 
     async def run(self) -> None:
         """Run until stopped. Raises LostError, RefusedError or StateFileError."""
-        tasks = [asyncio.ensure_future(one) for one in (self._run_source(), self._run_destination(), self._stopped())]
+        tasks = [
+            asyncio.ensure_future(one) for one in (self._run_source(), self._run_destination(), self._stopping.wait())
+        ]
         counting = asyncio.ensure_future(self._count_arrivals())
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -133,9 +135,6 @@ class RepublishDriver:
         """Disconnect gracefully and stop."""
         self._stopping.set()
         self._wake.set()
-
-    async def _stopped(self) -> None:
-        await self._stopping.wait()
 
     def _remember(self) -> None:
         save(self._state, SavedState(self._machine.node.bd_seq, self._machine.snapshot()))

@@ -24,9 +24,9 @@ class NodeFacts:
     """The observations about one edge node and its devices. A value not yet seen is None; counters only increase."""
 
     node: str  # "group/edge node"
-    client_id: str = ""  # of the last connection that published for it
+    client_id: str = ""  # client id of the last connection that published for the node
     mqtt_version: int | None = None  # 3, 4 or 5
-    make: str = ""  # Properties/Hardware Make of the last NBIRTH, and its kin
+    make: str = ""  # this and the next two are from the Properties/ metrics of the last NBIRTH
     model: str = ""
     firmware: str = ""
     qos: dict[str, list[int]] = field(default_factory=dict)  # "NDATA" -> how many came at QoS 0, 1, 2
@@ -34,12 +34,12 @@ class NodeFacts:
     clean: bool | None = None  # clean session, or clean start with no session expiry, of the last CONNECT
     connects: int = 0
     client_ids: int = 0  # different client ids over all connects: 1 = stable
-    keep_alive_s: int | None = None  # of the last CONNECT; 0 = none
-    will_qos: int | None = None  # of the NDEATH will; None = it has none, or nothing was seen
+    keep_alive_s: int | None = None  # Keep Alive of the last CONNECT; 0 = none
+    will_qos: int | None = None  # QoS of the NDEATH will; None = no will, or nothing was seen
     bdseq_match: int = 0  # births whose bdSeq was that of the will
     bdseq_differ: int = 0
-    seq_gaps: int = 0  # holes still open when their timer ended
-    resends: int = 0  # came again on a later connection: same topic and payload hash
+    seq_gaps: int = 0  # sequence gaps still open when their timer ended
+    resends: int = 0  # messages repeated on a later connection: same topic and payload hash
     rebirths_asked: int = 0
     rebirths_answered: int = 0
     historical: int = 0  # messages with an is_historical metric

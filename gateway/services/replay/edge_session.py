@@ -15,9 +15,9 @@ from sparkplug._replay.node_replay import LIVE_MS, NodeReplay
 from sparkplug._replay.outbound_session import node_death, topic_of
 from sparkplug._republish.device_names import own_device
 
-CONFIRM_MS: Final = 1000  # between two confirmations of live data
+CONFIRM_MS: Final = 1000  # interval between confirmations of live data
 BUFFER_BYTES_MAX: Final = 262_144  # unsent; beyond it, live data becomes backlog
-STORE_WAIT_S: Final = 2.0  # for the bdSeq to reach a failing disk
+STORE_WAIT_S: Final = 2.0  # longest wait for the bdSeq to be stored
 
 
 class SessionOwner(Protocol):

@@ -13,16 +13,15 @@ from gateway.mqtt.packets import V5, Connect, Properties, Will
 from gateway.services.base import Context
 from gateway.services.replay.host_view import HostView
 from gateway.services.replay.link import Link, LinkError
-from gateway.services.uplink.connect import DialError, OpenConnection, dial, tls_context
+from gateway.services.uplink.connect import DialError, Files, OpenConnection, dial, tls_context
 from gateway.services.uplink.core_config import password_of
 from gateway.services.uplink.state_machine import STEADY_MS, pause_ms
-from gateway.services.uplink.tls_files import Files
 from gateway.settings.groups.replay import SparkplugRow
 from gateway.settings.groups.uplink import UplinkRow
 from sparkplug import state
 from sparkplug.topic import build_state
 
-HOST_WAIT_MS: Final = 30_000  # for a STATE, before the next address is tried
+HOST_WAIT_MS: Final = 30_000  # wait for a STATE before the next address is tried
 OFFLINE_WAIT_MS: Final = 5000  # the same after an offline one, once all addresses have had that
 LASTING_ROUNDS: Final = 10  # the backoff after a refusal: the longest one
 
@@ -53,11 +52,11 @@ class HostWatch:
         self._address = 0
         self._tls: ssl.SSLContext | None = None
         self._files = Files((row.ca, row.cert, row.key))
-        self._session: tuple[int, state.State | None] | None = None  # of the host, with its broker
+        self._session: tuple[int, state.State | None] | None = None  # the address index and STATE of the host's session
         self._seen_at = self._waiting_since = context.turn.now()
         self._announced = False
         self._moving = False  # the connection was closed to try the next address
-        self._moves = 0  # since the host was last online
+        self._moves = 0  # address changes since the host was last online
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     @property

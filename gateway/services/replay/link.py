@@ -30,8 +30,8 @@ from gateway.mqtt.reasons import reason_name
 from gateway.services.uplink.connect import OpenConnection, why
 from gateway.services.uplink.core_config import refusal
 
-ANSWER_S: Final = 20.0  # for a CONNACK or SUBACK
-PATIENCE_MS_MIN: Final = 5000  # for a PINGRESP
+ANSWER_S: Final = 20.0  # timeout for a CONNACK or SUBACK
+PATIENCE_MS_MIN: Final = 5000  # shortest timeout for a PINGRESP
 CLOSE_S: Final = 2.0
 INBOUND_BYTES_MAX: Final = 1_048_576
 _PINGREQ: Final = b"\xc0\x00"
@@ -62,8 +62,8 @@ class Link(asyncio.Protocol):
     def __init__(self, version: int, now: Callable[[], int], on_message: Callable[[str, bytes, bool], None]) -> None:
         self.closed: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.offered = False  # a CONNECT was sent
-        self.accepted = False  # by a CONNACK
-        self.max_bytes = 0  # of a packet; 0 = no limit
+        self.accepted = False  # a CONNACK has accepted the connection
+        self.max_bytes = 0  # the broker's Maximum Packet Size; 0 = no limit
         self.keep_alive_ms = 0
         self.fresh_at = self.pinged_at = now()
         self._version = version

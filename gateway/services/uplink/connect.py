@@ -8,7 +8,7 @@ import socket
 import ssl
 import sys
 import termios
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, Final, cast, final
 from urllib.parse import urlsplit
@@ -329,3 +329,31 @@ def _secured(transport: asyncio.BaseTransport) -> str:
     link = transport.get_extra_info("ssl_object")
     names = [value for part in (link.getpeercert() or {}).get("subject", ()) for key, value in part]
     return ", ".join([link.version() or "TLS", *names])
+
+
+@final
+class Files:
+    """Watches an uplink's TLS files for changes, by their metadata."""
+
+    def __init__(self, paths: Iterable[Path | None]) -> None:
+        self._paths = [path for path in paths if path is not None]
+        self._seen = self._look()
+
+    def changed(self) -> bool:
+        """Return whether a file changed since the last call. A missing file is ignored: it may be being replaced."""
+        now = self._look()
+        if None in now or now == self._seen:
+            return False
+        self._seen = now
+        return True
+
+    def _look(self) -> list[tuple[int, int, int] | None]:
+        found: list[tuple[int, int, int] | None] = []
+        for path in self._paths:
+            try:
+                about = path.stat()
+            except OSError:
+                found.append(None)
+            else:
+                found.append((about.st_ino, about.st_size, about.st_mtime_ns))
+        return found

@@ -22,7 +22,7 @@ from gateway.core.base.uplink_config import (
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER, reason_name
 from gateway.net.connection import Connection, Turn
 from gateway.services.uplink import state_machine
-from gateway.services.uplink.connect import DialError, OpenConnection, dial, why
+from gateway.services.uplink.connect import DialError, Files, OpenConnection, dial, why
 from gateway.services.uplink.core_config import client_id_of, login_of, refusal, rule_problem, status_topic_of
 from gateway.services.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.services.uplink.former_addresses import FormerSessions, Target, incoming, place_of
@@ -30,7 +30,6 @@ from gateway.services.uplink.health import Health
 from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.state_machine import UplinkStateMachine
 from gateway.services.uplink.takeovers import Takeovers
-from gateway.services.uplink.tls_files import Files
 from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.status.uplinks import UplinkStatus, without_client

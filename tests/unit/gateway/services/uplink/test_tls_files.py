@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from gateway.services.uplink.tls_files import Files
+from gateway.services.uplink.connect import Files
 
 
 def test_replaced_file_is_reported_once(tmp_path: Path) -> None:
