@@ -37,11 +37,11 @@ async def test_stopped_resend_continues_with_all_the_rest_after_a_step_back_of_t
         site.wait(1000)
         site.put(payload=b"%04d" % number + bytes(1000))
     received(site)
-    session_of(site.b, "historian").full_bytes = 5000
+    session_of(site.b, "historian").limits.full_bytes = 5000
     state = await resend(site)
     first = received(site)
     assert (first, state["error"]) == ([0, 1, 2, 3], "the destination's queue is nearly at its limit")
-    session_of(site.b, "historian").full_bytes = 0
+    session_of(site.b, "historian").limits.full_bytes = 0
     await resend(site, state["stopped_at"])
     assert set(first + received(site)) == set(range(10))
 
@@ -80,7 +80,7 @@ async def test_waiting_resend_gives_up_the_kept_messages_before_queued_ones_are_
     site.collector("away", "slow/#").disconnect()
     site.put(payload=b"0000" + bytes(10_000), count=110)
     received(site)
-    session_of(site.b, "historian").full_bytes = 1
+    session_of(site.b, "historian").limits.full_bytes = 1
     plc = connect(site.b, "plc", clean=True, expiry=0)
 
     def live_traffic():
