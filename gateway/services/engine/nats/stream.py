@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any, Final, final
 
 from gateway.services.engine.base.protocol import EngineDown, EngineError, EngineRefused
-from gateway.services.engine.nats.consumer import ConsumerInfo, Consumers, base, floor, subjects_of
+from gateway.services.engine.nats.consumer import ApiError, ConsumerInfo, Consumers, base, floor, subjects_of
 from gateway.services.engine.nats.subjects import collide
 
 DUPLICATES_S: Final = 30  # the deduplication window
@@ -58,7 +58,8 @@ class Stream:
         found = await self._api(f"STREAM.INFO.{self._name}")
         if found.get("error", {}).get("err_code") == NO_STREAM:
             found = await self._api(f"STREAM.CREATE.{self._name}", **config)
-        there = self._checked(found)["config"]
+        self._check(found.get("error"))
+        there = found["config"]
         self._consumers.epoch = found["created"]
         for key in REQUIRED:
             if there.get(key) != config[key]:
@@ -87,7 +88,7 @@ class Stream:
         named = ", ".join(f"{key} = {config[key]}" for key in lossy)
         update = {**config, **wanted, **lossy, "discard_new_per_subject": False}
         try:
-            self._checked(await self._api(f"STREAM.UPDATE.{self._name}", **update))
+            self._check((await self._api(f"STREAM.UPDATE.{self._name}", **update)).get("error"))
         except EngineRefused as e:
             if not lossy:
                 raise
@@ -97,12 +98,10 @@ class Stream:
         if lossy:
             log.warning("stream %s: removed %s, which may have deleted unread messages", self._name, named)
 
-    def _checked(self, answer: dict[str, Any]) -> dict[str, Any]:
-        error = answer.get("error")
-        if error is None:
-            return answer
-        kind = EngineDown if error.get("code") == 503 or error.get("err_code") in TEMPORARY else EngineRefused
-        raise kind(f"stream {self._name}: {error.get('description', 'refused')}")
+    def _check(self, error: ApiError | None) -> None:
+        if error is not None:
+            kind = EngineDown if error.get("code") == 503 or error.get("err_code") in TEMPORARY else EngineRefused
+            raise kind(f"stream {self._name}: {error.get('description', 'refused')}")
 
     def _warn(self, key: str, text: str) -> None:
         """Log a warning once and keep it for the status; "" withdraws it."""
@@ -149,7 +148,7 @@ class Stream:
             metadata.setdefault(key, str(info["state"]["last_seq"] + 1))
         else:
             metadata.pop(key, None)
-        self._checked(await self._api(f"STREAM.UPDATE.{self._name}", **config))
+        self._check((await self._api(f"STREAM.UPDATE.{self._name}", **config)).get("error"))
         await self._adopt(config, {})
 
     # trimming
@@ -195,7 +194,7 @@ class Stream:
         if upto < 1:
             return
         try:
-            self._checked(await self._api(f"STREAM.PURGE.{self._name}", seq=upto + 1, **more))
+            self._check((await self._api(f"STREAM.PURGE.{self._name}", seq=upto + 1, **more)).get("error"))
         except EngineRefused as e:
             self._warn("purge", f"read messages cannot be deleted, so it keeps growing ({e})")
         else:
