@@ -75,7 +75,7 @@ def _fork(given: dict[str, Any]) -> int:
         or _namespaces("thread-self") != _HOME
     ):
         return 0
-    request = json.dumps([words, rest[1], rest[2:], env, str(folder), first_path]).encode()
+    request = json.dumps([words, env, str(folder), first_path]).encode()
     with _lock, _adopting():
         channel = _server(rest[1], {name: value for name, value in env.items() if name.startswith(READ_AT_START)})
         try:

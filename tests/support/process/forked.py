@@ -1,11 +1,19 @@
-"""The server behind fork_server.py: import a module, then fork once for each request on standard input."""
+"""The server behind fork_server.py: import a module and the broker, then fork once for each request on standard input."""
 
+import contextlib
 import importlib
 import json
 import os
 import runpy
 import socket
 import sys
+
+BROKER = "gateway.server.broker"
+real_execve = os.execve
+
+
+class Exec(BaseException):
+    """Unwinds the command. Its arguments are the broker's command line and environment."""
 
 
 def serve() -> tuple[bytes, list[int]]:
@@ -27,19 +35,39 @@ def serve() -> tuple[bytes, list[int]]:
 
 
 def become(request: bytes, streams: list[int]) -> None:
-    sys.orig_argv, module, sys.argv[1:], env, folder, sys.path[:0] = json.loads(request)
+    words, env, folder, sys.path[:0] = json.loads(request)
     for number, stream in enumerate(streams):
         os.dup2(stream, number)
         os.close(stream)
     os.chdir(folder)
+    os.execve = execve
+    while True:
+        try:
+            return run(words, env)
+        except Exec as replaced:
+            words, env = replaced.args
+            os.execve = real_execve
+
+
+def execve(path: str, words: list[str], env: dict[str, str]) -> None:
+    """Continue in this interpreter when ``forebay run`` replaces itself by the broker."""
+    if words[-3:-1] == ["-m", BROKER]:
+        raise Exec(words, env)
+    real_execve(path, words, env)
+
+
+def run(words: list[str], env: dict[str, str]) -> None:
+    sys.orig_argv = words
+    module, *sys.argv[1:] = words[words.index("-m") + 1 :]
     os.environ.clear()
     os.environ.update(env)
-    if module == preloaded:
+    if module == BROKER:
         del sys.modules[module]  # it runs again, as __main__
     runpy.run_module(module, run_name="__main__", alter_sys=True)
 
 
 if __name__ == "__main__":
-    preloaded = sys.argv[1]
-    importlib.import_module(preloaded)
+    importlib.import_module(sys.argv[1])
+    with contextlib.suppress(ModuleNotFoundError):  # 0.1.0 has it elsewhere
+        importlib.import_module(BROKER)
     become(*serve())

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.process.fork_server import is_forked
 from tests.support.process.harness import Broker, beside_env, running_first
 
@@ -22,8 +24,9 @@ def test_each_command_has_its_own_environment_folder_streams_and_exit_code(tmp_p
     assert get("mqtt.nothing") == (2, "", True)
 
 
-def test_forked_broker_is_a_child_of_the_test_and_reports_how_it_ended(tmp_path: Path) -> None:
-    with Broker(tmp_path / "data") as broker:
+@pytest.mark.parametrize("cli", [False, True])
+def test_forked_broker_is_a_child_of_the_test_and_reports_how_it_ended(tmp_path: Path, cli: bool) -> None:
+    with Broker(tmp_path / "data", cli=cli) as broker:
         assert is_forked(broker.pid)
         assert f"PPid:\t{os.getpid()}\n" in Path(f"/proc/{broker.pid}/status").read_text()
         broker.kill9()
