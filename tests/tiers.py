@@ -15,18 +15,28 @@ SLOW: Final = (
     "drill/plant/test_campaign.py*",
     "fuzz/*",
     "system/*",
-    # Long loops, which are quicker on the compiled build
+    # Long loops and sweeps
     "conformance/test_delivery.py::test_inflight_packet_ids_are_skipped_after_wraparound*",
     "property/sparkplug/test_replay.py*",
+    "property/sparkplug/test_sparkplug.py*",
     "property/sparkplug/test_sparkplug_model.py::test_receivers_record_the_true_history*",
+    "property/sparkplug/test_sparkplug_payload.py*",
+    "property/test_delayed.py*",
     "property/test_doctor_plants.py*",
+    "property/test_hold.py*",
     "property/test_sessions.py*",
     "property/test_simulation.py::test_acknowledged_messages_are_delivered_or_counted*",
     "property/test_simulation.py::test_simulation_passes_with_*",
     "property/test_uplink_addresses.py::test_uplink_unsubscribes_at_an_address_removed_from_its_settings*",
+    "property/test_uplinks.py::test_uplink_scenarios_pass_in_memory*",
+    "unit/gateway/core/uplink/test_isolation.py*",
+    "unit/gateway/store/db/test_journal.py*",
+    "unit/gateway/store/salvage/test_rebuild.py*",
+    "unit/gateway/web/test_sizes.py*",
     # Unit tests that start several processes each
     "unit/gateway/cli/clients/test_collect.py*",
     "unit/gateway/cli/clients/test_consume.py*",
+    "unit/gateway/cli/common/test_remote.py*",
     "unit/gateway/cli/common/test_watch.py*",
     "unit/gateway/cli/delivery/test_collector_sessions.py*",
     "unit/gateway/cli/sparkplug/test_check.py*",
@@ -35,13 +45,14 @@ SLOW: Final = (
     "unit/gateway/cli/sparkplug/test_simulate.py*",
     "unit/gateway/cli/system/test_update.py*",
     "unit/gateway/client/test_client_brokers.py*",
-    "unit/gateway/root_service/test_network.py*",
-    "unit/gateway/root_service/test_restoring.py*",
+    "unit/gateway/root_service/*",
     "unit/gateway/services/engine/nats/test_engine.py*",
     "unit/gateway/services/engine/nats/test_consumer.py*",
+    "unit/gateway/web/test_main.py*",
     "unit/tools/test_bench.py*",
+    "unit/tools/test_release.py*",
 )
-# Exceptions to SLOW: they keep real sockets, crashes, clients, an upgrade and the simulation in the fast tier.
+# Exceptions to SLOW: they keep real sockets, power cuts, an upgrade and the simulation in the fast tier.
 SMOKE: Final = (
     "compat/test_interface.py*",
     "compat/test_rollback.py::test_updater_of_the_released_version_accepts_a_bundle_of_this_version*",
@@ -50,7 +61,7 @@ SMOKE: Final = (
     "crash/test_power.py::test_acknowledged_messages_survive_power_cuts",
     "property/test_sessions.py::test_messages_are_freed_without_the_garbage_collector*",  # needs the interpreter
     "property/test_simulation.py::test_acknowledged_messages_are_delivered_or_counted[0-50]",
-    "system/storage/test_kill.py::test_real_clients_lose_no_message_when_the_broker_is_killed[device]",
+    "property/test_uplinks.py::test_uplink_scenarios_pass_in_memory[*0]",
     "system/install/test_readme.py::test_readme_commands_are_make_targets",
     "system/install/test_readme.py::test_store_and_forward_tutorial_works_as_written",
 )
@@ -59,10 +70,7 @@ SMOKE: Final = (
 BOTH_BUILDS: Final = (
     "conformance/*",
     "property/test_codec.py*",
-    "property/test_delayed.py*",
-    "property/test_hold.py*",
     "property/test_retained.py*",
-    "property/test_sessions.py*",
     "property/sparkplug/test_sparkplug*",
     "property/test_topics.py*",
     "property/test_uplinks.py*",
