@@ -1,4 +1,4 @@
-"""The server behind fork_server.py: import a module and the broker, then fork once for each request on standard input."""
+"""The server behind fork_server.py: import the program, then fork once for each request on standard input."""
 
 import contextlib
 import importlib
