@@ -1,29 +1,34 @@
 """Prepare the volume as the appliance's boot does, print how to log in, and become the broker."""
 
+import contextlib
 import errno
 import os
+import re
 import shutil
 import socket
 import sys
 from pathlib import Path
 from typing import Final
 
+from gateway.auth import renewal
 from gateway.auth.ca import CertificateError
 from gateway.auth.certificates import read_chain
 from gateway.auth.passwords import AuthError, Passwords
 from gateway.auth.policy import ADMIN, Access, AccessError
-from gateway.container import hosts, paths
+from gateway.container import paths
 from gateway.manage.operations.login import PASSWORD_CHARS_MIN
 from gateway.net.listeners import address_text
 from gateway.provisioning import effects, identity, setup_code
-from gateway.provisioning.effects import Places
+from gateway.provisioning.effects import Places, hostname
 from gateway.settings.entry import PREFIX
 from gateway.settings.sources import read_secret
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.addresses import addresses
 from gateway.system.clock import read_clocks, utc_now
 from gateway.system.container import ADMIN_VARIABLE, HOSTS_VARIABLE, published_port
+from gateway.util.files import replace
 from gateway.util.fingerprint import fingerprint
+from gateway.util.hostname import is_address, is_host
 
 PLACES: Final = Places(paths.OWN, paths.OWN, paths.CONFIG, paths.DATA)
 _ERRORS: Final = (SettingsError, CertificateError, AuthError, AccessError, OSError, ValueError)
@@ -60,7 +65,7 @@ def _prepare(environment: dict[str, str]) -> None:
     if not paths.CONFIG.exists():
         effects.first_settings(PLACES, stamp)
         effects.set_keys(PLACES, {"listen": [f"{host}:{effects.PORT}" for host in _BIND_TO]}, stamp)
-    names = hosts.remember(PLACES, environment.get(HOSTS_VARIABLE, ""))
+    names = remember(PLACES, environment.get(HOSTS_VARIABLE, ""))
     effects.name_machine(PLACES, socket.gethostname())
     identity.make_certificate(PLACES, read_clocks().wall_ms, stamp, [*names, *(a.ip for a in addresses())], _BIND_TO)
     settings = load(Sources(paths.CONFIG, folder=paths.DATA), environment)
@@ -90,3 +95,25 @@ def _add_admin(passwords: Passwords, access: Access, password: str) -> None:
 
 if __name__ == "__main__":
     sys.exit(main())
+
+
+def remember(places: Places, given: str) -> list[str]:
+    """Store and return the hosts in ``given``; without any, return those that were given last.
+
+    A new container is easily started without the variable, and devices that verify a name would then be locked out.
+    Call this before the new container's host name is stored. Raises OSError.
+    """
+    path, hosts = places.own / "hosts", []
+    for word in given.replace(",", " ").split():
+        if is_address(word.strip("[]")) or (is_host(word) and re.fullmatch(r"(\*\.)?[\w.-]+", word)):
+            hosts.append(word.strip("[]"))
+        else:
+            print(f"forebay: {HOSTS_VARIABLE}: {word} is ignored: expected a host name or IP address", file=sys.stderr)
+    if hosts:
+        replace(path, "\n".join(hosts).encode())
+        return hosts
+    with contextlib.suppress(FileNotFoundError):
+        return path.read_text().split()
+    # A volume of 0.3.0 has the names only in its certificate. The renewal keeps former addresses itself.
+    own = renewal.machine_names(hostname(places), ())
+    return [one for one in renewal.automatic_hosts(places.data / "ca") if one not in own and not is_address(one)]

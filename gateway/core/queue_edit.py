@@ -1,11 +1,11 @@
-"""Drop single messages from a durable queue, or move them to another one.
+"""Purge a durable queue, drop single messages from it, or move them to another one.
 
 An edit reads the queue's segments a few at a time, so it runs over several loop iterations. A message leaves its
 queue only when its copy is durable.
 """
 
 from bisect import bisect_left
-from typing import final
+from typing import Final, final
 
 from mypy_extensions import i64
 
@@ -14,7 +14,7 @@ from gateway.core.base.topics import matches
 from gateway.core.log import drops
 from gateway.core.log.arrival import inherit
 from gateway.core.log.deferred_write import append_copy
-from gateway.core.log.durable_queue import drop_entry, forget_inflight, is_queued, settle, take, take_entry
+from gateway.core.log.durable_queue import drop_entry, end, forget_inflight, is_queued, reopen, settle, take, take_entry
 from gateway.core.log.priority_queues import backlog_for
 from gateway.core.log.readahead import entries_for
 from gateway.core.log.scan import has_unreadable, next_batch, rows_by_segment, schedule_read
@@ -27,6 +27,9 @@ from gateway.core.outbound.scheduler import pump
 from gateway.core.session.lifecycle import disconnect
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 from gateway.status.drop_reasons import DISCARDED, EXPIRED
+
+NO_QUEUE: Final = -1
+PRESENT: Final = -2  # the client is connected, and sent messages cannot be recalled
 
 
 @final
@@ -187,3 +190,23 @@ def drop_inflight(core: Core, edit: Edit, now: i64) -> None:
         d.message.dropped = True
         settle(core, b, d, now)
         edit.count += 1
+
+
+def discard(core: Core, s: Session, now: i64) -> int:
+    """Drop an offline session's queued and unacknowledged messages; return their number.
+
+    A QoS 2 message past its PUBREC still gets its PUBREL. Shared-subscription messages belong to the group and stay.
+    """
+    dropped = 0
+    sent = [d for d in s.inflight.by_id.values() if d.is_unsettled() and d.group is None]
+    for b in s.backlogs():
+        dropped += end(core, b, DISCARDED, now)
+        reopen(core, b)
+        core.cursor_advanced(b, now)
+    for d in sent:
+        forget_inflight(core, s, d)
+    core.dirty_session(s)
+    core.commit.schedule(now)  # a crash would bring them back
+    if core.paused_clients:
+        core.retry = True
+    return dropped

@@ -10,8 +10,7 @@ from gateway.core.base.topics import matches
 from gateway.core.client.policy import reader_of
 from gateway.core.log.deferred_write import append_copy, commit_all
 from gateway.core.log.durable_queue import is_queued
-from gateway.core.log.retained_log import trim
-from gateway.core.log.retention import backlog_bytes
+from gateway.core.log.retention import backlog_bytes, trim_retained_log
 from gateway.core.log.scan import next_batch, pin, rows_by_segment, schedule_read
 from gateway.core.log.segments import unpin
 from gateway.core.log.write_stall import disk_behind, waiting_bytes
@@ -69,7 +68,7 @@ class ResendPort:
 
     def pin(self, now: int) -> list[Segment]:
         """Return the committed segments, oldest first. Each one stays in the log until ``unpin``."""
-        trim(self._core, now)  # pinned segments could not make room
+        trim_retained_log(self._core, now)  # pinned segments could not make room
         log = self._core.log
         found = pin(self._core, -1, log.next_seq)
         if found:
@@ -177,7 +176,7 @@ class ResendPort:
         quota: i64 = core.limits.store_bytes_max
         fill: i64 = core.quota.fill(quota) + waiting_bytes(core) + size
         if quota and (core.quota.evicting or fill > quota * FILL_PERCENT // 100):
-            trim(core, now)
+            trim_retained_log(core, now)
             if core.commit.freed:
                 core.commit.schedule(now)
             return "the store is nearly full"

@@ -15,14 +15,14 @@ from gateway.core.client import declared
 from gateway.core.engine_port import EnginePort
 from gateway.core.host_port import HostPort
 from gateway.core.import_port import ImportPort
-from gateway.core.inbound import backpressure, qos2, rate_limit
+from gateway.core.inbound import backpressure, publisher_acks
 from gateway.core.inbound.publisher_acks import pong, release_acks
 from gateway.core.kinds import KINDS
 from gateway.core.log import arrival, priority_queues
 from gateway.core.log.write_stall import take_batch
 from gateway.core.model.broker_state import Core
+from gateway.core.model.connection import OUTPUT_UNREAD
 from gateway.core.model.probe_capture import Watch
-from gateway.core.model.read_gate import OUTPUT_UNREAD
 from gateway.core.model.session import Channel, Session, channel
 from gateway.core.outbound import flush_policy, permissions, subscriber_acks
 from gateway.core.outbound.retained_delivery import pump_retained
@@ -30,12 +30,11 @@ from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import update_congestion
 from gateway.core.outbound.shared_subscriptions import pump_groups, regroup
 from gateway.core.pressure import full_store, memory_limit, reclaim, write_errors
-from gateway.core.queue_edit import QueueEditor
+from gateway.core.queue_edit import NO_QUEUE, PRESENT, QueueEditor, discard
 from gateway.core.resend_port import ResendPort
 from gateway.core.routing import fanout
 from gateway.core.routing.route_cache import route_of
 from gateway.core.session import lifecycle, owners, probe, stored_state, subscribe
-from gateway.core.session.purge import NO_QUEUE, PRESENT, discard
 from gateway.core.sparkplug import births
 from gateway.core.sparkplug.mapped_port import MappedNodePort
 from gateway.core.sparkplug.port import BridgePort
@@ -115,7 +114,7 @@ class Router:
         self.dead_letters = dead_letters.DeadLetterPort(self.core, self.queue_editor)
         self.bridge.set_utc(utc_ms, utc_exact, now)
         self.core.flush = flush_policy.flush_cache(limits)
-        self.core.admission.meter = rate_limit.shared_meter(self.core, now)
+        self.core.admission.meter = backpressure.shared_meter(self.core, now)
         self.version = version
         if snapshot is not None:
             startup.load(self.core, snapshot, now, era)
@@ -183,7 +182,7 @@ class Router:
             assert isinstance(p, Ack)
             if c.paused is not None:
                 backpressure.on_pubrel(core, c.paused, p.packet_id)
-            qos2.on_pubrel(core, c, s, p)
+            publisher_acks.on_pubrel(core, c, s, p)
         elif type == PUBCOMP:
             assert isinstance(p, Ack)
             subscriber_acks.on_pubcomp(core, s, p, now)
@@ -352,7 +351,7 @@ class Router:
             births.forget_births(self.core, now)
         self.core.limits = limits
         flush_policy.reload(self.core)
-        rate_limit.reload(self.core, now)
+        backpressure.reload_meters(self.core, now)
         permissions.apply_all(self.core)
         for s in self.core.sessions.values():
             identify_host(self.core, s)

@@ -6,7 +6,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.inbound import delayed
-from gateway.core.log import readahead, retained_log, retention
+from gateway.core.log import readahead, retention
 from gateway.core.log.deferred_write import expire, next_expiry
 from gateway.core.log.scan import schedule_read
 from gateway.core.model.broker_state import PACED, SEGMENT_EXPIRED, SESSION_END, WILL, Core, Reading
@@ -86,7 +86,7 @@ def check(core: Core, now: i64) -> None:
     write_errors.check_hang(core, now)
     prune(core, now)
     retention.trim(core, now)
-    retained_log.trim(core, now)
+    retention.trim_retained_log(core, now)
     drain_stats.measure(core, now)
     if core.dead_letters.new:
         core.commit.hurry()  # the disk had no room for them

@@ -6,16 +6,7 @@ from typing import Final
 from gateway.commission.sizing import PAGE, Load, pages_of, row_bytes
 from gateway.core.base.uplink_config import SESSION_PREFIX, STREAM_PREFIX
 from gateway.doctor import certificates, engines, pacing, progress, replays, settings_faults, store
-from gateway.doctor.finding import (
-    ALWAYS,
-    AWAY_TOO_LONG,
-    ERROR,
-    GATEWAY,
-    NOTE,
-    POWER_CUT,
-    WARNING,
-    Finding,
-)
+from gateway.doctor.finding import ALWAYS, AWAY_TOO_LONG, ERROR, GATEWAY, NOTE, POWER_CUT, WARNING, Finding
 from gateway.doctor.snapshot_index import Case, setting_span, span
 from gateway.status.diagnostics import Session
 from gateway.status.drop_reasons import REFUSED, drop_reason

@@ -6,14 +6,7 @@ import itertools
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
-from gateway.provisioning.network import (
-    DHCP,
-    CardError,
-    Network,
-    network_file,
-    network_from_file,
-    parse_network,
-)
+from gateway.provisioning.network import DHCP, CardError, Network, network_file, network_from_file, parse_network
 from gateway.status.appliance import NetworkTable
 from gateway.system.addresses import Address
 

@@ -2,7 +2,7 @@
 
 from typing import Any, TypedDict
 
-from gateway.core.session.purge import NO_QUEUE, PRESENT
+from gateway.core.queue_edit import NO_QUEUE, PRESENT
 from gateway.net.control import CommandError
 from gateway.services.base import Context, Request
 from gateway.status.sessions import SessionRow

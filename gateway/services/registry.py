@@ -5,13 +5,7 @@ import importlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, cast, final
 
-from gateway.core.base.uplink_config import (
-    DECODED_ID,
-    HOST_STREAM_ID,
-    MAPPING_ID,
-    REPLAY_PREFIX,
-    SESSION_PREFIX,
-)
+from gateway.core.base.uplink_config import DECODED_ID, HOST_STREAM_ID, MAPPING_ID, REPLAY_PREFIX, SESSION_PREFIX
 from gateway.core.model.engine_state import ENGINE_ID
 from gateway.services.base import Context, Request, Service
 from gateway.settings.table import Settings

@@ -14,9 +14,7 @@ from pathlib import Path
 from typing import Any, final
 
 from gateway.core.base.acl import Acl
-from gateway.core.base.limits import (
-    Limits,
-)
+from gateway.core.base.limits import Limits
 from gateway.core.base.topics import overlap
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.settings.entry import PREFIX, Entry, RowError, entries_of, shown
@@ -39,12 +37,7 @@ from gateway.settings.groups.security import SecuritySettings
 from gateway.settings.groups.store import StoreSettings
 from gateway.settings.groups.timestamps import TimestampSettings
 from gateway.settings.groups.uplink import UplinkSettings, inbound_only
-from gateway.settings.kinds import (
-    Addresses,
-    AmbiguousError,
-    EntryError,
-    quoted,
-)
+from gateway.settings.kinds import Addresses, AmbiguousError, EntryError, quoted
 from gateway.settings.realm_kinds import UNIX_SOCKET, stray_listener
 from gateway.settings.sources import SettingsError as SettingsError
 from gateway.settings.sources import Sources as Sources

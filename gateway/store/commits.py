@@ -7,10 +7,7 @@ import time
 from typing import Final, final
 
 from gateway.core.base.store_batch import Batch
-from gateway.store.db.connection import (
-    DAMAGED,
-    is_corrupt,
-)
+from gateway.store.db.connection import DAMAGED, is_corrupt
 from gateway.store.db.damage.read_errors import ReadError, reading
 from gateway.store.disk_space import DiskSpace
 from gateway.store.failure import Failure, Fatal, failure_of

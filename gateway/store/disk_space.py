@@ -10,11 +10,7 @@ from typing import Final, final
 
 from gateway.core.base.store_batch import Batch
 from gateway.store import space
-from gateway.store.db.connection import (
-    PAGE_BYTES,
-    file_bytes,
-    one_line,
-)
+from gateway.store.db.connection import PAGE_BYTES, file_bytes, one_line
 from gateway.store.db.damage.read_errors import reading
 from gateway.store.deferred_deletes import DeferredDeletes
 from gateway.store.failure import Failure

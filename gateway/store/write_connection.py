@@ -11,15 +11,7 @@ from typing import Final, final
 from gateway.store.committer import Committer
 from gateway.store.damage import Damage
 from gateway.store.db import write_batch
-from gateway.store.db.connection import (
-    PAGE_BYTES,
-    SUSPECT,
-    Connect,
-    beside,
-    checkpoint,
-    is_corrupt,
-    one_line,
-)
+from gateway.store.db.connection import PAGE_BYTES, SUSPECT, Connect, beside, checkpoint, is_corrupt, one_line
 from gateway.store.db.damage.read_errors import ReadError, reading, retrying
 from gateway.store.db.journal import Position
 from gateway.store.failure import Failure, Fatal

@@ -10,9 +10,7 @@ from typing import final
 from gateway.core.base.store_batch import Batch
 from gateway.store.commits import Commits
 from gateway.store.committer import PENDING_BYTES, Committer
-from gateway.store.db.connection import (
-    Connect,
-)
+from gateway.store.db.connection import Connect
 from gateway.store.disk_space import DiskSpace
 from gateway.store.failure import Failure
 from gateway.store.maintenance import IDLE_S, Maintenance

@@ -15,8 +15,7 @@ from gateway.web.health import Health
 from gateway.web.live import live
 from gateway.web.manage_pages import ACTIONS, ManagePages
 from gateway.web.page_state import PageState
-from gateway.web.pages import Guard, PageHandlers
-from gateway.web.report_page import ReportPage
+from gateway.web.pages import Guard, PageHandlers, ReportPage
 
 HEADERS: Final = {
     "content-security-policy": (

@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import time
 import urllib.parse
 from collections.abc import Awaitable, Callable
+from datetime import date
 from typing import Any, Final, final
 
 from starlette.requests import ClientDisconnect, Request
@@ -11,15 +13,19 @@ from starlette.responses import HTMLResponse, PlainTextResponse, RedirectRespons
 
 from gateway.auth.policy import ADMIN
 from gateway.manage.operation import Operation
-from gateway.manage.operations import nodes, sessions
+from gateway.manage.operations import nodes, report, sessions
 from gateway.provisioning import setup_code
+from gateway.system.clock import read_clocks
 from gateway.web.access import Visitor, address_of
+from gateway.web.api import respond
 from gateway.web.callers import HttpError
 from gateway.web.connections import trust
 from gateway.web.control import NoBrokerError, RefusedError
 from gateway.web.login_lockout import BusyError
 from gateway.web.page_state import PageState
 from gateway.web.render import TABS, Values
+from gateway.web.runner import Outcome
+from gateway.web.views import timeline
 
 FORM_BYTES_MAX: Final = 262_144
 FORM_FIELDS_MAX: Final = 2000
@@ -28,6 +34,16 @@ FORM_S: Final = 10.0  # for all of it
 
 Form = dict[str, str]
 Page = Callable[[Request, Visitor, Form], Awaitable[Response]]
+
+
+def _period(request: Request) -> tuple[str, str, dict[str, str]]:
+    """Return the first and last day that the request asks for, and the report's arguments. Raises HttpError."""
+    query, today = request.query_params, date(*time.localtime(read_clocks().wall_ms // 1000)[:3])
+    try:
+        begin, end = timeline.period(query.get("from", ""), query.get("to", ""), today)
+    except ValueError as error:
+        raise HttpError(422, str(error)) from None
+    return begin.isoformat(), end.isoformat(), timeline.arguments(begin, end)
 
 
 @final
@@ -214,3 +230,28 @@ class PageHandlers:
 def own_path(to: str) -> str:
     """Restrict a redirect target to a path on this site."""
     return to if to.startswith("/") and not to.startswith(("//", "/\\")) and to.isprintable() else "/"
+
+
+@final
+class ReportPage:
+    def __init__(self, state: PageState, pages: PageHandlers) -> None:
+        self._state = state
+        self._pages = pages
+
+    async def show(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        values: Values = {"first": "", "last": "", "fault": "", "report": None}
+        status = 200
+        try:
+            values["first"], values["last"], period = _period(request)
+            found = await self._pages.run(report.report, request, visitor, hours=True, **period)
+            values["report"] = timeline.report(found, read_clocks().wall_ms)
+        except HttpError as error:
+            values["fault"], status = str(error), error.status
+        frame = self._pages.frame(visitor, "Report", "/report", zone=time.strftime("%Z"), **values)
+        return HTMLResponse(self._state.pages.page("report", frame), status)
+
+    async def download(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        try:
+            return respond(Outcome(await self._pages.run(report.csv, request, visitor, **_period(request)[2]), []))
+        except HttpError as error:
+            return PlainTextResponse(f"{error}\n", error.status)

@@ -15,14 +15,7 @@ from sparkplug.check.broker import BrokerWatch
 from sparkplug.check.content import read
 from sparkplug.check.edge import EdgeWatch
 from sparkplug.check.hosts import HostWatch
-from sparkplug.check.observed import (
-    Connected,
-    Delivered,
-    Disconnected,
-    Observation,
-    Published,
-    Subscribed,
-)
+from sparkplug.check.observed import Connected, Delivered, Disconnected, Observation, Published, Subscribed
 from sparkplug.check.topics import check_topic, is_ours
 from sparkplug.check.verdicts import Finding, Verdicts
 from sparkplug.topic import COMMANDS, MessageType, NodeId, StateTopic, Topic, TopicError, parse

@@ -8,11 +8,7 @@ import typer
 from gateway.auth.policy import ADMIN
 from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
-from gateway.cli.common.options import (
-    PasswordFileOption,
-    UsageError,
-    read_password,
-)
+from gateway.cli.common.options import PasswordFileOption, UsageError, read_password
 from gateway.cli.common.target import Local, for_target
 from gateway.cli.common.terminal import json_text, print_error, shown
 from gateway.core.base.acl import ROLES

@@ -4,8 +4,7 @@ from mypy_extensions import i64
 
 from gateway.core.base.limits import PUSH_BACK
 from gateway.core.inbound import delayed
-from gateway.core.inbound.publisher_acks import acknowledge, count_received, repeat_pubrec
-from gateway.core.inbound.qos2 import is_retransmission
+from gateway.core.inbound.publisher_acks import acknowledge, count_received, is_retransmission, repeat_pubrec
 from gateway.core.log import drops
 from gateway.core.log.deferred_write import may_defer
 from gateway.core.log.quota_shares import admits_retained
@@ -16,11 +15,7 @@ from gateway.core.model.session import Channel, Route, Session
 from gateway.core.outbound.memory_queue import queue_full
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import V5, Publish
-from gateway.mqtt.reasons import (
-    NOT_AUTHORIZED,
-    QUOTA_EXCEEDED,
-    RECEIVE_MAXIMUM_EXCEEDED,
-)
+from gateway.mqtt.reasons import NOT_AUTHORIZED, QUOTA_EXCEEDED, RECEIVE_MAXIMUM_EXCEEDED
 from gateway.status.drop_reasons import ACL, DELAYED, DISK, RETAINED_FULL, TOO_LARGE
 
 

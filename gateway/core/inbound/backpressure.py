@@ -10,11 +10,11 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.fifo import Fifo
-from gateway.core.inbound import publish, rate_limit
+from gateway.core.base.token_bucket import Meter
+from gateway.core.inbound import publish
 from gateway.core.log import drops
-from gateway.core.model.broker_state import Core
-from gateway.core.model.connection import COMMIT, FULL, RATE, Paused
-from gateway.core.model.read_gate import PUBLISHES_PAUSED
+from gateway.core.model.broker_state import PACED, Core
+from gateway.core.model.connection import COMMIT, FULL, PUBLISHES_PAUSED, RATE, Paused
 from gateway.core.model.session import Channel, Session
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import Packet, Publish
@@ -50,7 +50,7 @@ def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None
 
 
 def _try(core: Core, c: Channel, s: Session, p: Publish, metered: bool, now: i64) -> None:
-    if metered and c.meter is not None and not rate_limit.take_token(core, c, s, c.meter, now):
+    if metered and c.meter is not None and not take_token(core, c, s, c.meter, now):
         return
     if c.routed >= SLICE and (core.quota.evicting or core.memory.tight):
         # A subscriber gets one window per loop iteration. Publishers that catch up would starve it, and each other.
@@ -194,3 +194,38 @@ def count_unread(core: Core, c: Channel) -> None:
                 _discard(core, c, p)
     except PacketError:
         pass  # the rest cannot be told apart
+
+
+def shared_meter(core: Core, now: int) -> Meter | None:
+    limits = core.limits
+    return Meter(limits.total_rate, None, now) if limits.total_rate_on and limits.total_rate else None
+
+
+def client_meter(core: Core, now: int) -> Meter | None:
+    """Create one client's rate limiter; None = no limit."""
+    limits = core.limits
+    if limits.client_rate_on and limits.client_rate:
+        return Meter(limits.client_rate, core.admission.meter, now)
+    return core.admission.meter
+
+
+def reload_meters(core: Core, now: int) -> None:
+    """Apply new limits; clients that are already paused resume at their old deadline."""
+    core.admission.meter = shared_meter(core, now)
+    for c in core.clients:
+        if c.session is not None and not c.policy.internal:
+            c.meter = client_meter(core, now)
+
+
+def take_token(core: Core, c: Channel, s: Session, m: Meter, now: i64) -> bool:
+    """Take a token for one PUBLISH, or pause the client until one is available."""
+    wait = m.wait(now)
+    if wait == 0:
+        m.spend()
+        return True
+    if not c.slowed:
+        c.slowed = True
+        core.log_lines.append(f"{s.client_id}: publish rate limit exceeded: throttled")
+    core.pause(c, RATE).due = now + wait
+    core.timer(now + wait, PACED, s.sid)
+    return False

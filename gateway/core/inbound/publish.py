@@ -2,17 +2,9 @@
 
 from mypy_extensions import i64
 
-from gateway.core.inbound import qos2, sparkplug_ingest
-from gateway.core.inbound.admission import (
-    admit,
-    admit_qos0,
-)
-from gateway.core.inbound.delivery import (
-    deliver_acknowledged,
-    deliver_qos0,
-    forward_qos0,
-    message_of,
-)
+from gateway.core.inbound import publisher_acks, sparkplug_ingest
+from gateway.core.inbound.admission import admit, admit_qos0
+from gateway.core.inbound.delivery import deliver_acknowledged, deliver_qos0, forward_qos0, message_of
 from gateway.core.inbound.publisher_acks import count_received
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each
@@ -21,9 +13,7 @@ from gateway.core.routing.authorize import is_bridge_state
 from gateway.core.routing.route_cache import local_route, resolve
 from gateway.mqtt.errors import PacketError, ProtocolError
 from gateway.mqtt.packets import Publish
-from gateway.mqtt.reasons import (
-    TOPIC_ALIAS_INVALID,
-)
+from gateway.mqtt.reasons import TOPIC_ALIAS_INVALID
 
 
 def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None:
@@ -57,7 +47,7 @@ def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None
     if p.qos == 0:
         c.qos0_commit = core.commit.number
     elif p.qos == 2:
-        qos2.remember(core, s, route, p, now)
+        publisher_acks.remember(core, s, route, p, now)
 
 
 def find_route(core: Core, c: Channel, s: Session, topic: bytes, p: Publish) -> Route:

@@ -2,12 +2,7 @@
 
 from mypy_extensions import i64
 
-from gateway.core.inbound.delivery import (
-    deliver_acknowledged,
-    forward_qos0,
-    forwards_frame,
-    retain_qos0,
-)
+from gateway.core.inbound.delivery import deliver_acknowledged, forward_qos0, forwards_frame, retain_qos0
 from gateway.core.inbound.publisher_acks import acknowledge
 from gateway.core.log.deferred_write import commit_all
 from gateway.core.model.broker_state import Core
@@ -15,10 +10,7 @@ from gateway.core.model.message import Message
 from gateway.core.model.session import Channel, Route, Session
 from gateway.core.model.sparkplug_nodes import DBIRTH, NDEATH
 from gateway.core.routing import fanout
-from gateway.core.routing.fanout import (
-    deliver_rest,
-    note_state,
-)
+from gateway.core.routing.fanout import deliver_rest, note_state
 from gateway.core.sparkplug.births import store_birth
 from gateway.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
 from gateway.core.sparkplug.order import LATE, LIVE

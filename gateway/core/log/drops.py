@@ -5,18 +5,11 @@ Sparkplug commands are not data, so their drops are no gaps in the report.
 
 from gateway.core.base.commands import is_command
 from gateway.core.log import outcomes
-from gateway.core.log.outcomes import (
-    arrival_of,
-    expose,
-)
+from gateway.core.log.outcomes import arrival_of, expose
 from gateway.core.model.backlog import LANE, Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message, Segment
-from gateway.core.model.outcomes import (
-    LOST,
-    NOW,
-    UNCERTAIN,
-)
+from gateway.core.model.outcomes import LOST, NOW, UNCERTAIN
 
 
 def drop_message(core: Core, sid: int, reason: str, m: Message, kind: int = LOST, queued: bool = True) -> None:

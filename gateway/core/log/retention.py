@@ -1,6 +1,6 @@
-"""Retention: drop and count the unread messages of an APPLICATION-type client beyond its size or age limit.
+"""Size and age limits: of a session's queue, and of the retained log, which has the segments that no queue needs.
 
-The check runs once a second, oldest first. Inflight messages and other queues are not affected.
+The checks run once a second, oldest first. Inflight messages and other queues are not affected.
 """
 
 from typing import Final
@@ -10,7 +10,7 @@ from mypy_extensions import i64
 from gateway.core.log.durable_queue import drop_entry
 from gateway.core.log.readahead import count_damage, entries_for
 from gateway.core.log.scan import READ_BYTES, has_unreadable, rows_by_segment, schedule_read
-from gateway.core.log.segments import unread
+from gateway.core.log.segments import delete, unread
 from gateway.core.model.backlog import Backlog
 from gateway.core.model.broker_state import Core, Reading
 from gateway.core.model.log_row import Part
@@ -19,6 +19,9 @@ from gateway.core.model.session import Session, session_of
 from gateway.status.drop_reasons import RETENTION
 
 EVERYTHING: Final = 1 << 60  # bytes
+RETAINED_LOG_PERCENT: Final = (
+    90  # percent of the quota above which they are deleted, so that they never cause backpressure
+)
 
 
 def set_limits(core: Core, s: Session, max_bytes: int, max_age_s: int, drop_newest: bool = False) -> None:
@@ -148,3 +151,23 @@ def is_next(core: Core, b: Backlog, id: int) -> bool:
         if segment is not None and segment.upto > b.read_to:
             return unread(b.read_to, segment).start == id
     return False
+
+
+def trim_retained_log(core: Core, now: i64) -> None:
+    """Delete the oldest segments beyond the limits."""
+    log = core.log
+    if not log.kept:
+        return
+    limits = core.limits
+    most: i64 = limits.log_keep_bytes
+    age_ms: i64 = 1000 * limits.log_keep_age_s
+    over: i64 = 0
+    if limits.store_bytes_max:
+        over = core.quota.used_bytes - core.commit.freed - limits.store_bytes_max * RETAINED_LOG_PERCENT // 100
+    for id in sorted(log.kept):
+        segment = log.kept[id]
+        if log.kept_bytes <= most and over <= 0 and not (age_ms and now - segment.time > age_ms):
+            break
+        log.release(segment)
+        over -= segment.stored
+        delete(core, segment, now)

@@ -17,11 +17,7 @@ from gateway.core.base.topics import Trie
 from gateway.core.model.arrival_clock import ArrivalClock
 from gateway.core.model.backlog import Backlog, Delivery
 from gateway.core.model.client_history import ClientHistory
-from gateway.core.model.commit import (
-    SEND,
-    Commit,
-    Waiter,
-)
+from gateway.core.model.commit import SEND, Commit, Waiter
 from gateway.core.model.connection import Paused
 from gateway.core.model.engine_state import EngineState
 from gateway.core.model.log_row import Part

@@ -8,7 +8,6 @@ from gateway.core.base.fifo import Fifo
 from gateway.core.base.identity import PASSWORD
 from gateway.core.base.stamp import NO_STAMP, OFF, Stamp
 from gateway.core.base.token_bucket import Meter
-from gateway.core.model.read_gate import ReadGate
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.outgoing import Outgoing
 from gateway.mqtt.packets import V5, Connect, Packet, Publish
@@ -23,6 +22,38 @@ DIRECT: Final = 0  # the session ends with the connection
 DEVICE: Final = 1
 APPLICATION: Final = 2
 BATCH_MAX: Final = 200  # PUBLISHes and PUBRELs of one batch of an APPLICATION
+CONNECTING: Final = 1  # between CONNECT and CONNACK
+PUBLISHES_PAUSED: Final = 2  # see backpressure.py
+OUTPUT_UNREAD: Final = 4  # the client does not read its responses
+RESPONSES_PENDING: Final = 8
+
+PENDING_MAX: Final = 2048  # responses of one connection that may wait for a commit
+
+
+@final
+class ReadGate:
+    def __init__(self) -> None:
+        self.reasons: i64 = 0  # bit set
+        self._pending: i64 = 0
+
+    def close(self, reason: i64) -> None:
+        self.reasons |= reason
+
+    def open(self, reason: i64) -> bool:
+        """Clear one reason; return True if reading resumes as a result."""
+        last = self.reasons == reason
+        self.reasons &= ~reason
+        return last
+
+    def response_deferred(self) -> None:
+        self._pending += 1
+        if self._pending > PENDING_MAX:
+            self.close(RESPONSES_PENDING)
+
+    def response_sent(self) -> bool:
+        """Record that a pending response was sent; return True if reading resumes as a result."""
+        self._pending -= 1
+        return self._pending <= PENDING_MAX // 2 and self.open(RESPONSES_PENDING)
 
 
 @final

@@ -7,18 +7,11 @@ from mypy_extensions import i64
 from gateway.core.base.acl import Rights
 from gateway.core.base.identity import UNRECORDED
 from gateway.core.base.topics import Subscription
-from gateway.core.model.backlog import (
-    Backlog,
-    Owner,
-    PriorityQueue,
-)
+from gateway.core.model.backlog import Backlog, Owner, PriorityQueue
 from gateway.core.model.client_history import ClientHistory
-from gateway.core.model.connection import (
-    Connection,
-)
-from gateway.core.model.inflight import Awaiting, Inflight
+from gateway.core.model.connection import Connection
+from gateway.core.model.inflight import Awaiting, Inflight, PacketIds
 from gateway.core.model.message import Message
-from gateway.core.model.packet_ids import PacketIds
 from gateway.core.model.policy import UNASSIGNED
 from gateway.core.model.record_format import TargetSet
 from gateway.core.model.session_parts import AckPace, Checkpoint, PendingRetained, QueueLimits

@@ -8,7 +8,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.core.log import retained_log
+from gateway.core.log import retention
 from gateway.core.log.durable_queue import owner_name
 from gateway.core.log.retention import drop_oldest, oldest_segments
 from gateway.core.log.scan import has_unreadable, rows_by_segment, schedule_read
@@ -32,14 +32,14 @@ def run(core: Core, now: i64) -> None:
     """Start the next round, if one is needed."""
     q = core.quota
     quota: i64 = core.limits.store_bytes_max
-    percent: i64 = retained_log.SHARE if core.limits.log_keep_bytes else COMPACT_PERCENT
+    percent: i64 = retention.RETAINED_LOG_PERCENT if core.limits.log_keep_bytes else COMPACT_PERCENT
     if quota == 0 or q.used_bytes < quota // 100 * percent or core.stopping:
         return
     if q.reading or core.log.durable_commit < q.awaited_commit or now < q.retry_at:
         return
     full = q.fill(quota) >= quota
     if full:
-        retained_log.trim(core, now)
+        retention.trim_retained_log(core, now)
         if core.commit.freed:
             core.commit.schedule(now)
     evict = full and q.evicting and _excess(core) >= 0

@@ -8,7 +8,7 @@ from gateway.core.base.loop_prevention import ORIGIN, first_mark
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.stamp import REQUEST
 from gateway.core.base.topics import check_name_levels
-from gateway.core.inbound import backpressure, rate_limit
+from gateway.core.inbound import backpressure
 from gateway.core.inbound.delayed import OFFERS_DELAYED
 from gateway.core.log import drops, outcomes, quota_shares
 from gateway.core.log.deferred_write import commit_for_session
@@ -19,7 +19,7 @@ from gateway.core.model.broker_state import SESSION_END as SESSION_TIMER
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import ClientHistory, remember
 from gateway.core.model.commit import CONNACKED
-from gateway.core.model.read_gate import CONNECTING
+from gateway.core.model.connection import CONNECTING
 from gateway.core.model.session import Channel, Session
 from gateway.core.outbound import flush_policy
 from gateway.core.outbound.permissions import rights_for, rule_of
@@ -227,7 +227,7 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
     s.expiry_s = expiry_s
     s.min_expiry_s = least
     s.deadline = 0
-    c.meter = rate_limit.meter(core, now)
+    c.meter = backpressure.client_meter(core, now)
     core.session_row(s, 0)
     if s.durable:
         reserve_ids(core, s, now)

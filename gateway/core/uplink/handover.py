@@ -9,7 +9,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.model.broker_state import Core
-from gateway.core.model.read_gate import CONNECTING
+from gateway.core.model.connection import CONNECTING
 from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Leaving, Remote
 from gateway.core.uplink import ack_timeout, subscriptions

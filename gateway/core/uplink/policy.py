@@ -8,10 +8,7 @@ from gateway.core.base.commands import is_command
 from gateway.core.base.identity import quoted
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.base.topics import check_name_levels, matches
-from gateway.core.base.uplink_config import (
-    Uplink,
-    rule_for,
-)
+from gateway.core.base.uplink_config import Uplink, rule_for
 from gateway.core.dead_letters import dead_letter, ensure_dead_letter_session
 from gateway.core.log import retention
 from gateway.core.model.backlog import RELEASED, Delivery
@@ -23,14 +20,7 @@ from gateway.core.model.session import Channel, Session, channel
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import CLOSED
 from gateway.core.session.internal import ensure_session, set_subscriptions
-from gateway.core.uplink import (
-    failures,
-    forwarding,
-    handshake,
-    incoming,
-    isolation,
-    remote_session,
-)
+from gateway.core.uplink import failures, forwarding, handshake, incoming, isolation, remote_session
 from gateway.mqtt.packets import Filter, Packet, Publish
 from gateway.status.drop_reasons import LOOP, REFUSED, TOO_LARGE
 

@@ -7,7 +7,7 @@ from gateway.core.log.durable_queue import requeue
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
 from gateway.core.model.uplink.progress import Progress
-from gateway.core.model.uplink.sessions import RemoteSessions
+from gateway.core.model.uplink.state import RemoteSessions
 from gateway.core.session.lifecycle import disconnect
 from gateway.core.uplink import remote_session
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION

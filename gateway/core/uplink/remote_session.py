@@ -19,7 +19,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import Progress
-from gateway.core.model.uplink.sessions import ADDRESSES_MAX, RemoteSessions
+from gateway.core.model.uplink.state import ADDRESSES_MAX, RemoteSessions
 from gateway.mqtt.packets import V5
 
 META_KEY: Final = "uplink.sessions"  # older versions ignore this row

@@ -11,9 +11,7 @@ from gateway.services.alarms.collectors import CollectorSession
 from gateway.settings.groups.alarms import AlarmSettings
 from gateway.status.alarms import AlarmRow
 from gateway.status.broker import Status
-from gateway.status.drop_reasons import (
-    drop_reason,
-)
+from gateway.status.drop_reasons import drop_reason
 from gateway.status.uplinks import UPLINK_UP
 from gateway.system.commit_pacer import life_text
 from gateway.util.safe_csv import utc_text

@@ -8,16 +8,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.uplink_config import HOST_STREAM_ID, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
-from gateway.core.model.outcomes import (
-    CONFIRMED,
-    DEAD,
-    HOUR_MS,
-    JOIN_MS,
-    LOST,
-    REQUEUED,
-    UNCERTAIN,
-    UNCONFIRMED,
-)
+from gateway.core.model.outcomes import CONFIRMED, DEAD, HOUR_MS, JOIN_MS, LOST, REQUEUED, UNCERTAIN, UNCONFIRMED
 from gateway.services.report import sources
 from gateway.services.report.archive import Row, stored_rows
 from gateway.services.report.records import ALL, INTERRUPTIONS, Interval, Key, Records, joined

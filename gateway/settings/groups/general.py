@@ -3,11 +3,7 @@
 from pathlib import Path
 
 from gateway.settings.entry import core_setting, group, setting
-from gateway.settings.kinds import (
-    Choice,
-    Duration,
-    FilePath,
-)
+from gateway.settings.kinds import Choice, Duration, FilePath
 
 
 @group("General")

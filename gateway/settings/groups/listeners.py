@@ -3,13 +3,7 @@
 from pathlib import Path
 
 from gateway.settings.entry import group, setting
-from gateway.settings.kinds import (
-    Address,
-    Addresses,
-    Boolean,
-    Choice,
-    FilePath,
-)
+from gateway.settings.kinds import Address, Addresses, Boolean, Choice, FilePath
 from gateway.settings.realm_kinds import CERTIFICATE_USER
 from gateway.settings.uplink_kinds import Text
 

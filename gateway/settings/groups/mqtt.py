@@ -13,15 +13,7 @@ from gateway.core.base.limits import (
 )
 from gateway.settings.client_types import ClientTypes
 from gateway.settings.entry import core_setting, group
-from gateway.settings.kinds import (
-    Boolean,
-    Choice,
-    Duration,
-    Expiries,
-    Integer,
-    Ratio,
-    Size,
-)
+from gateway.settings.kinds import Boolean, Choice, Duration, Expiries, Integer, Ratio, Size
 
 POLICIES = {"drop_oldest": DROP_OLDEST, "drop_newest": DROP_NEWEST, "push_back": PUSH_BACK}
 STRATEGIES = {

@@ -1,12 +1,7 @@
 """The quota and the commit policy of the store."""
 
 from gateway.settings.entry import core_setting, group, setting
-from gateway.settings.kinds import (
-    Choice,
-    Duration,
-    Integer,
-    Size,
-)
+from gateway.settings.kinds import Choice, Duration, Integer, Size
 
 
 @group("Store")

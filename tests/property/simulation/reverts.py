@@ -17,7 +17,7 @@ from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.retention import drop_oldest
 from gateway.core.log.scan import rows_by_segment
 from gateway.core.pressure.reclaim import arrived
-from gateway.core.session.purge import discard
+from gateway.core.queue_edit import discard
 from gateway.core.startup import finish
 from tests.property.simulation.run import Simulation
 

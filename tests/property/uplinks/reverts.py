@@ -12,7 +12,7 @@ import textwrap
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gateway.core.model.uplink.sessions import RemoteSessions
+from gateway.core.model.uplink.state import RemoteSessions
 from gateway.core.outbound.subscriber_acks import on_pubrec
 from gateway.core.uplink import handover, handshake, remote_session
 from gateway.services.uplink.health import Health

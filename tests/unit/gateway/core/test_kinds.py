@@ -20,6 +20,7 @@ FEATURE_STATE = (
 
 # To add to either list, first try a flag or a method of Policy.
 KIND_TESTS = {
+    "client/declared.py": "only a client can be a declared collector",
     "client/policy.py": "finds the engine reader of a client",
     "dead_letters.py": "a requeue accepts only its own kind",
     "model/backlog.py": "marks the deliveries that come from an external log",

@@ -15,16 +15,14 @@ BACKLOG_FIELDS = "|".join(name for name in dir(Backlog(0, 0)) if name not in ("h
 OWNERS = {
     "log backlog.py": rf"(^b|backlog|\.zero)\.({BACKLOG_FIELDS})",
     "log": r"(commit|committing)\.\w+",
-    "connection.py": r"^c\.(closing|congested|qos0_queued|quick|full_window)|\.times\.(stamp|on|trusted)",
+    "connection.py": r"^c\.(closing|congested|qos0_queued|quick|full_window)|\.times\.(stamp|on|trusted)|\.gate\.\w+",
     "flush_policy.py write_coalescer.py connection.py": r"\.flush\.(path|coalesces|buffer|waiting)",
     "session_parts.py": r"^s\.(limits|pace)\.\w+",
     "retained_delivery.py session_parts.py": r"^s\.retained\.\w+",
     "permissions.py policy.py dead_letters.py": r"(^s|session)\.rights",
     "wills.py owners.py startup.py": r"^s\.will(_at)?",
-    "inflight.py": r"\.inflight\.\w+|\.counted|\.awaiting\.\w+",
-    "packet_ids.py": r"\.packet_ids\.\w+",
+    "inflight.py": r"\.inflight\.\w+|\.counted|\.(awaiting|packet_ids)\.\w+",
     "session_queue.py": r"\.queue\.\w+|\.qos0|\.qos12",
-    "read_gate.py": r"\.gate\.\w+",
     "message_log.py": r"\.log\.\w+",
     "store_health.py": r"\.health\.\w+",
 }

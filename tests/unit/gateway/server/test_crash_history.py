@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.server.crash_history import FILE, CrashHistory
+from gateway.server.safe_mode import FILE, CrashHistory
 
 WITHIN = 600_000
 

@@ -4,8 +4,7 @@ from gateway.core.base.limits import Limits
 from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import SESSION_END, Core
 from gateway.core.model.commit import Commit
-from gateway.core.model.connection import PendingAck
-from gateway.core.model.read_gate import PENDING_MAX
+from gateway.core.model.connection import PENDING_MAX, PendingAck
 from gateway.core.model.session import Session
 from gateway.mqtt.packets import PUBACK
 from tests.support.core.core_rig import broker, connect, core_of, session_of

@@ -9,8 +9,7 @@ from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import Core
 from gateway.core.model.connection import APPLICATION
 from gateway.core.model.session import Channel
-from gateway.core.outbound.flush_policy import add_to_batch, flush_cache
-from gateway.core.pressure.full_store import configure
+from gateway.core.outbound.flush_policy import add_to_batch, flush_cache, set_path
 from tests.support.core.core_rig import core_of, session_of
 from tests.support.core.memory import MemoryBroker
 from tests.support.core.timed_client import TimedClient
@@ -301,7 +300,7 @@ def test_end_of_a_batch_is_flushed_regardless_of_message_count_and_idle_time() -
 def test_only_packets_within_a_batch_count_towards_its_size() -> None:
     core, c = Core(Limits(), 0, 0, KINDS), Channel(object(), "peer", 1000, 0)
     c.flush.path = APPLICATION
-    configure(core, c)
+    set_path(core, c, c.flush.path)
     for in_batch, count in ((True, 1), (True, 2), (False, 2)):
         c.flush.in_batch, c.in_sends = in_batch, False
         add_to_batch(core, c)

@@ -1,6 +1,6 @@
 """The inflight window, packet ids, topic aliases, and packets that are too large."""
 
-from gateway.core.model.packet_ids import ID_BLOCK, ID_BLOCK_MAX
+from gateway.core.model.inflight import ID_BLOCK, ID_BLOCK_MAX
 from tests.conformance.client import Client
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.core.session.purge import NO_QUEUE, PRESENT
+from gateway.core.queue_edit import NO_QUEUE, PRESENT
 from tests.property.audit import audit
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill
 from tests.support.core.memory import MemoryBroker
