@@ -26,8 +26,8 @@ LOCAL: Final = {
     "gateways": "manages the logins saved on this machine",
 }
 MQTT_CLIENTS: Final = (
-    "pub", "sub", "collect", "queue replay", "sparkplug watch", "sparkplug simulate", "sparkplug check",
-    "sparkplug republish",
+    "pub", "sub", "values", "collect", "queue replay", "sparkplug watch", "sparkplug simulate",
+    "sparkplug check", "sparkplug republish",
 )  # fmt: skip
 
 

@@ -24,7 +24,7 @@ SOURCES: Final = {
     "safe-mode": "safe_mode", "logs": "monitor.logs:logs", "audit": "monitor.logs:audit",
     "support-bundle": "monitor.logs:support_bundle",
     "pub": "clients.pubsub:pub", "sub": "clients.pubsub:sub", "collect": "clients.collect:collect",
-    "consume": "clients.consume:consume",
+    "consume": "clients.consume:consume", "values": "clients.values:show_values",
     "collector": "delivery.collector", "uplink": "uplink.commands", "sparkplug": "sparkplug.commands",
     "profile": "sparkplug.profile", "mapping": "sparkplug.mapping",
     "user": "security.user", "acl": "security.acl", "cert": "security.cert", "token": "security.token",

@@ -140,7 +140,7 @@ class Collector:
                 await self._came.wait()
             await self._wait_for_batch()
             taken, self._waiting = self._waiting[: self._batch], self._waiting[self._batch :]
-            await self._store([_row(one) for one in taken])
+            await self._store([row_of(one) for one in taken])
             for one in taken:
                 one.ack()
             if self._client is not None and len(self._waiting) < self._batch:
@@ -184,7 +184,7 @@ class Collector:
                 break
 
 
-def _row(one: Delivery) -> Row:
+def row_of(one: Delivery) -> Row:
     """Convert a delivery to the row that is stored."""
     properties, ingest = _properties(one)
     row = Row(one.topic, one.payload, one.qos, one.retain, time.time_ns() // 1_000_000, properties, ingest)

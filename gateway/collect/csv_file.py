@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
-from gateway.collect.value_table import COLUMNS, HEADER, Entry, ValueTable
+from gateway.collect.value_table import COLUMNS, HEADER, ValueTable, entry_of
 
 _ID: Final = COLUMNS.index("id")
 _ROW_START: Final = re.compile(rb"\r\n\d{4}-\d\d-\d\dT[\d:.]{12}Z,")
@@ -18,10 +18,10 @@ _ROW_START: Final = re.compile(rb"\r\n\d{4}-\d\d-\d\dT[\d:.]{12}Z,")
 class CsvFile:
     """CSV output. The rows of a redelivered Sparkplug message are skipped as far as the file has them."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, table: ValueTable | None = None) -> None:
         self._path = path
         self._file = AppendFile(path)
-        self._table = ValueTable()
+        self._table = table or ValueTable()
         self._written: dict[str, int] = {}  # rows by ingest id
         self._batch: Sequence[Row] = ()
         self._lines: list[list[bytes]] = []  # of each message in the batch
@@ -51,7 +51,7 @@ class CsvFile:
 
     def write(self, rows: Sequence[Row]) -> int:
         if rows is not self._batch:  # a retry must not decode again, because a birth may have changed the aliases
-            self._batch, self._lines = rows, [self._lines_of(row) for row in rows]
+            self._batch, self._lines = rows, [self._table.lines(entry_of(row)) for row in rows]
         fresh: list[bytes] = []
         counts: dict[str, int] = {}
         for row, lines in zip(rows, self._lines, strict=True):
@@ -62,16 +62,6 @@ class CsvFile:
         self._file.append(b"".join(fresh))
         self._remember(counts)
         return len(fresh)
-
-    def _lines_of(self, row: Row) -> list[bytes]:
-        user = dict(row.properties.get("user", ()))
-        time = row.received if row.arrived is None else row.arrived
-        # The gateway repeats earlier births on every connection. On other topics, the property is a publisher's.
-        if user.get("forebay-repeated") == "1" and row.topic.startswith("spBv1.0/"):
-            self._table.learn(row.topic, row.payload, time)
-            return []
-        late = user.get("forebay-late") == "1"
-        return self._table.lines(Entry(row.topic, row.payload, time, row.arrived, row.clock, row.ingest, late))
 
     def _remember(self, counts: dict[str, int]) -> None:
         self._written |= counts

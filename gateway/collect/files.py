@@ -6,11 +6,25 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol, final
 
+from gateway.collect.csv_file import CsvFile
 from gateway.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
+from gateway.collect.value_table import ValueTable, entry_of
 from gateway.util.files import synced
 
 _HEAD: Final = b'{"topic": "'  # of a line
-_ROWS: Final = 200  # of one SQL statement
+_INSERT_MESSAGE: Final = (
+    f"INSERT OR IGNORE INTO messages ({', '.join(Row._fields)}) VALUES (:{', :'.join(Row._fields)})"
+)
+# The column ``value`` has no type, so that numbers stay numbers and text stays text.
+_VALUES_SCHEMA: Final = """
+CREATE TABLE IF NOT EXISTS message_values (
+    message INTEGER REFERENCES messages, time INTEGER, topic TEXT, metric TEXT, value, datatype TEXT, unit TEXT,
+    quality INTEGER, historical INTEGER, note TEXT
+);
+CREATE INDEX IF NOT EXISTS idx_message_values ON message_values (topic, metric, time);
+"""
+_INSERT_VALUE: Final = "INSERT INTO message_values VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
+_FIELDS: Final = ("name", "value", "datatype", "unit", "quality", "historical", "note")
 
 
 class File(Protocol):
@@ -26,10 +40,29 @@ class File(Protocol):
 
 
 @final
-class Database:
-    """SQLite output with a table ``messages``. A message whose ingest id is already stored is skipped."""
+class _BatchValues:
+    """The values of the current batch. A retry must not decode again, because a birth may have changed the aliases."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, table: ValueTable) -> None:
+        self._table = table
+        self._batch: Sequence[Row] = ()
+        self._found: list[list[dict[str, Any]]] = []
+
+    def of(self, rows: Sequence[Row]) -> list[list[dict[str, Any]]]:
+        if rows is not self._batch:
+            self._batch, self._found = rows, [self._table.values(entry_of(row)) for row in rows]
+        return self._found
+
+
+@final
+class Database:
+    """SQLite output with a table ``messages``. A message whose ingest id is already stored is skipped.
+
+    With a ``table``, ``message_values`` gets a row for each value.
+    """
+
+    def __init__(self, path: Path, table: ValueTable | None = None) -> None:
+        self._values = None if table is None else _BatchValues(table)
         self._path = path
         self._database: Any = None
 
@@ -57,6 +90,8 @@ class Database:
                     messages.add_column(name, kind)
             messages.create_index(["ingest"], unique=True, if_not_exists=True)
             messages.create_index(["topic", "received"], if_not_exists=True)
+            if self._values is not None:
+                database.executescript(_VALUES_SCHEMA)
         except FileError:
             raise
         except Exception as error:  # the driver's own kinds
@@ -65,15 +100,23 @@ class Database:
     def write(self, rows: Sequence[Row]) -> int:
         try:
             with synced(self._path.parent), self._database.atomic():
-                before = self._database.conn.total_changes
-                self._database.table("messages").insert_all(
-                    ({**row._asdict(), "retain": int(row.retain), "properties": _text(row.properties),
-                      "ingest": row.ingest or None} for row in rows),
-                    ignore=True, batch_size=_ROWS,
-                )  # fmt: skip
-                return int(self._database.conn.total_changes - before)
+                found = [[]] * len(rows) if self._values is None else self._values.of(rows)
+                return sum(map(self._insert, rows, found))
         except Exception as error:
             raise FileError(f"{self._path}: cannot be written: {error}") from None
+
+    def _insert(self, row: Row, values: list[dict[str, Any]]) -> bool:
+        """Insert a message with its values, unless it is already stored."""
+        connection = self._database.conn
+        cells = row._asdict() | {"properties": _text(row.properties), "ingest": row.ingest or None}
+        inserted = connection.execute(_INSERT_MESSAGE, cells)
+        if inserted.rowcount and values:
+            time = row.received if row.arrived is None else row.arrived
+            connection.executemany(_INSERT_VALUE, [
+                (inserted.lastrowid, _cell(one.get("timestamp") or time), row.topic, *map(_cell, map(one.get, _FIELDS)))
+                for one in values
+            ])  # fmt: skip
+        return bool(inserted.rowcount)
 
     def close(self) -> None:
         if self._database is not None:
@@ -84,10 +127,11 @@ class Database:
 class Lines:
     """JSON Lines output with one object per message.
 
-    A payload that is not UTF-8 text is stored as ``payload_base64``.
+    A payload that is not UTF-8 text is stored as ``payload_base64``. With a ``table``, ``metrics`` has the values.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, table: ValueTable | None = None) -> None:
+        self._values = None if table is None else _BatchValues(table)
         self._path = path
         self._file = AppendFile(path)
         self._ingested: dict[str, None] = {}
@@ -115,9 +159,10 @@ class Lines:
 
     def write(self, rows: Sequence[Row]) -> int:
         seen: set[str] = set()
-        fresh = [row for row in rows if not row.ingest or self._is_new(row.ingest, seen)]
-        self._file.append(b"".join([_line(row) for row in fresh]))
-        for row in fresh:
+        found = [None] * len(rows) if self._values is None else self._values.of(rows)
+        fresh = [one for one in zip(rows, found, strict=True) if not one[0].ingest or self._is_new(one[0].ingest, seen)]
+        self._file.append(b"".join([_line(row, values) for row, values in fresh]))
+        for row, _ in fresh:
             self._remember(row.ingest)
         return len(fresh)
 
@@ -143,7 +188,7 @@ def _is_torn(rest: bytes) -> bool:
     return _HEAD.startswith(rest[: len(_HEAD)]) or not rest.strip(b"\0")
 
 
-def _line(row: Row) -> bytes:
+def _line(row: Row, values: list[dict[str, Any]] | None) -> bytes:
     said: dict[str, Any] = {"topic": row.topic}
     try:
         said["payload"] = row.payload.decode()
@@ -154,21 +199,28 @@ def _line(row: Row) -> bytes:
         said |= {"arrived": row.arrived, "clock": row.clock}
     if row.ingest:
         said["ingest"] = row.ingest
+    if values is not None:
+        said["metrics"] = values
     return json.dumps(said, ensure_ascii=False).encode() + b"\n"
+
+
+def _cell(value: object) -> object:
+    """Return a value in a type that SQLite has."""
+    if isinstance(value, list | dict) or (isinstance(value, int) and value >= 1 << 63):
+        return json.dumps(value, ensure_ascii=False)
+    return value
 
 
 def _text(properties: dict[str, Any]) -> str:
     return json.dumps(properties, ensure_ascii=False) if properties else "{}"
 
 
-def file_at(path: Path) -> File:
+def file_at(path: Path, table: ValueTable | None = None) -> File:
     """Choose the output format by the path's extension. Raises FileError."""
     if path.suffix in (".jsonl", ".ndjson"):
-        return Lines(path)
+        return Lines(path, table)
     if path.suffix in (".db", ".sqlite", ".sqlite3"):
-        return Database(path)
+        return Database(path, table)
     if path.suffix.lower() == ".csv":
-        from gateway.collect.csv_file import CsvFile  # imported late, since it loads the Sparkplug decoder
-
-        return CsvFile(path)
+        return CsvFile(path, table)
     raise FileError(f"{path}: expected a name that ends in .db, .sqlite, .sqlite3, .jsonl, .ndjson or .csv")

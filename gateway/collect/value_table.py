@@ -1,9 +1,14 @@
-"""Turn messages into CSV rows: one for each Sparkplug value, and one for any other message."""
+"""Turn messages into rows: one for each value, or one for a whole message."""
 
 import base64
 import json
 from typing import Any, Final, NamedTuple, final
 
+from gateway.collect.output import Row
+from gateway.core.base.stamp import is_sparkplug
+from gateway.core.base.value_options import Options
+from gateway.core.values.forms import metric_of
+from gateway.core.values.reader import read
 from gateway.services.decoded.decoder import Decoder, Shape
 from gateway.util.safe_csv import Cell, csv_line, utc_text
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
@@ -34,13 +39,26 @@ class Entry(NamedTuple):
     clock: str | None = None
     id: str = ""
     late: bool = False
+    repeated: bool = False  # an earlier birth, which the gateway sends again on every connection
+
+
+def entry_of(row: Row) -> Entry:
+    user = dict(row.properties.get("user", ()))
+    time = row.received if row.arrived is None else row.arrived
+    late, repeated = user.get("forebay-late") == "1", user.get("forebay-repeated") == "1"
+    return Entry(row.topic, row.payload, time, row.arrived, row.clock, row.ingest, late, repeated)
 
 
 @final
 class ValueTable:
-    """Converts messages in order of arrival. Sparkplug that cannot be decoded stays base64, with the reason."""
+    """Converts messages in order of arrival. Sparkplug that cannot be decoded stays base64, with the reason.
 
-    def __init__(self) -> None:
+    With ``options``, plain messages are read as values too. One that cannot be read stays whole, with the reason.
+    """
+
+    def __init__(self, options: Options | None = None) -> None:
+        self.unread = self.rejected_times = 0
+        self._options = options
         self._decoder = Decoder(Shape("", per_metric=False), self._births_of)
         self._births: dict[tuple[NodeId, str | None], Record] = {}
         self._birth_bytes = 0
@@ -52,16 +70,34 @@ class ValueTable:
             self._decode(parsed, Entry(topic, payload, time))
 
     def lines(self, entry: Entry) -> list[bytes]:
-        """Return the encoded rows of the next message; at least one."""
+        """Return the encoded CSV rows of the next message."""
+        return [_line(entry, one) for one in self.values(entry)]
+
+    def values(self, entry: Entry) -> list[Values]:
+        """Return the rows of the next message: at least one, except for a repeated birth."""
         topic = node_topic(entry.topic)
         if topic is None:
-            return [_line(entry, _plain(entry.payload))]
+            return self._read(entry)
+        if entry.repeated:
+            self.learn(entry.topic, entry.payload, entry.time or 0)
+            return []
         values, fault = self._decode(topic, entry)
         if fault and not values and (named := _self_described(entry)):
             values, fault = named, ""
         if fault:
             values.append(_binary(entry.payload) | {"note": f"not decoded: {fault}"})
-        return [_line(entry, one) for one in values or [{"note": "death" if topic.type in DEATHS else "no values"}]]
+        return values or [{"note": "death" if topic.type in DEATHS else "no values"}]
+
+    def _read(self, entry: Entry) -> list[Values]:
+        if self._options is None or is_sparkplug(entry.topic.encode()):
+            return [_plain(entry.payload)]
+        result = read(entry.topic, entry.payload, entry.time or 0, entry.clock == "synchronised", self._options)
+        if result.error:
+            self.unread += 1
+            return [_plain(entry.payload) | {"note": f"not read: {result.error}"}]
+        self.rejected_times += result.rejected_times
+        note = "; ".join(result.notes)
+        return [metric_of(one) | {"note": note} for one in result.values]
 
     def _decode(self, topic: Topic, entry: Entry) -> tuple[list[Values], str]:
         if topic.type in COMMANDS:
@@ -105,10 +141,14 @@ def _self_described(entry: Entry) -> list[Values]:
 
 
 def _plain(payload: bytes) -> Values:
+    """Return a whole payload. Text may end with the NULs of a C string, unless it is as short as a binary number."""
+    text = payload.rstrip(b"\0")
     try:
-        return _binary(payload) if b"\0" in payload else {"value": payload.decode()}
+        decoded = text.decode()
     except UnicodeDecodeError:
         return _binary(payload)
+    is_text = text == payload or (len(text) > 2 and "".join(decoded.split()).isprintable())
+    return {"value": decoded} if is_text and "\0" not in decoded else _binary(payload)
 
 
 def _binary(payload: bytes) -> Values:

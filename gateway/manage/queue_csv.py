@@ -1,6 +1,7 @@
-"""Convert a queue's exported messages to CSV."""
+"""Read the values of a queue's exported messages."""
 
 import base64
+import json
 from collections import deque
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -10,10 +11,21 @@ from gateway.manage.message_rows import QueuedRow
 from gateway.store.admin.stored_births import stored_births
 
 
-def csv_lines(rows: Iterable[QueuedRow], database: Path) -> Iterator[bytes]:
-    """Yield the header and the rows. Births that are not in the queue come from the store. Raises QueueError."""
+def csv_lines(rows: Iterable[QueuedRow], database: Path, table: ValueTable) -> Iterator[bytes]:
+    """Yield the header and the rows. Raises QueueError."""
     yield HEADER
-    table = ValueTable()
+    for _, entry in _entries(rows, database, table):
+        yield from table.lines(entry)
+
+
+def json_lines(rows: Iterable[QueuedRow], database: Path, table: ValueTable) -> Iterator[bytes]:
+    """Yield each message with its values in ``metrics``. Raises QueueError."""
+    for row, entry in _entries(rows, database, table):
+        yield json.dumps({**row, "metrics": table.values(entry)}, ensure_ascii=False).encode() + b"\n"
+
+
+def _entries(rows: Iterable[QueuedRow], database: Path, table: ValueTable) -> Iterator[tuple[QueuedRow, Entry]]:
+    """Yield each message, after giving the table the stored births that precede it and are not in the queue."""
     births: deque[tuple[int, str, bytes, int]] | None = None
     for row in rows:
         position, topic, arrived = row["position"], row["topic"], row.get("arrived")
@@ -25,4 +37,4 @@ def csv_lines(rows: Iterable[QueuedRow], database: Path) -> Iterator[bytes]:
                 table.learn(name, payload, received)
         payload = row["payload"].encode() if "payload" in row else base64.b64decode(row["payload_base64"])
         late = ["forebay-late", "1"] in row.get("properties", {}).get("user_properties", ())
-        yield from table.lines(Entry(topic, payload, arrived, arrived, row.get("clock"), str(position), late))
+        yield row, Entry(topic, payload, arrived, arrived, row.get("clock"), str(position), late)

@@ -22,17 +22,21 @@ from gateway.cli.common.mqtt_options import (
 )
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.terminal import print_error
+from gateway.cli.common.value_options import options_of, with_value_options
 from gateway.client import Client, Subscription
 from gateway.collect.collector import WANTS_ARRIVAL_TIME, ClientIdFile, Collector
 from gateway.collect.files import file_at
 from gateway.collect.output import FileError
+from gateway.collect.value_table import ValueTable
 from gateway.core.base.limits import NEVER
+from gateway.settings.groups.values import Given
 from gateway.settings.kinds import Duration
 
 _KEEPALIVE_S: Final = 30
 _SHUTDOWN_S: Final = 10.0
 
 
+@with_value_options("Store one row for each named, dated value.")
 def collect(
     filters: list[str],
     into: Annotated[
@@ -61,6 +65,7 @@ def collect(
     user: UserOption = None,
     password_file: PasswordFileOption = None,
     tls_ca: TlsOption = None,
+    values: Given | None = None,
 ) -> None:
     """Save messages to a file until Ctrl-C, acknowledging each once it is on disk.
 
@@ -76,8 +81,10 @@ def collect(
         raise UsageError("--id: expected at most 128 bytes of printable text")
     password, tls = password_of(user, password_file), tls_with(tls_ca)
     identity = ClientIdFile(into)
+    options = options_of(values)
+    table = None if options is None else ValueTable(options)
     try:
-        file = file_at(into)
+        file = file_at(into, table)
         client_id = identity.take(wanted_id)
         file.open()
     except FileError as error:
@@ -96,9 +103,15 @@ def collect(
         session_check.client = client
         every_s = progress if progress is not None else 1.0 if sys.stderr.isatty() else 10.0
         await _collect(collector, client, filters, every_s, only_subscribe=count == 0)
+        counts = {} if table is None else {"unread": table.unread, "rejected_times": table.rejected_times}
         if as_json:
             totals = collector.totals
-            typer.echo(json.dumps({"stored": totals.stored, "repeated": totals.repeated}))
+            typer.echo(json.dumps({"stored": totals.stored, "repeated": totals.repeated} | counts))
+        elif table is not None and any(counts.values()):
+            print_error(
+                f"{table.unread} messages could not be read, and {table.rejected_times} device times gave way to the "
+                "arrival time: the notes in the output say why"
+            )
 
     try:
         run_client(work())

@@ -42,6 +42,7 @@ from gateway.cli.common.terminal import (
     table,
 )
 from gateway.cli.common.transfer import create, require_new, with_progress
+from gateway.cli.common.value_options import with_value_options
 from gateway.client import Client, RefusedError
 from gateway.core.base.commands import is_command
 from gateway.core.base.ingest_properties import PREFIX
@@ -49,6 +50,7 @@ from gateway.manage.errors import UsageError
 from gateway.manage.message_rows import QueuedRow
 from gateway.manage.operations import queues, sessions
 from gateway.mqtt.packets import Properties
+from gateway.settings.groups.values import Given
 from gateway.store.admin.queue_reader import QueueError
 from gateway.util.safe_csv import utc_text
 from gateway.util.units import size
@@ -127,6 +129,7 @@ def reason_of(row: QueuedRow) -> str:
 
 
 @command(app)
+@with_value_options("Also read plain messages as named, dated values.")
 def export(
     cli: Invocation,
     client_id: ClientArgument,
@@ -134,12 +137,13 @@ def export(
     format: Annotated[
         Format | None, typer.Option(help="Output format.", show_default="by the file's extension, or jsonl")
     ] = None,
+    values: Given | None = None,
 ) -> None:
     """Export queued messages without removing them: as JSON lines, or as CSV with one row per Sparkplug value."""
     chosen = _format_of(file, format)
     if file is not None:
         require_new(file)
-    download = cli.call(queues.export, client_id, None, str(chosen))
+    download = cli.call(queues.export, client_id, None, str(chosen), json.dumps(values or False))
     count = 0
 
     def counted() -> Iterator[bytes]:

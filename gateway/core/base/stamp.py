@@ -54,17 +54,20 @@ def is_sparkplug(topic: bytes) -> bool:
 def with_time(payload: bytes, stamp: Stamp, utc_ms: i64) -> bytes | None:
     """Return the payload with the time. An empty or binary one, and an object that has the field, stay as they are.
 
-    Return None if the payload is too large or too deeply nested to be parsed.
+    JSON may end with NULs or be in ISO 8859-1. Return None if it is too large or too deeply nested to be parsed.
     """
     if len(payload) > PARSED_BYTES_MAX:
         return None
-    if not payload or payload.translate(None, _TEXT_BYTES):
+    content = payload.rstrip(b"\0")
+    if not content or content.translate(None, _TEXT_BYTES):
         return payload
-    body = payload.removeprefix(_BOM).strip(_SPACE)
+    body = content.removeprefix(_BOM).strip(_SPACE)
+    maybe_binary = len(content) < len(payload)
     try:
         text = body.decode()
     except UnicodeDecodeError:
-        return payload
+        text = body.decode("latin-1")
+        maybe_binary = True
     value = f'"{iso8601(utc_ms)}"' if stamp.format == ISO8601 else str(utc_ms)
     member = f"{json.dumps(stamp.field)}:{value}".encode()
     try:
@@ -72,9 +75,13 @@ def with_time(payload: bytes, stamp: Stamp, utc_ms: i64) -> bytes | None:
     except RecursionError:
         return None
     except ValueError:
+        if maybe_binary:
+            return payload
         parsed = None
         body = json.dumps(payload.decode(), ensure_ascii=False).encode()
     if not isinstance(parsed, dict):
+        if maybe_binary and len(body) <= 2:  # such as the 16-bit number 49, which is "1" and a NUL
+            return payload
         return b'{"value":' + body + b"," + member + b"}"
     if stamp.field in parsed:
         return payload

@@ -1,6 +1,5 @@
-"""The options and the results of reading a payload."""
+"""The results of reading a payload."""
 
-from collections.abc import Callable
 from typing import Final, TypeAlias, final
 
 Scalar: TypeAlias = bool | int | float | str | None
@@ -11,7 +10,7 @@ UNCERTAIN: Final = 64
 BAD: Final = 0
 
 PAYLOAD_BYTES_MAX: Final = 4_194_304
-DEPTH_MAX: Final = 16
+DEPTH_MAX: Final = 64  # steps of the reader, which takes up to four for a level of JSON
 VALUES_MAX: Final = 50_000
 NAME_CHARS_MAX: Final = 1024
 ALL_NAMES_CHARS_MAX: Final = 8_388_608  # a long folder is repeated in every name below it
@@ -19,23 +18,6 @@ ALL_NAMES_CHARS_MAX: Final = 8_388_608  # a long folder is repeated in every nam
 
 class UnreadableError(Exception):
     """A payload has no values that could be trusted. The text gives the reason, and quotes no value."""
-
-
-@final
-class Options:
-    """What a user can say about a topic's payloads. Each field name replaces the usual spellings of its role."""
-
-    def __init__(self) -> None:
-        self.arrival_time: bool = False  # ignore the device's times
-        # Converts a local time, in ms since 1970, to UTC. It returns None for a time that is repeated or skipped.
-        self.zone: Callable[[int], int | None] | None = None
-        self.decimal_comma: bool = False
-        self.name_field: str = ""
-        self.value_field: str = ""
-        self.time_field: str = ""  # may also be a path from the top, such as "header/sent" or "0/bt"
-        self.quality_field: str = ""
-        self.unit_field: str = ""
-        self.good_quality: str = ""  # the one spelling of a good quality; any other is then bad
 
 
 @final
@@ -47,6 +29,7 @@ class Value:
         self.quality = quality
         self.unit = unit  # "" = none
         self.from_device: bool = time != 0  # the time is the device's
+        self.datatype: str = datatype_of(value)
         self.origin = origin  # identifies its place in the payload's structure
         self.variant: int = 0  # identifies its tag's further names, such as an id beside the name
 
@@ -64,9 +47,9 @@ class Result:
         self._chars: int = 0
 
     def add(self, value: Value) -> None:
-        self._chars += len(value.name)
+        self._chars += len(value.name) + len(value.unit)
         if len(self.values) == VALUES_MAX or self._chars > ALL_NAMES_CHARS_MAX:
-            raise UnreadableError(f"it has more than {VALUES_MAX} values, or their names are too long")
+            raise UnreadableError(f"it has more than {VALUES_MAX} values, or their names and units are too long")
         self.values.append(value)
 
 
@@ -74,3 +57,14 @@ def joined(folder: str, name: str) -> str:
     if len(folder) + len(name) >= NAME_CHARS_MAX:
         raise UnreadableError(f"a name is longer than {NAME_CHARS_MAX} characters")
     return folder + "/" + name if folder else name
+
+
+def datatype_of(value: Scalar) -> str:
+    """Return the Sparkplug datatype. A number is a Double unless that would lose digits."""
+    if isinstance(value, bool):
+        return "Boolean"
+    if isinstance(value, str):
+        return "String"
+    if isinstance(value, int) and abs(value) > 1 << 53:
+        return "Int64" if value < 1 << 63 else "UInt64"
+    return "Unknown" if value is None else "Double"

@@ -4,13 +4,12 @@ import json
 import re
 from typing import Any, Final
 
-from gateway.core.values import series
-from gateway.core.values.model import GOOD, PAYLOAD_BYTES_MAX, Options, Result, UnreadableError, Value, joined
+from gateway.core.base.value_options import DEFAULTS, Options
+from gateway.core.values import decoded, series
+from gateway.core.values.model import GOOD, PAYLOAD_BYTES_MAX, Result, UnreadableError, Value, joined
 from gateway.core.values.scalars import COMMA_ERROR, number_in, value_of
 from gateway.core.values.structure import TOO_DEEP, Walker
 from gateway.core.values.times import Clock
-
-DEFAULTS: Final = Options()
 
 _DECODER: Final = json.JSONDecoder(object_pairs_hook=tuple, strict=False)
 _TEXT_BYTES: Final = bytes([byte for byte in range(256) if byte >= 32 or byte in b"\t\r\n"])
@@ -26,8 +25,8 @@ _WORDS: Final[dict[str, bool | None]] = {"true": True, "false": False, "null": N
 def read(topic: str, payload: bytes, arrived: int, synchronised: bool = True, options: Options = DEFAULTS) -> Result:
     """Return a message's values, or the reason why it has none. It never raises.
 
-    ``arrived`` is in UTC ms, and ``synchronised`` tells whether that clock can be trusted. A value without a name of
-    its own gets the topic's last level. No two values of a message have both the same name and the same time.
+    ``arrived`` is in UTC ms, or 0 if unknown, and ``synchronised`` tells whether that clock can be trusted. A value
+    without a name of its own gets the topic's last level. No two dated values have both the same name and time.
     """
     bare = topic.rstrip("/").rpartition("/")[2] or "value"
     result = Result()
@@ -46,6 +45,9 @@ def read(topic: str, payload: bytes, arrived: int, synchronised: bool = True, op
             _read_text(text, joined("", bare), Clock(arrived, synchronised, options, result), options, result)
         if not result.values:
             raise UnreadableError("it has no values")
+        if options.time_field and not result.rejected_times and not any(one.from_device for one in result.values):
+            result.notes["it has no such time field, so the arrival time is used"] = True
+            result.rejected_times = int(not options.arrival_time)
     except (UnreadableError, RecursionError) as error:
         result = Result()
         result.error = str(error) if isinstance(error, UnreadableError) else TOO_DEEP
@@ -105,7 +107,10 @@ def _documents(text: str) -> Any:
 
 
 def _read_json(document: Any, bare: str, clock: Clock, options: Options, result: Result, in_full: bool) -> None:
-    if records := series.senml_records(document):
+    if metrics := decoded.metrics_of(document):
+        result.shape = "decoded values"
+        decoded.read_metrics(metrics, clock, result)
+    elif records := series.senml_records(document):
         result.shape = "SenML"
         series.read_senml(records, bare, clock, result)
     else:
@@ -145,7 +150,7 @@ def _date(result: Result, arrived: int) -> None:
     """Fill in the arrival time. Samples of one tag that would overwrite each other follow at steps of 1 ms."""
     for value in result.values:
         value.time = value.time or arrived
-    if len({value.name for value in result.values}) == len(result.values):
+    if not arrived or len({value.name for value in result.values}) == len(result.values):
         return
     latest: dict[str, int] = {}
     for value in sorted(result.values, key=lambda value: value.time):

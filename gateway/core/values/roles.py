@@ -2,7 +2,7 @@
 
 from typing import Final, final
 
-from gateway.core.values.model import Options
+from gateway.core.base.value_options import Options
 
 DATA: Final = 0  # no role
 NAME: Final = 1
@@ -22,8 +22,8 @@ _SPELLINGS: Final = {
     NAME: "tagname tag tagpath propertyalias variablename variable varname metricname metric datapointname datapoint "
     "pointname point itemname item signalname signal parametername parameter param channelname sensorname name "
     "displayname browsename symbol label path key sensor channel register address addr property measurement",
-    ID: "tagid nodeid itemid variableid datapointid pointid propertyid sensorid channelid datasetwriterid id identifier "
-    "alias ch n",
+    ID: "tagid nodeid itemid variableid datapointid pointid propertyid sensorid channelid datasetwriterid id "
+    "identifier alias ch n",
     DEVICE: "devicename deviceid device devname devid deveui machinename machineid machine assetname assetid asset "
     "equipmentid equipment stationid station plcname plc slaveid slave",
     VALUE: "value val v tagvalue currentvalue presentvalue reading doublevalue floatvalue numericvalue integervalue "

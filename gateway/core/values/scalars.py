@@ -3,7 +3,8 @@
 import re
 from typing import Final
 
-from gateway.core.values.model import BAD, GOOD, UNCERTAIN, Options, Scalar, UnreadableError, Value
+from gateway.core.base.value_options import Options
+from gateway.core.values.model import BAD, GOOD, UNCERTAIN, UnreadableError, Value
 
 COMMA_ERROR: Final = "a number has a comma, which may be a decimal point or a separator: --decimal-comma settles that"
 NO_QUALITY: Final = -1
@@ -21,18 +22,19 @@ _BAD_WORDS: Final = ("bad", "invalid", "error", "fault", "fail", "false", "nok",
 
 def value_of(name: str, given: object, time: int, quality: int, unit: str, origin: int = 0) -> Value:
     """Make a value that every format can hold. NaN and infinity stand for a missing reading."""
-    scalar: Scalar = None
     if isinstance(given, str):
-        scalar = given.rstrip("\0")
-    elif isinstance(given, bool):
-        scalar = given
-    elif isinstance(given, float) and given - given == 0:
-        scalar = given
-    elif isinstance(given, int) and abs(given) < 1 << 1000:
-        scalar = given if -(1 << 63) <= given < 1 << 64 else float(given)
-    elif given is not None:
-        quality = BAD
-    return Value(name, scalar, time, quality, unit, origin)
+        return Value(name, given.rstrip("\0"), time, quality, unit, origin)
+    if given is None or isinstance(given, bool):
+        return Value(name, given, time, quality, unit, origin)
+    if isinstance(given, float) and given - given == 0:
+        return Value(name, given, time, quality, unit, origin)
+    if isinstance(given, int) and -(1 << 63) <= given < 1 << 64:
+        return Value(name, given, time, quality, unit, origin)
+    if isinstance(given, int) and abs(given) < 1 << 1000:
+        return Value(name, float(given), time, quality, unit, origin)
+    missing = Value(name, None, time, BAD, unit, origin)
+    missing.datatype = "Double"
+    return missing
 
 
 def number_in(text: str, options: Options) -> object:

@@ -1,14 +1,15 @@
 """Find the values in a JSON document, by its structure and the usual names of fields.
 
-An object is a tuple of pairs here, so that a repeated key is not lost. Each object can give a name, a time and a quality
-to everything within it.
+An object is a tuple of pairs here, so that a repeated key is not lost. Each object can give a name, a time and a
+quality to everything within it.
 """
 
 import re
 from typing import Any, Final, TypeAlias, final
 
+from gateway.core.base.value_options import Options
 from gateway.core.values import roles
-from gateway.core.values.model import DEPTH_MAX, GOOD, UNCERTAIN, Options, Result, UnreadableError, joined
+from gateway.core.values.model import DEPTH_MAX, GOOD, UNCERTAIN, Result, UnreadableError, joined
 from gateway.core.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, TYPE, UNIT, VALUE, VALUES, Role
 from gateway.core.values.scalars import NO_QUALITY, number_in, quality_of, value_of
 from gateway.core.values.series import series_name
@@ -16,7 +17,7 @@ from gateway.core.values.times import NO_DATE, Clock
 
 Pairs: TypeAlias = tuple[tuple[str, Any], ...]
 
-TOO_DEEP: Final = f"the JSON is nested deeper than {DEPTH_MAX} levels"
+TOO_DEEP: Final = "the JSON is nested too deeply"
 _HEADERS: Final = ("header", "head", "meta", "metadata")  # objects whose time applies to the object around them
 _COLUMNS: Final = ("columns", "cols", "names", "tagnames", "tags", "keys", "dsnames", "fields", "headers")
 _ROWS: Final = ("values", "vals", "rows", "data")
@@ -39,7 +40,7 @@ class Place:
 
     def within(self, name: str, key: object) -> "Place":
         """Return the place one level down; a ``name`` of "" adds nothing to the values' names."""
-        if self.depth >= 2 * DEPTH_MAX:
+        if self.depth >= DEPTH_MAX:
             raise UnreadableError(TOO_DEEP)
         full = joined(self.name, name) if name else self.name
         place = Place(full, hash((self.origin, key)), self.time, self.quality, self.depth + 1)
@@ -208,9 +209,7 @@ class Walker:
     def _names(self, fields: list[Field], value: Field | None, position: int) -> list[str]:
         labels = [field for field in fields if field.role.kind in (DEVICE, NAME, ID) and _is_label(field.content)]
         tags = _content_of(fields, "tags")
-        if (
-            labels and isinstance(tags, tuple) and isinstance(_content_of(fields, "fields"), tuple)
-        ):  # as Telegraf has it
+        if labels and isinstance(tags, tuple) and isinstance(_content_of(fields, "fields"), tuple):  # from Telegraf
             for field in fields:
                 field.used = field is labels[0] or field.key == "tags"
             return series_name(str(labels[0].content), [(key, str(tag)) for key, tag in tags]).split("/")
@@ -286,7 +285,7 @@ class Walker:
         return place
 
     def _table(self, fields: list[Field], place: Place) -> bool:
-        """Read lists that run in parallel, or rows under a list of column names, as the objects that they stand for."""
+        """Read parallel lists, or rows under a list of column names, as the objects that they stand for."""
         lists = [field for field in fields if isinstance(field.content, list) and field.content]
         if len(lists) < 2:
             return False
@@ -305,7 +304,8 @@ class Walker:
             objects = [tuple(zip(keys, row, strict=True)) for row in zip(*[one.content for one in lists], strict=True)]
         else:
             return False
-        rest = [(field.key, field.content) for field in fields if field not in lists]
+        taken = set(lists)
+        rest = [(field.key, field.content) for field in fields if field not in taken]
         self._object((*rest, ("values", objects)), place.within("", ""), -1)
         return True
 
@@ -331,8 +331,9 @@ def _is_quantity(content: Any) -> bool:
     if not isinstance(content, str) or not content or len(content) > 64:
         return False
     return not re.fullmatch(
-        r"(?:[a-z]{0,3}|system\.|xs:|unsigned ?)(?:int|integer|float|real|double|single|number|numeric|decimal|word|long"
-        r"|short|byte|bool|boolean|bit|string|str|text|char|analog|digital|time|datetime|array|[uif]\d)\d*(?:\[\d*\])?",
+        r"(?:[a-z]{0,3}|system\.|xs:|unsigned ?)(?:int|integer|float|real|double|single|number|numeric|decimal|word"
+        r"|long|short|byte|bool|boolean|bit|string|str|text|char|analog|digital|time|datetime|array|[uif]\d)"
+        r"\d*(?:\[\d*\])?",
         content.lower(),
     )
 

@@ -3,7 +3,8 @@
 import re
 from typing import Final, final
 
-from gateway.core.values.model import Options, Result
+from gateway.core.base.value_options import Options
+from gateway.core.values.model import Result
 
 DAY_MS: Final = 86_400_000
 PAST_MS: Final = 3 * 366 * DAY_MS
@@ -11,12 +12,16 @@ FUTURE_MS: Final = DAY_MS
 # These bounds apply instead while the gateway's own clock is not synchronised.
 EARLIEST_MS: Final = 1_672_531_200_000  # 2023
 LATEST_MS: Final = 4_102_444_800_000  # 2100
+# An uptime in ms passes through all dates in seconds within 50 days, so those are believed for fewer years.
+RELEASED_MS: Final = 1_798_761_600_000  # 2027
+SECONDS_AHEAD_MS: Final = 5 * 366 * DAY_MS
 
 _EPOCHS_MS: Final = (11_644_473_600_000, 62_135_596_800_000)  # 1601 and the year 1, for 100 ns ticks
 _MONTHS: Final = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"]
 _CLOCK: Final = (
     r"(?P<h>\d\d?):?(?P<min>\d\d)(?::?(?P<s>\d\d)(?:[.,:](?P<f>\d{1,12}))?)? ?"
-    r"(?P<zone>Z|UTC|GMT|(?:UTC|GMT)?(?P<sign>[+-])(?P<zh>\d\d?)(?::?(?P<zm>\d\d))?)?(?: UTC| ?[\[(][\w /+-]{1,60}[\])])?"
+    r"(?P<zone>Z|UTC|GMT|(?:UTC|GMT)?(?P<sign>[+-])(?P<zh>\d\d?)(?::?(?P<zm>\d\d))?)?"
+    r"(?: UTC| ?[\[(][\w /+-]{1,60}[\])])?"
 )
 _DATES: Final = [
     re.compile(date + _CLOCK, re.IGNORECASE | re.ASCII)
@@ -85,7 +90,9 @@ class Clock:
 
     def _from_number(self, thousandfold: int) -> int:
         """Try s, ms, µs, ns and ticks. At most one of them gives a recent date."""
-        for divisor in (1, 1000, 1_000_000, 1_000_000_000):
+        if self._is_believable(thousandfold) and thousandfold <= max(self.arrived, RELEASED_MS) + SECONDS_AHEAD_MS:
+            return thousandfold
+        for divisor in (1000, 1_000_000, 1_000_000_000):
             if self._is_believable(thousandfold // divisor):
                 return thousandfold // divisor
         for epoch in _EPOCHS_MS:

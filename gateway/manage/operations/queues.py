@@ -14,6 +14,8 @@ from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
 from gateway.manage.operations.sessions import session_named
 from gateway.mqtt.packets import PUBLISH
 from gateway.mqtt.properties import decode_properties
+from gateway.settings.entry import RowError
+from gateway.settings.groups.values import VALUES
 from gateway.store.admin.queue_reader import waiting
 
 EDIT_TIMEOUT_S: Final = 600
@@ -29,21 +31,31 @@ class EditState(TypedDict):
 
 @operation("GET", "/queue", ADMIN, audited=True, slow=True)
 def export(
-    gateway: Gateway, client_id: str, count: Annotated[int, Range(1, 1 << 53)] | None = None, format: str = "jsonl"
-) -> Download:
+    gateway: Gateway, client_id: str, count: Annotated[int, Range(1, 1 << 53)] | None = None, format: str = "jsonl",
+    values: str = "false",
+) -> Download:  # fmt: skip
     """Download the oldest queued messages, or all. They stay in the queue.
 
-    `format` is `jsonl`, or `csv` with one row for each Sparkplug value.
+    `format` is `jsonl`, or `csv` with one row for each Sparkplug value. To read plain messages as values too, set
+    `values` to `true`, or to a JSON object with the reader's options.
     """
+    try:
+        options = VALUES.parse(json.loads(values))
+    except RowError as error:
+        raise UsageError(str(error.inside("values"))) from None
+    except (ValueError, RecursionError):
+        raise UsageError(f"values: expected {VALUES.allowed}, as JSON") from None
     rows = islice(_rows(gateway, session_named(gateway, client_id)), count)
-    if format == "csv":
-        from gateway.manage.queue_csv import csv_lines  # imported late, since it loads the Sparkplug decoder
-
-        chunks = _chunks(csv_lines(rows, gateway.data_dir / "forebay.db"))
-    elif format == "jsonl":
-        chunks = _chunks(json.dumps(row, ensure_ascii=False).encode() + b"\n" for row in rows)
-    else:
+    if format not in ("jsonl", "csv"):
         raise UsageError(f"format {format}: expected jsonl or csv")
+    if format == "csv" or options is not None:
+        from gateway.collect.value_table import ValueTable  # imported late, since they load the Sparkplug decoder
+        from gateway.manage.queue_csv import csv_lines, json_lines
+
+        lines = csv_lines if format == "csv" else json_lines
+        chunks = _chunks(lines(rows, gateway.data_dir / "forebay.db", ValueTable(options)))
+    else:
+        chunks = _chunks(json.dumps(row, ensure_ascii=False).encode() + b"\n" for row in rows)
     return Download(f"queue.{format}", chain([next(chunks)], chunks))  # an unknown session fails here, not mid-stream
 
 

@@ -7,19 +7,13 @@ from datetime import UTC, datetime
 
 import pytest
 
-from gateway.core.values.model import BAD, GOOD, UNCERTAIN, VALUES_MAX, Options
+from gateway.core.base.value_options import Options
+from gateway.core.values.model import BAD, GOOD, UNCERTAIN, VALUES_MAX
 from gateway.core.values.reader import read
 
 T = 1_772_439_300_000  # 2026-03-02T08:15:00Z
 ARRIVED = T + 100_000
 SEEDS = range(int(os.environ.get("FOREBAY_SEEDS", "20")))
-
-
-def options(**given):
-    made = Options()
-    for name, value in given.items():
-        setattr(made, name, value)
-    return made
 
 
 def result_of(payload, synchronised=True, arrived=ARRIVED, **given):
@@ -28,7 +22,7 @@ def result_of(payload, synchronised=True, arrived=ARRIVED, **given):
         if isinstance(payload, bytes)
         else (payload if isinstance(payload, str) else json.dumps(payload)).encode()
     )
-    return read("plant/line/top", data, arrived, synchronised, options(**given))
+    return read("plant/line/top", data, arrived, synchronised, Options(**given))
 
 
 def values_of(payload, **given):
@@ -55,26 +49,33 @@ def values_of(payload, **given):
         ({"time": 12.5}, [("time", 12.5, ARRIVED)]),
         ({"value": 1, "timestamp": T}, [("top", 1, T)]),
         ({"d": {"level": [61], "xy": [1, 2]}}, [("level", 61, ARRIVED), ("xy/0", 1, ARRIVED), ("xy/1", 2, ARRIVED)]),
-        ({"timestamp": T, "values": [{"id": "a", "v": 1, "t": T + 1}, {"id": "b", "v": "x"}]}, [("a", 1, T + 1), ("b", "x", T)]),
+        ({"timestamp": T, "values": [{"id": "a", "v": 1, "t": T + 1}, {"id": "b", "v": "x"}]},
+         [("a", 1, T + 1), ("b", "x", T)]),
         ({"Tag": "O2", "Value": "20.75", "Unit": "%"}, [("O2", 20.75, ARRIVED)]),
         ({"tag": "n", "value": "12", "type": "Int32"}, [("n", 12, ARRIVED)]),
         ({"tag": "code", "value": "0120"}, [("code", "0120", ARRIVED)]),
         ({"device": "press1", "tag": "force", "value": 3}, [("press1/force", 3, ARRIVED)]),
-        ([{"type": "humidity", "value": 40}, {"type": "co2", "value": 9}], [("humidity", 40, ARRIVED), ("co2", 9, ARRIVED)]),
+        ([{"type": "humidity", "value": 40}, {"type": "co2", "value": 9}],
+         [("humidity", 40, ARRIVED), ("co2", 9, ARRIVED)]),
         ([{"what": "a", "value": 1}, {"what": "b", "value": 2}], [("a", 1, ARRIVED), ("b", 2, ARRIVED)]),
         ([["a", 1], ["b", 2, T]], [("a", 1, ARRIVED), ("b", 2, T)]),
-        ({"oven": [{"ts": T, "values": {"x": 1}}, {"ts": T + 5, "values": {"x": 2}}]}, [("oven/x", 1, T), ("oven/x", 2, T + 5)]),
+        ({"oven": [{"ts": T, "values": {"x": 1}}, {"ts": T + 5, "values": {"x": 2}}]},
+         [("oven/x", 1, T), ("oven/x", 2, T + 5)]),
         ({"name": "x", "datapoints": [[T, 1], [T + 5, 2]]}, [("x", 1, T), ("x", 2, T + 5)]),
         ({"tag": "x", "timestamps": [T, T + 5], "values": [1, 2]}, [("x", 1, T), ("x", 2, T + 5)]),
         ({"columns": ["time", "a"], "values": [[T, 1], [T + 5, 2]]}, [("a", 1, T), ("a", 2, T + 5)]),
         ({str(T): 1, str(T + 5): 2}, [("top", 1, T), ("top", 2, T + 5)]),
         (f'{{"ts":{T},"a":1}}\n{{"ts":{T + 5},"a":2}}', [("a", 1, T), ("a", 2, T + 5)]),
-        ({"name": "cpu", "tags": {"host": "a"}, "fields": {"idle": 1}, "timestamp": T // 1000}, [("cpu/host=a/idle", 1, T)]),
-        ([{"bn": "tank:", "bt": T / 1000, "n": "a", "v": 1}, {"n": "b", "t": 2, "vb": True}], [("tank:a", 1, T), ("tank:b", True, T + 2000)]),
+        ({"name": "cpu", "tags": {"host": "a"}, "fields": {"idle": 1}, "timestamp": T // 1000},
+         [("cpu/host=a/idle", 1, T)]),
+        ([{"bn": "tank:", "bt": T / 1000, "n": "a", "v": 1}, {"n": "b", "t": 2, "vb": True}],
+         [("tank:a", 1, T), ("tank:b", True, T + 2000)]),
         ([{"bn": "x", "t": -5, "v": 1}], [("x", 1, ARRIVED - 5000)]),
-        (f'm,z=2,a=b\\ c f=1.5,n=2i,s="x\\"y" {T}000000\nm ok=t\n', [("m/a=b c/z=2/f", 1.5, T), ("m/a=b c/z=2/n", 2, T), ("m/a=b c/z=2/s", 'x"y', T), ("m/ok", True, ARRIVED)]),
+        (f'm,z=2,a=b\\ c f=1.5,n=2i,s="x\\"y" {T}000000\nm ok=t\n',
+         [("m/a=b c/z=2/f", 1.5, T), ("m/a=b c/z=2/n", 2, T), ("m/a=b c/z=2/s", 'x"y', T), ("m/ok", True, ARRIVED)]),
         ({"temp": 1, "data": {"temp": 2}}, [("temp", 1, ARRIVED), ("data/temp", 2, ARRIVED)]),
-        ([{"id": 1, "name": "T", "value": 1}, {"id": 2, "name": "T", "value": 2}], [("T/1", 1, ARRIVED), ("T/2", 2, ARRIVED)]),
+        ([{"id": 1, "name": "T", "value": 1}, {"id": 2, "name": "T", "value": 2}],
+         [("T/1", 1, ARRIVED), ("T/2", 2, ARRIVED)]),
         ([{"id": "a", "v": 1, "t": T}, {"id": "a", "v": 2, "t": T}], [("a", 1, T), ("a", 2, T + 1)]),
     ],
 )  # fmt: skip
@@ -89,7 +90,8 @@ def test_structures(payload, expected):
     [
         T // 1000, T / 1000, T, T * 1000, T * 10**6, str(T), f"/Date({T}+0100)/", (T + 11_644_473_600_000) * 10_000,
         "2026-03-02T08:15:00Z", "2026-03-02T08:15:00.0000000Z", "2026-03-02 16:15:00+0800", "2026-03-02T03:15:00-05",
-        "20260302T081500Z", "2026-03-02 08:15:00 UTC", "Mon, 02 Mar 2026 08:15:00 GMT", "2026-03-02T09:15+01:00[Europe/Berlin]",
+        "20260302T081500Z", "2026-03-02 08:15:00 UTC", "Mon, 02 Mar 2026 08:15:00 GMT",
+        "2026-03-02T09:15+01:00[Europe/Berlin]",
     ],
 )  # fmt: skip
 def test_spellings_of_a_time(time):
@@ -97,7 +99,8 @@ def test_spellings_of_a_time(time):
 
 
 @pytest.mark.parametrize(
-    "time", [93_012, 1_300_000_000, 0, "1970-01-01T00:02:11Z", "2026-03-02T09:15:00", "2031-01-01T00:00:00Z", "2026-02-30T00:00:00Z"]
+    "time", [93_012, 1_300_000_000, 0, "1970-01-01T00:02:11Z", "2026-03-02T09:15:00", "2031-01-01T00:00:00Z",
+    "2026-02-30T00:00:00Z"]
 )  # fmt: skip
 def test_time_that_cannot_be_believed_gives_way_to_the_arrival_time_and_is_counted(time):
     result = result_of({"timestamp": time, "a": 1})
@@ -128,8 +131,10 @@ def test_user_can_choose_the_arrival_time():
     ("key", "given", "quality"),
     [
         ("q", True, GOOD), ("q", False, BAD), ("quality", 192, GOOD), ("quality", 0, BAD), ("quality", 68, UNCERTAIN),
-        ("qc", 3, GOOD), ("qc", 1, UNCERTAIN), ("qc", 0, BAD), ("Quality", "Bad_NotConnected", BAD), ("quality", "GOOD", GOOD),
-        ("StatusCode", 0, GOOD), ("StatusCode", 0x8000_0000, BAD), ("StatusCode", {"Symbol": "UncertainInitialValue"}, UNCERTAIN),
+        ("qc", 3, GOOD), ("qc", 1, UNCERTAIN), ("qc", 0, BAD), ("Quality", "Bad_NotConnected", BAD),
+        ("quality", "GOOD", GOOD),
+        ("StatusCode", 0, GOOD), ("StatusCode", 0x8000_0000, BAD),
+        ("StatusCode", {"Symbol": "UncertainInitialValue"}, UNCERTAIN),
         ("status", "running", GOOD), ("quality", "purple", UNCERTAIN), ("valid", False, BAD),
     ],
 )  # fmt: skip
@@ -163,8 +168,9 @@ def test_decimal_comma_is_refused_with_the_option_that_settles_it(payload):
 @pytest.mark.parametrize(
     ("payload", "reason"),
     [
-        (b"", "empty"), (b"\x01\x02", "binary"), (b'{"a":', "not valid JSON"), (b"{}", "no values"), (b"[" * 100_000, "nested"),
-        (b'{"a":' * 60 + b"1" + b"}" * 60, "nested"), (b"[" + b"1," * VALUES_MAX + b"1]", "more than"),
+        (b"", "empty"), (b"\x01\x02", "binary"), (b'{"a":', "not valid JSON"), (b"{}", "no values"),
+        (b"[" * 100_000, "nested"),
+        (b'{"a":' * 70 + b"1" + b"}" * 70, "nested"), (b"[" + b"1," * VALUES_MAX + b"1]", "more than"),
         (b'{"' + b"x" * 2000 + b'":1}', "longer than"), (b"1" * 5_000_000, "larger than"),
     ],
     ids=lambda value: value[:12] if isinstance(value, str) else "",

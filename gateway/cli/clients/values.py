@@ -1,0 +1,127 @@
+"""``forebay values``: show what is read from a payload."""
+
+import asyncio
+import os
+import sys
+import time
+from typing import Annotated
+
+import typer
+
+from gateway.cli.common.mqtt_options import (
+    HostOption,
+    PortOption,
+    RetryOption,
+    TlsOption,
+    UserOption,
+    password_of,
+    run_client,
+    tls_with,
+    while_open,
+)
+from gateway.cli.common.options import PasswordFileOption
+from gateway.cli.common.terminal import JsonOption, json_text, print_error, shown, stdout, table
+from gateway.cli.common.value_options import options_of, with_value_options
+from gateway.client import Client, Delivery, Subscription
+from gateway.collect.collector import WANTS_ARRIVAL_TIME, row_of
+from gateway.collect.output import Row
+from gateway.collect.value_table import ValueTable, entry_of
+from gateway.core.base.value_options import DEFAULTS, Options
+from gateway.core.values.forms import metric_of
+from gateway.core.values.model import BAD, GOOD, UNCERTAIN
+from gateway.core.values.reader import read
+from gateway.settings.groups.values import Given
+from gateway.util.safe_csv import utc_text
+from sparkplug.topic import node_topic
+
+_QUALITIES = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
+
+
+@with_value_options()
+def show_values(
+    topic: Annotated[str, typer.Argument(help="Topic of the sample, or a filter for live messages.")],
+    payload: Annotated[
+        str | None, typer.Argument(help="Sample payload; - reads stdin (default: live messages).", show_default=False)
+    ] = None,
+    count: Annotated[int | None, typer.Option("--count", "-n", min=1, help="Exit after this many messages.")] = None,
+    as_json: JsonOption = False,
+    host: HostOption = "127.0.0.1",
+    port: PortOption = 1883,
+    user: UserOption = None,
+    password_file: PasswordFileOption = None,
+    tls_ca: TlsOption = None,
+    retry: RetryOption = 60,
+    values: Given | None = None,
+) -> None:
+    """Show the named, dated values that --values and mappings read from a payload, and why.
+
+    Exit code 1 if a sample cannot be read.
+    """
+    printer = _Printer(options_of(values) or DEFAULTS, as_json)
+    if payload is not None:
+        data = sys.stdin.buffer.read() if payload == "-" else os.fsencode(payload)
+        if not printer.show(Row(topic, data, 0, False, time.time_ns() // 1_000_000, {}, clock="synchronised")):
+            raise typer.Exit(1)
+        return
+    password = password_of(user, password_file)
+
+    async def work() -> None:
+        received: asyncio.Queue[Delivery] = asyncio.Queue()
+        link = Client(
+            host, port, username=user, password=password, tls=tls_with(tls_ca), user_properties=[WANTS_ARRIVAL_TIME],
+            deliver=received.put_nowait,
+        )  # fmt: skip
+
+        async def show() -> None:
+            seen = 0
+            while seen != count:
+                one = await received.get()
+                printer.show(row_of(one))
+                one.ack()
+                seen += 1
+
+        await link.open()
+        try:
+            await link.subscribe([Subscription(topic)])
+            print_error(f"waiting for messages on {shown(topic)}")
+            await while_open(link, show(), retry)
+        finally:
+            await link.close()
+
+    run_client(work())
+
+
+class _Printer:
+    def __init__(self, options: Options, as_json: bool) -> None:
+        self._options, self._as_json = options, as_json
+        self._sparkplug = ValueTable()
+
+    def show(self, row: Row) -> bool:
+        """Print a message's values, and tell whether it could be read."""
+        entry = entry_of(row)
+        if node_topic(row.topic) is None:
+            result = read(row.topic, row.payload, entry.time or 0, row.clock == "synchronised", self._options)
+            shape, error, notes = result.shape, result.error, list(result.notes)
+            metrics = [
+                metric_of(one) | {"dated_by": "device" if one.from_device else "arrival"} for one in result.values
+            ]
+        else:
+            found = self._sparkplug.values(entry)
+            metrics = [one | {"dated_by": "device"} for one in found if "name" in one]
+            shape, notes = "Sparkplug", list(dict.fromkeys(one["note"] for one in found if one.get("note")))
+            error = notes.pop() if notes and notes[-1].startswith("not decoded") else ""
+        if self._as_json:
+            head = {"topic": row.topic, "shape": shape or None, "error": error or None, "notes": notes}
+            typer.echo(json_text(head | {"metrics": metrics}))
+            return not error
+        typer.echo(shown(f"{row.topic}: cannot be read: {error}" if error else f"{row.topic}: read as {shape}"))
+        if metrics:
+            rows = [
+                (one["name"], json_text(one["value"]), one["unit"] or "",
+                 _QUALITIES.get(one["quality"], one["quality"]), utc_text(one["timestamp"]), one["dated_by"])
+                for one in metrics
+            ]  # fmt: skip
+            stdout().print(table(("name", "value", "unit", "quality", "time", "dated by"), rows))
+        for note in notes:
+            typer.echo(f"note: {shown(note)}")
+        return not error

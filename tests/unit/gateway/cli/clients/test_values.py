@@ -1,0 +1,86 @@
+"""``forebay values`` explains a sample, and ``--values`` gives files a row for each value."""
+
+import csv
+import json
+import sqlite3
+from contextlib import closing
+
+import pytest
+import typer
+from typer.testing import CliRunner
+
+from gateway.cli.clients.values import show_values
+from gateway.collect.files import file_at
+from gateway.collect.output import Row
+from gateway.collect.value_table import ValueTable
+from gateway.core.base.value_options import DEFAULTS
+from gateway.manage.errors import UsageError
+from gateway.settings.groups.values import VALUES, zone_named
+
+T = 1_772_439_300_000  # 2026-03-02T08:15:00Z
+TAGS = json.dumps({"values": [{"id": "Temp", "v": 181.5, "q": False, "t": T}, {"id": "Lot", "v": "0120"}]})
+
+
+def run(*words):
+    app = typer.Typer()
+    app.command()(show_values)
+    return CliRunner().invoke(app, words, catch_exceptions=False)
+
+
+def test_sample_is_shown_with_the_reason_for_its_time():
+    shown = run("line/oven", '{"Time":"2026-03-02T09:15:00","Tag":"O2","Value":"20.75","Unit":"%"}').output
+    assert all(word in shown for word in ("O2", "20.75", "%", "good", "arrival", "--time-zone"))
+
+
+def test_unreadable_sample_names_the_option_that_settles_it():
+    refused = run("line/weight", "500,25")
+    assert refused.exit_code == 1 and "--decimal-comma" in refused.output
+    (metric,) = json.loads(run("line/weight", "500,25", "--decimal-comma", "--json").output)["metrics"]
+    assert (metric["name"], metric["value"], metric["dated_by"]) == ("weight", 500.25, "arrival")
+
+
+@pytest.mark.parametrize("zone", ["Mars/Olympus", "../etc", "Europe", "+25:00"])
+def test_unknown_zone_is_refused(zone):
+    with pytest.raises(UsageError, match="Europe/Berlin"):
+        run("a", "1", "--time-zone", zone)
+
+
+def test_zone_converts_local_times_except_at_a_clock_change():
+    assert zone_named("Europe/Berlin")(T + 3_600_000) == zone_named("-03:30")(T - 12_600_000) == T
+    assert zone_named("Europe/Berlin")(1_792_895_400_000) is None  # 2026-10-25 02:30
+    given = {"time_zone": "UTC", "decimal_comma": True}
+    assert VALUES.parse(given) == VALUES.parse(given)
+    assert VALUES.show(VALUES.parse(given)) == '{ time_zone = "UTC", decimal_comma = true }'
+
+
+def collected(path, table, *payloads):
+    file = file_at(path, table)
+    file.open()
+    file.write([Row("line/oven", one.encode(), 1, False, T + 9000, {}, "", T + 1000) for one in payloads])
+    file.close()
+    return path
+
+
+def test_csv_has_a_row_for_each_value_and_keeps_an_unreadable_message(tmp_path):
+    table = ValueTable(DEFAULTS)
+    rows = list(csv.DictReader(collected(tmp_path / "a.csv", table, TAGS, "1,5").read_text().splitlines()))
+    assert [(row["time"][17:], row["metric"], row["value"], row["quality"]) for row in rows] == [
+        ("00.000Z", "Temp", "181.5", "0"), ("01.000Z", "Lot", "0120", "192"), ("01.000Z", "", "1,5", ""),
+    ]  # fmt: skip
+    assert "--decimal-comma" in rows[2]["note"] and table.unread == 1
+
+
+def test_sqlite_keeps_numbers_and_text_apart(tmp_path):
+    with closing(sqlite3.connect(collected(tmp_path / "a.db", ValueTable(DEFAULTS), TAGS, str(2**64 - 1)))) as database:
+        rows = database.execute("SELECT message, time, metric, value FROM message_values").fetchall()
+    assert rows == [(1, T, "Temp", 181.5), (1, T + 1000, "Lot", "0120"), (2, T + 1000, "oven", str(2**64 - 1))]
+
+
+def test_json_lines_have_the_payload_and_its_values(tmp_path):
+    line = json.loads(collected(tmp_path / "a.jsonl", ValueTable(DEFAULTS), TAGS).read_text())
+    assert line["payload"] == TAGS and [one["name"] for one in line["metrics"]] == ["Temp", "Lot"]
+
+
+def test_csv_shows_a_c_string_as_text_and_a_binary_number_as_base64(tmp_path):
+    text = collected(tmp_path / "a.csv", None, '{"level":71.5}\0', "1\0\0\0").read_text()
+    assert [row["value"] for row in csv.DictReader(text.splitlines())] == ['{"level":71.5}', "MQAAAA=="]
