@@ -10,6 +10,7 @@ from gateway.core.client import engine_reader
 from gateway.core.client.policy import ClientPolicy, reader_of
 from gateway.core.log import outcomes
 from gateway.core.log.deferred_write import commit_for_session
+from gateway.core.model.backlog import Delivery
 from gateway.core.model.broker_state import CHECKPOINT_ACKS, Core, Kind
 from gateway.core.model.engine_state import ENGINE_ID, Arrived, EngineEvent
 from gateway.core.model.outcomes import SENT as SENT_TOTAL
@@ -50,6 +51,11 @@ class EnginePolicy(Policy):
     def upgrades(self, topic: str) -> bool:
         wanting = [one for one in self._core.limits.declared if one.queue_qos0]
         return any(matches(filter, topic) for one in wanting for filter in one.filters)
+
+    def stays_qos2(self, d: Delivery) -> bool:
+        """The engine confirms a message in one step, so ``mqtt.upgrade_qos`` must not raise it to QoS 2."""
+        d.qos = 1
+        return False
 
     def on_checkpoint(self) -> None:
         self._core.engine.news = True

@@ -251,3 +251,12 @@ def test_engine_client_id_is_reserved() -> None:
     station = TimedClient(broker, ENGINE_ID)
     assert station.connack is not None
     assert station.connack["code"] == 0x85
+
+
+def test_engine_gets_qos2_at_qos1_even_with_upgrade_qos() -> None:
+    broker = with_engine({"mqtt.upgrade_qos": True})
+    publisher(broker).publish("plant/a", b"1", qos=2)
+    packets = taken(broker)
+    assert [(p.payload, p.qos) for p in packets] == [(b"1", 1)]
+    keep(broker, packets)
+    assert port_of(broker).backlog() == 0
