@@ -7,7 +7,7 @@ from typing import Any, Final
 from gateway.commission.collector_presets import CollectorSpec
 from gateway.commission.collector_time import javascript, starlark
 from gateway.core.base.stamp import ISO8601, OFF, PAYLOAD, PROPERTY
-from gateway.settings.groups.collector import PRODUCTS, WINDOW, is_sparkplug
+from gateway.settings.groups.collector import PRODUCTS, is_sparkplug
 from gateway.settings.kinds import quoted
 
 PAYLOADS: Final = ("json", "number", "text")
@@ -100,7 +100,7 @@ def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
         "  qos = 1",
         "  persistent_session = true",
         f"  client_id = {quoted(wanted.client_id)}",
-        f"  max_undelivered_messages = {wanted.max_inflight or WINDOW}",
+        f"  max_undelivered_messages = {wanted.window}",
         '  keepalive = "30s"',
         f"  name_override = {quoted(wanted.name)}",
         "  # Keep this data format: Telegraf acknowledges and discards a message that the input cannot parse.",
@@ -114,7 +114,7 @@ def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
         ),
         "",
         "# Use Telegraf 1.38 or later: 1.32 to 1.37 stop collecting after an outage of the gateway.",
-        "# To change the topics, let it catch up, then remove the collector and its session and add it again.",
+        f"# To change the topics, edit them here and run: forebay collector set {wanted.name} --topic FILTER",
     ]
 
 
@@ -269,7 +269,7 @@ def _other(wanted: CollectorSpec, password: str) -> list[str]:
         "  keep alive         30",
         f"  user               {wanted.name}",
         f"  password           {password}",
-        "Acknowledge each message only after it is stored. If that happens in batches, add it with --max-inflight.",
+        "Acknowledge each message only after it is stored.",
         *_trust(wanted),
     ]
 

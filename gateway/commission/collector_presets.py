@@ -10,7 +10,7 @@ from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.topics import split_share
 from gateway.settings.groups.bridge import state_topics
-from gateway.settings.groups.collector import CollectorRule, is_sparkplug
+from gateway.settings.groups.collector import WIDEST_WINDOWS, WINDOW, CollectorRule, is_sparkplug
 
 KEPT_LEAST_S: Final = 7 * 86_400  # of a session that is granted: a weekend and a public holiday
 DRAIN_RATES: Final = {"node-red": 100}  # messages/s for products that would move a backlog into their memory
@@ -38,6 +38,7 @@ class CollectorSpec:
     drain_rate: int | None = None  # likewise; 0 = unlimited
     failover_client_id: str = ""
     stamp: Stamp = NO_STAMP
+    delivery: frozenset[str] = frozenset()  # the ``DELIVERY_KEYS`` that are on
 
     @property
     def plain_topics(self) -> list[str]:
@@ -48,6 +49,13 @@ class CollectorSpec:
     @property
     def drains_at(self) -> int:
         return DRAIN_RATES.get(self.product, 0) if self.drain_rate is None else self.drain_rate
+
+    @property
+    def window(self) -> int:
+        """The most unacknowledged messages that a product which acknowledges in batches gets."""
+        return self.max_inflight or (
+            WIDEST_WINDOWS.get(self.product, WINDOW) if "grow_window" in self.delivery else WINDOW
+        )
 
     @property
     def kept_s(self) -> int:
@@ -74,6 +82,7 @@ def rows(wanted: CollectorSpec) -> dict[str, list[Mapping[str, Any]]]:
                 "topics": list(wanted.topics),
             }
             | rule.options()
+            | dict.fromkeys(sorted(wanted.delivery), True)
         ],
         "client_type": [{"username": wanted.name, "type": "application"} | {k: v for k, v in own.items() if v}],
         "min_session_expiry": [{"client_id": wanted.client_id, "seconds": wanted.kept_s}],

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, NotRequired, TypedDict
 
-from gateway.appliance import facts
+from gateway.appliance import facts, settings_gate
 from gateway.doctor import start_check
 from gateway.manage.errors import ForbiddenError, NoBrokerError, NotStartedError, RefusedError
 from gateway.manage.gateway import Gateway
@@ -57,6 +57,7 @@ def save(
     with settings_lock(path):
         before = read(path)
         old, new = _valid(Sources(path)), check(path, text)
+        settings_gate.require_readable(before, text)
         result = Saved(file=str(path), diff=changed_lines(before, text, path), later=[], fault="")
         if not gateway.caller.is_admin:
             _check_rights(gateway, old, new)

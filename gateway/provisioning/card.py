@@ -48,7 +48,7 @@ class Preset:
     password: str | None = field(repr=False)
     topics: tuple[str, ...]
     client_id: str
-    options: Mapping[str, str] = field(default_factory=dict)  # the optional keys that the card sets
+    options: Mapping[str, str | bool] = field(default_factory=dict)  # the optional keys that the card sets
 
 
 @final

@@ -160,7 +160,7 @@ class Changes:
         effects.set_keys(self._places, card_files.store(values, self._files, self._places.data), self._stamp)
 
     def _uplink(self, row: Mapping[str, Any]) -> None:
-        item, stored = label("uplink", row["name"]), effects.uplink_row(self._places, row["name"])
+        item, stored = label("uplink", row["name"]), effects.stored_row(self._places, "uplink", row["name"])
         changed = self._changed_keys(item)
         if stored is None and row.get(SECRET) == "" and not row.get("password_file"):
             raise CardError(_RETYPE)

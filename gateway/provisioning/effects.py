@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
 
+from gateway.appliance import settings_gate
 from gateway.appliance.service_install import listening
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import ADMIN, Access
@@ -23,7 +24,9 @@ from gateway.provisioning.host import Ports, damaged_networks, read_host, write_
 from gateway.provisioning.network import CardError, Network, Wifi, with_stored_password
 from gateway.provisioning.topology import require_ports, static_addresses
 from gateway.settings.file import check, edited, read, write
+from gateway.settings.groups.collector import DELIVERY_KEYS, chosen_delivery, default_delivery
 from gateway.settings.groups.timestamps import stamp_of
+from gateway.settings.groups.uplink import with_queue_qos0
 from gateway.settings.lock import settings_lock
 from gateway.settings.ports import ports_of
 from gateway.settings.rows import with_rows, without_rows
@@ -146,6 +149,7 @@ def _change(places: Places, edit: Callable[[str], str], stamp: str) -> None:
         before = read(path)
         if (text := edit(before)) == before:
             return
+        settings_gate.require_readable(before, text)
         old, new = None, check(path, text, sources)
         with contextlib.suppress(SettingsError):
             old = load(sources)
@@ -179,22 +183,30 @@ def set_keys(places: Places, values: Mapping[str, object], stamp: str) -> None:
         raise SettingsError(f"{', '.join(values)}: {error}") from None
 
 
-def uplink_row(places: Places, name: str) -> dict[str, Any] | None:
-    rows = tomllib.loads(read(places.settings)).get("uplink", [])
+def stored_row(places: Places, table: str, name: str) -> dict[str, Any] | None:
+    rows = tomllib.loads(read(places.settings)).get(table, [])
     return next((row for row in rows if row.get("name") == name), None)
 
 
 def add_uplink(places: Places, row: Mapping[str, Any], stamp: str) -> None:
-    path = places.settings
+    """Add or replace an uplink. Only a new one gets the new default of ``queue_qos0``."""
+    path, stored = places.settings, stored_row(places, "uplink", row["name"])
+    row = with_queue_qos0(row, settings_gate.is_open() if stored is None else stored.get("queue_qos0", False))
     earlier = {"uplink": lambda other: other.get("name") == row["name"]}
     _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), {"uplink": [row]}), stamp)
 
 
 def add_collector(places: Places, preset: Preset, stamp: str) -> None:
-    path = places.settings
+    """Add or replace a collector. Only a new one gets the new defaults of the ``DELIVERY_KEYS``."""
+    path, stored = places.settings, stored_row(places, "collector", preset.name)
+    if stored is None and settings_gate.is_open():
+        delivery = default_delivery(preset.product, preset.topics)
+    else:
+        delivery = frozenset(key for key in DELIVERY_KEYS if stored and stored.get(key))
     wanted = CollectorSpec(
         preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S,
-        failover_client_id=preset.options.get("failover_client_id", ""), stamp=stamp_of(preset.options),
+        failover_client_id=str(preset.options.get("failover_client_id", "")), stamp=stamp_of(preset.options),
+        delivery=chosen_delivery(delivery, preset.options),
     )  # fmt: skip
     earlier = is_ours(preset.name, preset.client_id)
     _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), rows(wanted)), stamp)

@@ -53,15 +53,18 @@ def without_rows(path: Path, text: str, tables: Mapping[str, Callable[[Row], boo
 
 
 def with_keys(path: Path, text: str, table: str, picked: Callable[[Row], bool], keys: Row) -> str:
-    """Return the text with these keys set in the rows of a table that the function picks. Raises SettingsError."""
+    """Set keys in the rows of a table that the function picks; None removes a key. Raises SettingsError."""
     wanted = parse(text.encode(), str(path))
-    wanted[table] = [{**row, **keys} if picked(row) else row for row in wanted.get(table, [])]
 
     def update(document: Any) -> None:
-        for row in document[table]:
-            if picked(row):
-                row.update(keys)
+        for row in filter(picked, document.get(table, [])):
+            for key, value in keys.items():
+                if value is None:
+                    row.pop(key, None)
+                else:
+                    row[key] = value
 
+    update(wanted)
     return _changed(path, text, wanted, update)
 
 

@@ -26,7 +26,7 @@ from gateway.manage.operations import (
     users,
 )
 from gateway.provisioning import setup_code
-from gateway.settings.groups.collector import PRODUCTS
+from gateway.settings.groups.collector import DELIVERY_KEYS, PRODUCTS
 from gateway.web.access import Visitor, address_of
 from gateway.web.api import respond
 from gateway.web.callers import HttpError, with_host
@@ -64,14 +64,18 @@ def _collector(form: Form) -> Values:
         "product": form.get("product", ""),
         **{key: text for key in _COLLECTOR_FIELDS if (text := form.get(key, "").strip())},
     }
-    return _named(form) | given | {"topics": _lines(form.get("topics", ""))}
+    return _named(form) | given | _turned_off(form) | {"topics": _lines(form.get("topics", ""))}
 
 
 def _uplink(form: Form) -> Values:
     row: Values = {key: form[key] for key in ("name", "user", "password", "ca", "cert", "key") if form.get(key)}
     row["addresses"] = _lines(form.get("addresses", ""))
     row["rules"] = [{"direction": way, "filter": one} for way in ("out", "in") for one in _lines(form.get(way, ""))]
-    return {"uplink": row}
+    return {"uplink": row | _turned_off(form)}
+
+
+def _turned_off(form: Form) -> Values:
+    return {key: False for key in DELIVERY_KEYS if form.get(key) == "off"}
 
 
 def _lines(text: str) -> list[str]:

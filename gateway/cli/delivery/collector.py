@@ -9,6 +9,8 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.delivery_options import GrowWindow, KeepQueue, QueueQos0
+from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import for_target, is_remote
 from gateway.cli.common.terminal import stdout, table
 from gateway.cli.common.timestamp_options import (
@@ -20,14 +22,28 @@ from gateway.cli.common.timestamp_options import (
 )
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.commission.collector_config import CA_COMMAND
+from gateway.core.base.stamp import OFF
 from gateway.manage.operations import collectors
-from gateway.settings.groups.collector import PRODUCTS
+from gateway.settings.groups.collector import DELIVERY_KEYS, PRODUCTS
 
 app = typer.Typer(
     help="Set up collectors: subscribers such as Telegraf that must not miss messages.", no_args_is_help=True
 )
 
 Product = enum.StrEnum("Product", {name: name for name in PRODUCTS})  # type: ignore[misc]
+Host = Annotated[
+    str, typer.Option("--host", help="Address at which the collector reaches this gateway (default: the login's).")
+]
+Port = Annotated[
+    int | None, typer.Option(min=1, max=65_535, help="Port at that address, if it is forwarded to the listener's.")
+]
+Payload = Annotated[str, typer.Option(metavar="json|number|text", help="Payload format for Telegraf's parser.")]
+Tls = Annotated[
+    bool | None, typer.Option("--tls/--no-tls", help="Connect with TLS; the default if there is a TLS listener.")
+]
+DrainRate = Annotated[
+    int | None, typer.Option(min=0, max=1_000_000, help="Backlog messages per second; 0 = unlimited.")
+]
 
 
 @command(app)
@@ -42,12 +58,8 @@ def add(
     failover_client_id: Annotated[
         str, typer.Option(metavar="PATTERN", help="Client id of a failover collector that shares the queue.")
     ] = "",
-    host: Annotated[
-        str, typer.Option("--host", help="Address at which the collector reaches this gateway (default: the login's).")
-    ] = "",
-    port: Annotated[
-        int | None, typer.Option(min=1, max=65_535, help="Port at that address, if it is forwarded to the listener's.")
-    ] = None,
+    host: Host = "",
+    port: Port = None,
     host_id: Annotated[
         str, typer.Option(metavar="ID", help="Sparkplug primary host id; for Ignition, NAME by default.")
     ] = "",
@@ -57,30 +69,27 @@ def add(
     decoded: Annotated[
         bool, typer.Option("--decoded", help="Collect the Sparkplug topics as JSON values with their names.")
     ] = False,
-    payload: Annotated[
-        str, typer.Option(metavar="json|number|text", help="Payload format for Telegraf's parser.")
-    ] = "json",
-    tls: Annotated[
-        bool | None,
-        typer.Option("--tls/--no-tls", help="Connect with TLS; the default if there is a TLS listener."),
-    ] = None,
+    payload: Payload = "json",
+    tls: Tls = None,
     max_inflight: Annotated[
         int | None, typer.Option(min=1, max=65_535, help="Maximum unacknowledged messages for this collector.")
     ] = None,
-    drain_rate: Annotated[
-        int | None, typer.Option(min=0, max=1_000_000, help="Backlog messages per second; 0 = unlimited.")
-    ] = None,
+    drain_rate: DrainRate = None,
     timestamp: Timestamp = False,
     timestamp_property: TimestampProperty = False,
     timestamp_field: TimestampField = "",
     timestamp_format: TimestampFormat = "",
     outage: OutageOption = "8h",
+    queue_qos0: QueueQos0 = None,
+    keep_queue: KeepQueue = None,
+    grow_window: GrowWindow = None,
 ) -> None:
     """Start queueing for a collector, and print its configuration. Its password is shown once."""
     outage_s = seconds_of("--outage", outage)
     added = cli.call(
         collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded, payload,
         max_inflight, drain_rate, failover_client_id, port=port,
+        queue_qos0=queue_qos0, keep_queue=keep_queue, grow_window=grow_window,
         **timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format),
     )  # fmt: skip
     added["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in added["set"]]
@@ -91,6 +100,56 @@ def add(
     since = "now on" if added.get("running", True) else "the gateway's next start"
     typer.echo(f"# Its messages are queued from {since}. The password is shown only once.\n")
     for line in added["set"]:
+        typer.echo(line)
+
+
+@command(app, "set")
+def set_collector(
+    cli: Invocation,
+    name: str,
+    topics: Annotated[
+        list[str] | None, typer.Option("--topic", "-t", help="Topic filter; may be repeated. They replace the others.")
+    ] = None,
+    failover_client_id: Annotated[
+        str | None, typer.Option(metavar="PATTERN", help="Client id of a failover collector; empty = none.")
+    ] = None,
+    max_inflight: Annotated[
+        int | None, typer.Option(min=0, max=65_535, help="Maximum unacknowledged messages; 0 = the default.")
+    ] = None,
+    drain_rate: DrainRate = None,
+    timestamp: Timestamp = False,
+    no_timestamp: Annotated[bool, typer.Option("--no-timestamp", help="Send no arrival time.")] = False,
+    timestamp_property: TimestampProperty = False,
+    timestamp_field: TimestampField = "",
+    timestamp_format: TimestampFormat = "",
+    queue_qos0: QueueQos0 = None,
+    keep_queue: KeepQueue = None,
+    grow_window: GrowWindow = None,
+) -> None:
+    """Change a collector's declaration. Its queue and password stay."""
+    place = timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format).get("timestamp")
+    if place and no_timestamp:
+        raise UsageError("--no-timestamp: expected no other timestamp option")
+    saved = cli.call(
+        collectors.set_, name, topics or None, failover_client_id, max_inflight, drain_rate,
+        OFF if no_timestamp else place, timestamp_field or None, timestamp_format or None, queue_qos0, keep_queue,
+        grow_window,
+    )  # fmt: skip
+    cli.say(f"{name}: changed; {for_target(f'forebay collector show {name}')} prints its configuration", **saved)
+
+
+@command(app)
+def show(
+    cli: Invocation, name: str, host: Host = "", port: Port = None, tls: Tls = None, payload: Payload = "json"
+) -> None:
+    """Print a collector's configuration again, without its password."""
+    shown = cli.call(collectors.show, name, host, port, tls, payload)
+    shown["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in shown["set"]]
+    if cli.printed_json(shown):
+        return
+    typer.echo(f"# collector {name}: {', '.join(f'{key} = {json.dumps(key in shown)}' for key in DELIVERY_KEYS)}")
+    typer.echo(f"# Replace {collectors.PASSWORD} with its password.\n")
+    for line in shown["set"]:
         typer.echo(line)
 
 

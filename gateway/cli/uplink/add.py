@@ -1,4 +1,4 @@
-"""``forebay uplink add``: validate an ``[[uplink]]`` and add it to the settings file."""
+"""``forebay uplink add`` and ``set``: write an ``[[uplink]]`` to the settings file."""
 
 import contextlib
 import secrets
@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.delivery_options import QueueQos0
 from gateway.cli.common.mqtt_options import password_of
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.target import Target
@@ -78,11 +79,14 @@ def add(
     timestamp_property: TimestampProperty = False,
     timestamp_field: TimestampField = "",
     timestamp_format: TimestampFormat = "",
+    queue_qos0: QueueQos0 = None,
 ) -> None:
     """Add an uplink to the settings file and apply it to the running broker."""
     flags = {"preset": preset, "client_id": client_id, "proxy": proxy}
     flags |= timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format)
     others = {key: value for key, value in flags.items() if value} | _others(sets or [])
+    if queue_qos0 is not None:
+        others["queue_qos0"] = queue_qos0
     device = str(others.get("client_id", ""))
     required = publish_prefix(str(others.get("preset", "")), device) if device else ""
     rules: list[dict[str, object]] = []
@@ -110,6 +114,14 @@ def add(
         added = gateway.call(uplinks.add, row | paths)
     but = "but " if added["state"].startswith("the running broker") else ""
     cli.say(shown(f"{name}: added to {added['file']}, {but}{added['state']}"), **added)
+
+
+@command()
+def set_uplink(cli: Invocation, name: str, queue_qos0: QueueQos0 = None) -> None:
+    """Change whether an uplink queues QoS 0 messages. Its queue stays."""
+    if queue_qos0 is None:
+        raise UsageError("nothing to change: expected --queue-qos0 or --no-queue-qos0")
+    cli.say(shown(f"{name}: changed"), **cli.call(uplinks.set_, name, queue_qos0))
 
 
 @contextlib.contextmanager

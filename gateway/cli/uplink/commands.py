@@ -11,7 +11,7 @@ from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption
 from gateway.cli.common.target import Target, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, say, shown, stdout, table
-from gateway.cli.uplink.add import add
+from gateway.cli.uplink.add import add, set_uplink
 from gateway.cli.uplink.dead_letters import list_dead_letters, replay
 from gateway.manage.errors import RefusedError
 from gateway.manage.operations import uplinks
@@ -22,6 +22,7 @@ from gateway.util.units import size, span
 
 app = typer.Typer(help="Manage MQTT bridges to other brokers.", no_args_is_help=True)
 app.command("add")(add)
+app.command("set")(set_uplink)
 
 _POLL_S = 0.5  # between two lines of progress
 

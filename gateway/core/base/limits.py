@@ -51,6 +51,8 @@ class Collector(NamedTuple):
     queue_qos0: bool = False  # queue QoS 0 messages on disk, and deliver them at QoS 1
     keep_queue: bool = False  # queue the filters whatever the client subscribes to, and across clean starts
     grow_window: bool = False  # widen the inflight window for a client that acknowledges in batches
+    default_window: int = UNSET  # the ``max_inflight`` of its client type, if that is only its product's default
+    widest_window: int = 0  # the most that its product can hold; 0 = unknown
 
 
 @final

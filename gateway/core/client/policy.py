@@ -13,7 +13,7 @@ from gateway.core.base.topics import SHARE, Subscription
 from gateway.core.client import engine_reader, kept_queue
 from gateway.core.client.engine_reader import EngineReader
 from gateway.core.client.kept_queue import KeptQueue
-from gateway.core.client.window import GrowingWindow
+from gateway.core.client.window import WINDOW_MAX, GrowingWindow
 from gateway.core.inbound.loops import drops_loop
 from gateway.core.log import history, retention
 from gateway.core.model.backlog import Backlog, Delivery, placeholder
@@ -66,8 +66,11 @@ class ClientPolicy(Policy):
             self._kept = self._kept or KeptQueue(core, s)
             self._never_expire()
         rule = rule_of(core.limits, s.client_id, s.user or None)
-        grows = collector is not None and collector.grow_window and (rule is None or rule.max_inflight == UNSET)
-        self._window = self._window or GrowingWindow(core, s) if grows else None
+        fixed = UNSET if rule is None else rule.max_inflight
+        if collector is not None and collector.grow_window and fixed in (UNSET, collector.default_window):
+            self._window = self._window or GrowingWindow(core, s, collector.widest_window or WINDOW_MAX)
+        else:
+            self._window = None
         if s.sid in core.by_sid:
             self.apply()
         if self.reader is not None and self._filters != before:

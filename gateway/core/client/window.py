@@ -20,7 +20,8 @@ SILENCE_MS: Final = 1000
 
 @final
 class GrowingWindow:
-    def __init__(self, core: Core, s: Session) -> None:
+    def __init__(self, core: Core, s: Session, widest: i64) -> None:
+        self._widest = widest
         self._core = core
         self._session = s
         self._size: i64 = 0  # the widest window so far, with which the next connection starts
@@ -55,7 +56,7 @@ class GrowingWindow:
             c.window = self._size = max(c.window, min(2 * c.window, self._most(c)))
 
     def _most(self, c: Channel) -> i64:
-        most: i64 = WINDOW_MAX
+        most: i64 = self._widest
         memory: i64 = self._core.limits.waiting_bytes_max
         if memory:
             most = min(most, memory // 4 // MESSAGE_BYTES)

@@ -1,7 +1,9 @@
 """Collectors: subscribers that must not miss messages."""
 
-from typing import Annotated, NotRequired, TypedDict, cast
+from collections.abc import Sequence
+from typing import Annotated, Final, NotRequired, TypedDict, cast
 
+from gateway.appliance import settings_gate
 from gateway.auth.passwords import AuthError, Passwords, check_user, generate
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
@@ -16,15 +18,26 @@ from gateway.manage.endpoint import endpoint
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
-from gateway.manage.settings_edit import save_or_warn
+from gateway.manage.settings_edit import Saved, save, save_or_warn
 from gateway.settings.entry import RowError
 from gateway.settings.file import check, planned, read
 from gateway.settings.groups.bridge import state_topics
-from gateway.settings.groups.collector import PRODUCTS, is_sparkplug
-from gateway.settings.groups.timestamps import KEYS, stamp_of
-from gateway.settings.rows import with_rows, without_rows
+from gateway.settings.groups.collector import (
+    DELIVERY_KEYS,
+    PRODUCTS,
+    CollectorRule,
+    chosen_delivery,
+    default_delivery,
+    is_sparkplug,
+    set_command,
+)
+from gateway.settings.groups.timestamps import KEYS, keys_of, stamp_of
+from gateway.settings.rows import with_keys, with_rows, without_rows
+from gateway.settings.sources import parse
 from gateway.settings.table import Settings
 from sparkplug.topic import TopicError, check_id
+
+PASSWORD: Final = "PASSWORD"  # stands for it in a configuration that is shown again
 
 
 class CollectorRow(TypedDict):
@@ -37,6 +50,13 @@ class CollectorRow(TypedDict):
     timestamp: NotRequired[str]
     timestamp_field: NotRequired[str]
     timestamp_format: NotRequired[str]
+    queue_qos0: NotRequired[bool]
+    keep_queue: NotRequired[bool]
+    grow_window: NotRequired[bool]
+
+
+class ShownCollector(CollectorRow):
+    set: list[str]  # the lines of its own configuration, without the password
 
 
 class AddedCollector(TypedDict):
@@ -72,6 +92,7 @@ def add(
     drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None, failover_client_id: str = "",
     timestamp: str = OFF, timestamp_field: str = NO_STAMP.field, timestamp_format: str = NO_STAMP.format,
     port: Annotated[int, Range(1, 65_535)] | None = None,
+    queue_qos0: bool | None = None, keep_queue: bool | None = None, grow_window: bool | None = None,
 ) -> AddedCollector:  # fmt: skip
     """Create a collector's user, ACL rules, settings and session. Return its password, once, and its configuration.
 
@@ -80,22 +101,23 @@ def add(
     A client whose id matches `failover_client_id` takes turns with the main one on the same queue.
     `timestamp` is `off`, or where the collector gets each message's arrival time: `payload` or `property`.
     `host` and `port` are the gateway's address as the collector sees it, such as behind a forwarded port.
+    `queue_qos0`, `keep_queue` and `grow_window` are true unless given, except `keep_queue` for a Sparkplug host.
     """
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
-    if payload not in PAYLOADS:
-        raise UsageError(f"--payload {payload}: expected one of {', '.join(PAYLOADS)}")
+    _check_payload(payload)
     stamp = _stamp(product, dict(zip(KEYS, (timestamp, timestamp_field, timestamp_format), strict=True)))
     if not host_id and not decoded and product == "ignition" and any(map(is_sparkplug, topics)):
         host_id = name
     filters, decoding = _decoded_topics(gateway, topics) if decoded else (tuple(topics), {})
-    prefix = settings.decoded_prefix if decoded or settings.decoded_enabled else ""
-    reads_decoded = bool(prefix) and any(sources_of(prefix, split_share(one)[1]) for one in filters)
+    choices = dict(zip(DELIVERY_KEYS, (queue_qos0, keep_queue, grow_window), strict=True))
+    defaults = default_delivery(product, filters, bool(host_id))
+    delivery = chosen_delivery(defaults if settings_gate.is_open() else frozenset(), choices)
     end = endpoint(gateway, host, tls, port)
     wanted = CollectorSpec(
         product, name, client_id or name, filters, end.host, end.port, outage_s, host_id, end.tls, end.ca_file,
-        end.ca_pem, payload, prefix if reads_decoded else "",
-        max_inflight, drain_rate, failover_client_id, stamp,
+        end.ca_pem, payload, _decoded_prefix(settings, filters, decoded),
+        max_inflight, drain_rate, failover_client_id, stamp, delivery,
     )  # fmt: skip
     changes = {**decoding, **_host_settings(gateway, wanted, stand_in)}
     text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))
@@ -114,6 +136,9 @@ def add(
         passwords.remove(name)
         _forbid(settings, name)
         raise
+    if postponed := chosen_delivery(defaults, choices) - delivery:
+        later = set_command(name, postponed)
+        gateway.warn(f"{settings_gate.UNCONFIRMED}, so {name} lacks some defaults; afterwards run: {later}")
     rule = rule_of(gateway.settings.limits(), wanted.client_id, name)
     if rule is not None and not rule.application:
         gateway.warn(f"an earlier [[client_type]] row makes {name} a device: move it down")
@@ -129,17 +154,79 @@ def add(
     }  # fmt: skip
 
 
+@operation("POST", "/collectors/set", ADMIN)
+def set_(
+    gateway: Gateway, name: str, topics: list[str] | None = None, failover_client_id: str | None = None,
+    max_inflight: Annotated[int, Range(0, 65_535)] | None = None,
+    drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None, timestamp: str | None = None,
+    timestamp_field: str | None = None, timestamp_format: str | None = None,
+    queue_qos0: bool | None = None, keep_queue: bool | None = None, grow_window: bool | None = None,
+) -> Saved:  # fmt: skip
+    """Change what is given in a collector's declaration. Its queue and password stay.
+
+    `topics` replace the declared ones. The collector may still read the former ones, which its queue may hold.
+    A `max_inflight` of 0 restores the default.
+    """
+    path, settings = gateway.settings_file, gateway.settings
+    rule = _named(settings, name)
+    keys: dict[str, object] = {
+        "failover_client_id": failover_client_id,
+        **dict(zip(DELIVERY_KEYS, (queue_qos0, keep_queue, grow_window), strict=True)),
+    }
+    keys = {key: value or None for key, value in keys.items() if value is not None}  # earlier releases refuse some
+    times = zip(KEYS, (timestamp, timestamp_field, timestamp_format), strict=True)
+    if given := {key: value for key, value in times if value is not None}:
+        keys |= dict.fromkeys(KEYS) | keys_of(_stamp(rule.product, keys_of(rule.stamp) | given))
+    if topics is not None:
+        _check_topics(topics)
+        keys["topics"] = topics
+    limits: dict[str, object] = {} if max_inflight is None else {"max_inflight": max_inflight or None}
+    if drain_rate is not None:
+        limits["drain_rate"] = drain_rate
+    if not keys and not limits:
+        raise UsageError(f"{name}: nothing to change; see forebay collector set --help")
+    ours = is_ours(name, rule.client_id)
+    text = with_keys(path, read(path), "collector", ours["collector"], keys)
+    if limits and not any(map(ours["client_type"], parse(text.encode(), str(path)).get("client_type", []))):
+        text = with_rows(path, text, {"client_type": [{"username": name, "type": "application"}]})
+    text = with_keys(path, text, "client_type", ours["client_type"], limits)
+    if topics is None:
+        return save_or_warn(gateway, text)
+    save(gateway, text, dry_run=True)
+    access = Access(settings.access_file)
+    if any(one.username == name for one in access.rules):  # a first rule would deny it everything else
+        prefix = _decoded_prefix(settings, topics)
+        grant(access, CollectorSpec(rule.product, name, rule.client_id, tuple(topics), "", 0, 0, decoded_prefix=prefix))
+    if former := [one for one in rule.topics if one not in topics]:
+        gateway.warn(f"{name} still gets {', '.join(former)} until it unsubscribes, or its ACL rules deny that")
+    return save_or_warn(gateway, text)
+
+
+@operation("GET", "/collectors/show", ADMIN)
+def show(
+    gateway: Gateway, name: str, host: str = "", port: Annotated[int, Range(1, 65_535)] | None = None,
+    tls: bool | None = None, payload: str = "json",
+) -> ShownCollector:  # fmt: skip
+    """Return a collector's declaration and its own configuration, without the password. Arguments are as for adding."""
+    settings = gateway.settings
+    rule, end = _named(settings, name), endpoint(gateway, host, tls, port)
+    _check_payload(payload)
+    own = next((one for one in settings.client_type if one.username == name), None)
+    wanted = CollectorSpec(
+        rule.product, name, rule.client_id, rule.topics, end.host, end.port, 0,
+        settings.primary_host_id if _is_host(settings, name) else "", end.tls, end.ca_file, end.ca_pem, payload,
+        _decoded_prefix(settings, rule.topics), own and max(own.max_inflight, 0), own and max(own.drain_rate, 0),
+        rule.failover_client_id, rule.stamp, rule.delivery(),
+    )  # fmt: skip
+    row = next(one for one in list_.function(gateway) if one["name"] == name)
+    return {**row, "set": client_config(wanted, PASSWORD)}
+
+
 @operation("DELETE", "/collectors", ADMIN)
 def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a collector's user and settings. Its session and queue stay."""
     path, settings = gateway.settings_file, gateway.settings
-    rule = next((rule for rule in settings.collector if rule.name == name), None)
-    if rule is None:
-        raise UsageError(f"{name}: no such collector; forebay collector list shows them")
-    host = settings.primary_host_id
-    was_host = (
-        bool(host) and Rule(True, READ | WRITE, state_topics(host)[0], name) in Access(settings.access_file).rules
-    )
+    rule, was_host = _named(settings, name), _is_host(settings, name)
     text = planned(path, {"primary_host.id": None, "primary_host.stand_in": None}) if was_host else read(path)
     save_or_warn(gateway, without_rows(path, text, is_ours(name, rule.client_id)))
     passwords = Passwords(settings.passwords)
@@ -153,13 +240,40 @@ def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     return {"name": name, "removed": True}
 
 
+def _named(settings: Settings, name: str) -> CollectorRule:
+    for rule in settings.collector:
+        if rule.name == name:
+            return rule
+    raise UsageError(f"{name}: no such collector; forebay collector list shows them")
+
+
+def _is_host(settings: Settings, name: str) -> bool:
+    host = settings.primary_host_id
+    return bool(host) and Rule(True, READ | WRITE, state_topics(host)[0], name) in Access(settings.access_file).rules
+
+
+def _decoded_prefix(settings: Settings, filters: Sequence[str], enabling: bool = False) -> str:
+    """Return the prefix of the decoded topics if these filters read any, or else ""."""
+    prefix = settings.decoded_prefix if enabling or settings.decoded_enabled else ""
+    return prefix if prefix and any(sources_of(prefix, split_share(one)[1]) for one in filters) else ""
+
+
+def _check_payload(payload: str) -> None:
+    if payload not in PAYLOADS:
+        raise UsageError(f"--payload {payload}: expected one of {', '.join(PAYLOADS)}")
+
+
 def _validate(settings: Settings, product: str, name: str, topics: list[str], client_id: str) -> None:
     if product not in PRODUCTS:
         raise UsageError(f"{product}: expected one of {', '.join(PRODUCTS)}")
     if any(rule.name == name for rule in settings.collector):
-        raise UsageError(f"{name}: collector already exists; remove it with forebay collector remove {name}")
+        raise UsageError(f"{name}: collector already exists; change it with forebay collector set {name}")
     if product == "factry" and not client_id:
         raise UsageError("a Factry collector derives its client id from its UUID: expected --client-id '*UUID*'")
+    _check_topics(topics)
+
+
+def _check_topics(topics: list[str]) -> None:
     for topic in topics or [""]:
         if not _is_filter(topic):
             raise UsageError(f"--topic {topic}: expected a topic filter such as line/#")

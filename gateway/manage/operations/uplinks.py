@@ -6,17 +6,18 @@ import secrets
 from collections.abc import Sequence
 from typing import Any, TypedDict, cast
 
+from gateway.appliance import settings_gate
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX
 from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.queues import finish_edit
-from gateway.manage.settings_edit import save
+from gateway.manage.settings_edit import Saved, save, save_or_warn
 from gateway.services.uplink.orphans import ORPHANED
 from gateway.settings.entry import RowError
 from gateway.settings.file import read
-from gateway.settings.groups.uplink import UplinkRow, parsed
+from gateway.settings.groups.uplink import UplinkRow, parsed, with_queue_qos0
 from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 from gateway.status.sparkplug import ReplayRow
@@ -60,7 +61,10 @@ def list_(gateway: Gateway) -> list[ListedUplink]:
 
 @operation("POST", "/uplinks", OPERATOR)
 def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
-    """Add an uplink, given with the keys of [[uplink]], to the settings file and start it."""
+    """Add an uplink, given with the keys of [[uplink]], to the settings file and start it.
+
+    `queue_qos0` is true unless it is given.
+    """
     from gateway.services.uplink.core_config import rule_problem  # imported on demand
 
     path = gateway.settings_file
@@ -68,8 +72,11 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
         new = parsed(uplink, "")
     except RowError as error:
         raise UsageError(f"uplink{error}") from None
-    saved = save(gateway, with_rows(path, read(path), {"uplink": [uplink]}))
-    name = new.name
+    name, is_open = new.name, settings_gate.is_open()
+    saved = save(gateway, with_rows(path, read(path), {"uplink": [with_queue_qos0(uplink, is_open)]}))
+    if not is_open and "queue_qos0" not in uplink:
+        later = f"forebay uplink set {name} --queue-qos0"
+        gateway.warn(f"{settings_gate.UNCONFIRMED}, so {name} queues no QoS 0 yet; afterwards run: {later}")
     if problem := rule_problem(new):
         gateway.warn(f"{name}: {problem}")
     if not saved["running"]:
@@ -81,6 +88,15 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     else:
         state = "the running broker reads other settings"
     return {"name": name, "file": str(path), "state": state}
+
+
+@operation("POST", "/uplinks/set", OPERATOR)
+def set_(gateway: Gateway, name: str, queue_qos0: bool) -> Saved:
+    """Change whether an uplink queues QoS 0 messages. Its queue stays."""
+    path = gateway.settings_file
+    uplink_named(gateway.settings.uplink, name)
+    keys = {"queue_qos0": queue_qos0 or None}
+    return save_or_warn(gateway, with_keys(path, read(path), "uplink", lambda row: row.get("name") == name, keys))
 
 
 @operation("DELETE", "/uplinks", OPERATOR)

@@ -42,6 +42,7 @@ def uplink_of(row: UplinkRow) -> Uplink:
     uplink.window = row.max_inflight
     uplink.dead_topic = row.dead_letter if isinstance(row.dead_letter, str) else ""
     uplink.dead_queue = row.dead_letter is True
+    uplink.queue_qos0 = row.queue_qos0
     uplink.retain = row.retain
     uplink.ack_timeout_ms = row.ack_timeout_ms
     uplink.max_qos = row.max_qos

@@ -59,6 +59,13 @@ class BoardSettings:
         "How long stored QoS 0 messages, such as Sparkplug data, are batched before their commit, in ms. A crash "
         "loses those not yet committed or delivered; 0 = commit at once.",
     )
+    store_plain_qos0_delay_ms: int = core_setting(
+        "store.plain_qos0_delay_ms",
+        Integer(0, 1000),
+        "plain_qos0_delay_ms",
+        "The same for other QoS 0 messages, which a collector or uplink queues because of its queue_qos0. Boards with "
+        "flash cards default to 900, to reduce wear.",
+    )
     safe_mode_crashes: int = setting(
         "safe_mode.crashes",
         Integer(0, 1000, {"never": 0}),

@@ -3,7 +3,8 @@
 See docs/reference/doctor.md.
 """
 
-from collections.abc import Mapping
+import shlex
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple, final
 
 from gateway.core.base.limits import UNSET, Collector, Limits
@@ -11,15 +12,18 @@ from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.topics import check_filter, split_share
 from gateway.settings.entry import group, setting
 from gateway.settings.groups import timestamps
-from gateway.settings.kinds import String, Strings, one_of
+from gateway.settings.kinds import Boolean, String, Strings, one_of
 from gateway.settings.row_kinds import Key, Rows, parse_table, show_table, table_of
 
 PRODUCTS: Final = ("factry", "telegraf", "ignition", "node-red", "redpanda", "other")
 BATCHING: Final = ("telegraf", "redpanda")  # they acknowledge a batch at a time
 WINDOW: Final = 1000  # inflight messages for them
+WIDEST_WINDOWS: Final = {"telegraf": 10_000}  # its default metric_buffer_limit, above which it drops metrics
+DELIVERY_KEYS: Final = ("queue_qos0", "keep_queue", "grow_window")  # see ``Collector``; on in a new declaration
 _OPTIONS: Final = {  # they are written only if they are set, because earlier releases refuse them
     "failover_client_id": Key(String("a client id in quotes"), ""),
     **{name: one._replace(field=f"stamp.{one.field}") for name, one in timestamps.KEYS.items()},
+    **dict.fromkeys(DELIVERY_KEYS, Key(Boolean(), False)),
 }
 OPTIONAL_KEYS: Final = {name: one.kind.allowed for name, one in _OPTIONS.items()}
 
@@ -32,8 +36,15 @@ class CollectorRule(NamedTuple):
     topics: tuple[str, ...]  # filters that it is to hold
     failover_client_id: str = ""  # the pattern of a second client that takes turns on the queue
     stamp: Stamp = NO_STAMP
+    queue_qos0: bool = False
+    keep_queue: bool = False
+    grow_window: bool = False
 
-    def options(self) -> dict[str, str]:
+    def delivery(self) -> frozenset[str]:
+        """Return the ``DELIVERY_KEYS`` that are on."""
+        return frozenset(key for key in DELIVERY_KEYS if getattr(self, key))
+
+    def options(self) -> dict[str, str | bool]:
         """Return the optional keys that are set. Without any, earlier releases can read the row."""
         return table_of(show_table(_OPTIONS, self))
 
@@ -46,6 +57,23 @@ class CollectorRule(NamedTuple):
 
 def is_sparkplug(topic: str) -> bool:
     return topic.startswith("spBv1.0/")
+
+
+def default_delivery(product: str, topics: Iterable[str], is_host: bool = False) -> frozenset[str]:
+    """Return the ``DELIVERY_KEYS`` of a new declaration. A Sparkplug host application needs a clean session."""
+    needs_clean = is_host or (product == "ignition" and any(map(is_sparkplug, topics)))
+    return frozenset(key for key in DELIVERY_KEYS if not (needs_clean and key == "keep_queue"))
+
+
+def chosen_delivery(otherwise: frozenset[str], choices: Mapping[str, object]) -> frozenset[str]:
+    """Return the ``DELIVERY_KEYS`` that are on. For a key without a choice, ``otherwise`` decides."""
+    return frozenset(key for key in DELIVERY_KEYS if (key in otherwise if choices.get(key) is None else choices[key]))
+
+
+def set_command(name: str, keys: Iterable[str]) -> str:
+    """Return the command that turns these ``DELIVERY_KEYS`` on."""
+    flags = [f"--{key.replace('_', '-')}" for key in sorted(keys)]
+    return shlex.join(["forebay", "collector", "set", *([*flags, "--", name] if name[0] == "-" else [name, *flags])])
 
 
 def _rule(**fields: Any) -> CollectorRule:
@@ -86,14 +114,17 @@ class CollectorSettings:
     def apply_collectors(self, limits: Limits) -> None:
         """Declare the collectors, and widen the inflight window of those that acknowledge in batches."""
         limits.collectors = [rule.client_id for rule in self.collector]
-        limits.declared = [
-            Collector(
-                rule.client_id, rule.name, rule.queued_topics(), failover=rule.failover_client_id, stamp=rule.stamp
-            )
-            for rule in self.collector
-        ]
         batching = {rule.name for rule in self.collector if rule.product in BATCHING}
         window = max(WINDOW, limits.max_inflight)
+        own_window = {rule.username for rule in limits.client_types if rule.max_inflight != UNSET}
+        limits.declared = [
+            Collector(
+                rule.client_id, rule.name, rule.queued_topics(), rule.failover_client_id, rule.stamp, rule.queue_qos0,
+                rule.keep_queue, rule.grow_window, window if rule.name in batching - own_window else UNSET,
+                WIDEST_WINDOWS.get(rule.product, 0),
+            )
+            for rule in self.collector
+        ]  # fmt: skip
         limits.client_types = [
             rule._replace(max_inflight=window) if rule.username in batching and rule.max_inflight == UNSET else rule
             for rule in limits.client_types

@@ -145,6 +145,12 @@ class UplinkRow:
         True,
         "Where rejected messages go: true = a private queue, or a local topic prefix; empty = count and drop them.",
     )
+    queue_qos0: bool = row_key(
+        Boolean(),
+        False,
+        "Queue QoS 0 messages on disk and forward them at QoS 1, unless their rule has qos = 0. "
+        "forebay uplink add, the browser and the card turn it on for a new uplink.",
+    )
     retain: bool = row_key(Boolean(), True, "Forward the retain flag.")
     timestamp: str = row_key(
         timestamps.PLACE,
@@ -240,6 +246,12 @@ def parsed(row: Mapping[str, object], at: str) -> UplinkRow:
     if uplink.sparkplug is not None and "max_rate" in row and not uplink.max_rate:
         return dataclasses.replace(uplink, sparkplug=dataclasses.replace(uplink.sparkplug, unlimited=True))
     return uplink
+
+
+def with_queue_qos0(row: Mapping[str, object], otherwise: bool) -> dict[str, object]:
+    """Return a table with ``queue_qos0`` decided. False is left out, because earlier releases refuse the key."""
+    decided = {**row, "queue_qos0": row.get("queue_qos0", otherwise)}
+    return {key: value for key, value in decided.items() if key != "queue_qos0" or value is not False}
 
 
 def _check_together(uplink: UplinkRow, at: str) -> None:

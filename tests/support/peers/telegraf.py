@@ -11,7 +11,7 @@ from typing import Final
 
 from tests.support.peers.engines import CACHE
 
-MODULE: Final = "github.com/influxdata/telegraf@v1.37.2"
+MODULE: Final = "github.com/influxdata/telegraf@v1.38.2"
 PLUGINS: Final = (
     "inputs.mqtt_consumer,outputs.file,outputs.influxdb,parsers.value,parsers.json,processors.parser,"
     "processors.starlark,serializers.influx,serializers.json"

@@ -8,6 +8,7 @@ from gateway.auth.policy import Access
 from gateway.provisioning.applying import ERRORS, Outcome, apply
 from gateway.provisioning.effects import Places, hostname
 from gateway.provisioning.fat import remounted
+from gateway.settings.groups.collector import DELIVERY_KEYS
 from gateway.settings.table import Sources, load
 
 NOW_MS = 1_796_000_000_000
@@ -191,7 +192,9 @@ def test_collector_options_on_a_card_are_applied_or_reported(places: Places) -> 
     assert "timestamp" in error and '"payload"' in error
     assert start(places, text + 'timestamp = "payload"\n').errors == []
     (rule,) = load(Sources(places.settings), {}).collector
-    assert rule.options() == {"failover_client_id": "spare", "timestamp": "payload"}
+    assert rule.options() == {"failover_client_id": "spare", "timestamp": "payload"} | dict.fromkeys(
+        DELIVERY_KEYS, True
+    )
 
 
 def test_fat_partition_is_remounted_read_only_even_after_an_error(tmp_path: Path) -> None:

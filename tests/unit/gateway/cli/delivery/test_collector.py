@@ -43,7 +43,13 @@ def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path,
         assert forebay("acl", "check", access, topic, "--user", "line1", "-c", str(file)).code == may, (access, topic)
     assert forebay("config", "check", "-c", str(file)).code == 0
     (row,) = json.loads(forebay("collector", "list", "-c", str(file), "--json").out)
-    assert row == {"name": "line1", "product": "telegraf", "client_id": "line1", "topics": ["line/1/#"], "user": True}
+    assert row == {
+        "name": "line1",
+        "product": "telegraf",
+        "client_id": "line1",
+        "topics": ["line/1/#"],
+        "user": True,
+    } | dict.fromkeys(("queue_qos0", "keep_queue", "grow_window"), True)
     assert "line1" in forebay("collector", "list", "-c", str(file)).out
     assert forebay("collector", "remove", "line1", "-c", str(file)) == (0, "line1: removed\n", "")
     assert json.loads(forebay("collector", "list", "-c", str(file), "--json").out) == []

@@ -72,10 +72,26 @@ def test_messages_are_queued_before_the_collector_first_connects(
 
 def test_collector_added_while_the_broker_is_stopped_gets_its_messages(forebay: Forebay, broker: Broker) -> None:
     broker.sigterm()
-    login = add(forebay, broker, "other", "hist")
+    login = add(forebay, broker, "other", "hist", "--no-keep-queue")
     broker.start()
     publish(broker, range(5))
     with Wire.connect(broker.port, "hist", 5, timeout=60, **login) as wire:  # it does not even subscribe
+        assert receive(wire, 5) == list(range(5))
+
+
+def test_new_collector_gets_qos0_from_its_outage_although_it_uses_a_clean_session(
+    forebay: Forebay, broker: Broker
+) -> None:
+    login = add(forebay, broker, "other", "hist") | {"clean": True}
+    with Wire.connect(broker.port, "hist", 4, **login) as wire:
+        wire.subscribe("line/#", qos=1)
+        wire.disconnect()
+    with Wire.connect(broker.port, "plc") as plc:
+        for number in range(5):
+            plc.publish("line/a", b"%d" % number, 0)
+        plc.ping()
+    with Wire.connect(broker.port, "hist", 4, **login) as wire:
+        wire.subscribe("line/#", qos=1)
         assert receive(wire, 5) == list(range(5))
 
 
@@ -90,8 +106,8 @@ def test_removing_a_collector_deletes_its_session_only_if_unused(forebay: Foreba
 
 def test_inflight_window_is_set_per_collector(forebay: Forebay, broker: Broker) -> None:
     windows = {
-        1000: add(forebay, broker, "telegraf", "batches"),
-        32: add(forebay, broker, "other", "plain"),
+        1000: add(forebay, broker, "telegraf", "batches", "--no-grow-window"),
+        32: add(forebay, broker, "other", "plain", "--no-grow-window"),
         50: add(forebay, broker, "telegraf", "chosen", "--max-inflight", "50"),
     }
     for start in range(0, 1100, 100):
@@ -105,7 +121,7 @@ def test_inflight_window_is_set_per_collector(forebay: Forebay, broker: Broker) 
 
 
 def test_clean_start_removes_the_precreated_session(forebay: Forebay, broker: Broker) -> None:
-    login = add(forebay, broker, "factry", "hist", "--client-id", "factry-*")
+    login = add(forebay, broker, "factry", "hist", "--client-id", "factry-*", "--no-keep-queue")
     publish(broker, range(3))
     Wire.connect(broker.port, "factry-1", 4, **login | {"clean": True}).close()
     assert [row for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == []
@@ -148,7 +164,9 @@ def test_failover_collector_takes_over_unacknowledged_messages(forebay: Forebay,
 
 
 def test_main_collector_gets_the_queue_while_its_clean_connection_lingers(forebay: Forebay, broker: Broker) -> None:
-    login = add(forebay, broker, "other", "hist", "--client-id", "*main*", "--failover-client-id", "spare")
+    login = add(
+        forebay, broker, "other", "hist", "--client-id", "*main*", "--failover-client-id", "spare", "--no-keep-queue"
+    )
     with Wire.connect(broker.port, "spare", 4, **login) as spare:
         spare.subscribe("line/#", qos=1)
         spare.disconnect()

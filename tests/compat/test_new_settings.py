@@ -1,0 +1,55 @@
+"""Keys that the previous release refuses are written only after an update is confirmed."""
+
+import contextlib
+import tomllib
+
+import pytest
+
+from gateway.appliance import settings_gate
+from gateway.appliance.slots import TRIAL
+from gateway.cli.common.target import gateway_at
+from gateway.manage.operations import collectors
+from gateway.provisioning.applying import apply
+from gateway.provisioning.effects import Places
+from gateway.settings.table import SettingsError, Sources, load
+from tests.compat.test_appliance import boot, flashed, run
+
+COLLECTOR = '[[collector]]\nname = "{}"\npassword = "collector-secret"\ntopics = ["line4/#"]\n'
+UPLINK = (
+    '[[uplink]]\nname = "{}"\naddresses = ["mqtt://127.0.0.1:9"]\nrules = [{{ direction = "out", filter = "a" }}]\n'
+)
+
+
+@pytest.mark.parametrize("version", ["0.3.0"])
+def test_rollback_reads_what_was_declared_before_the_confirmation(released, tmp_path, monkeypatch):
+    flashed(released, tmp_path)
+    card, settings = tmp_path / "fat/forebay.toml", tmp_path / "etc/forebay.toml"
+    places = Places(tmp_path / "fat", tmp_path / "own", settings, tmp_path / "data")
+
+    def boot_with(rows):
+        card.write_text(card.read_text().replace("line4/#", "line4/+/#") + rows)
+        return apply(places, contextlib.nullcontext, 1_800_000_000_000, "stamp").errors
+
+    monkeypatch.setattr(settings_gate, "ROOT", tmp_path)
+    (tmp_path / TRIAL).parent.mkdir()
+    (tmp_path / TRIAL).touch()
+    assert boot_with(COLLECTOR.format("early") + UPLINK.format("early")) == []
+    gateway = gateway_at(settings, None)
+    gateway.call(collectors.add, "telegraf", "typed", ["a"])
+    with pytest.raises(SettingsError, match="not confirmed yet"):
+        gateway.call(collectors.set_, "typed", queue_qos0=True)
+    (error,) = boot_with(COLLECTOR.format("explicit") + "keep_queue = true\n")
+    assert "not confirmed yet" in error
+    boot(released, tmp_path)
+    listed = run(released, tmp_path, "-m", "gateway", "collector", "list", "-c", str(settings))
+    assert "early" in listed
+    assert "typed" in listed
+
+    (tmp_path / TRIAL).unlink()
+    assert boot_with(COLLECTOR.format("late") + UPLINK.format("late")) == []
+    now = load(Sources(settings))
+    assert {rule.name for rule in now.collector if rule.queue_qos0} == {"explicit", "late"}, (
+        "edited rows stay as they were"
+    )
+    assert {row.name for row in now.uplink if row.queue_qos0} == {"late"}
+    assert "line4/+/#" in str(tomllib.loads(settings.read_text())["uplink"])

@@ -1,0 +1,101 @@
+"""What new declarations queue, how ``set`` changes that, and what waits for the confirmation of an update."""
+
+import tomllib
+
+import pytest
+
+from gateway.appliance import settings_gate
+from gateway.appliance.slots import TRIAL
+from gateway.services.uplink.core_config import uplink_of
+from gateway.settings.table import Sources, load
+
+ALL = {"queue_qos0", "keep_queue", "grow_window"}
+UPLINK = ("uplink", "add", "cloud", "mqtt://127.0.0.1:9", "--out", "line/#")
+
+
+@pytest.fixture
+def file(tmp_path):
+    made = tmp_path / "forebay.toml"
+    made.write_text('data_dir = "data"\n')
+    return made
+
+
+@pytest.fixture
+def run(forebay, file):
+    def run(*words, code=0):
+        done = forebay(*words, "-c", str(file))
+        assert done.code == code, done.err
+        return done
+
+    return run
+
+
+def declared(file):
+    (one,) = load(Sources(file)).limits().declared
+    return {key for key in ALL if getattr(one, key)}
+
+
+@pytest.mark.parametrize(
+    ("words", "off"),
+    [
+        ("telegraf h -t line/#", set()),
+        ("other h -t line/# --no-queue-qos0 --no-grow-window", {"queue_qos0", "grow_window"}),
+        ("other h -t line/# --no-keep-queue", {"keep_queue"}),
+        ("ignition h -t line/# -t spBv1.0/#", {"keep_queue"}),
+        ("ignition h -t line/#", set()),
+    ],
+)
+def test_new_collector_gets_each_rule_that_is_not_turned_off(run, file, words, off):
+    run("collector", "add", *words.split())
+    assert declared(file) == ALL - off
+    assert not any(key in file.read_text() for key in off), "0.3.0 refuses the key, even if it is false"
+
+
+def test_only_a_window_that_the_user_has_set_is_fixed(run, file):
+    run("collector", "add", "telegraf", "h", "-t", "line/#")
+    for window, grows in ((1000, False), (0, True)):
+        run("collector", "set", "h", "--max-inflight", str(window))
+        limits = load(Sources(file)).limits()
+        assert limits.client_types[0].max_inflight == 1000
+        assert (limits.declared[0].default_window == 1000) == grows
+
+
+def test_set_changes_only_what_is_given_and_show_prints_no_password(run, file):
+    added = tomllib.loads(run("collector", "add", "telegraf", "h", "-t", "line/#", "--timestamp").out)
+    added["inputs"]["mqtt_consumer"][0]["password"] = "PASSWORD"
+    assert tomllib.loads(run("collector", "show", "h").out) == added
+    assert "still gets line/#" in run("collector", "set", "h", "-t", "oven/#", "--no-keep-queue").err
+    (rule,) = load(Sources(file)).collector
+    assert (rule.topics, rule.stamp.place, rule.delivery()) == (("oven/#",), "payload", ALL - {"keep_queue"})
+    for topic, code in (("oven/1", 0), ("line/1", 0), ("other", 1)):
+        run("acl", "check", "read", topic, "--user", "h", code=code)
+    before = file.read_text()
+    for wrong in (["h"], ["h", "-t", "a/#/b"], ["h", "--timestamp-property"], ["nobody", "--keep-queue"]):
+        run("collector", "set", *wrong, code=2)
+    assert file.read_text() == before
+
+
+def test_new_uplink_queues_qos0_until_that_is_turned_off(run, file):
+    run(*UPLINK)
+    assert uplink_of(load(Sources(file)).uplink[0]).queue_qos0
+    run("uplink", "set", "cloud", "--no-queue-qos0")
+    run("uplink", "add", "other", *UPLINK[3:], "--no-queue-qos0")
+    assert "queue_qos0" not in file.read_text()
+
+
+def test_new_keys_wait_for_the_confirmation_of_an_update(run, file, tmp_path, monkeypatch):
+    monkeypatch.setattr(settings_gate, "ROOT", tmp_path)
+    (tmp_path / TRIAL).parent.mkdir()
+    (tmp_path / TRIAL).touch()
+    warnings = [run("collector", "add", "other", "h", "-t", "line/#").err, run(*UPLINK).err]
+    later = [text.partition("afterwards run: forebay ")[2].split() for text in warnings]
+    wanted = tmp_path / "wanted.toml"
+    wanted.write_text("store.plain_qos0_delay_ms = 5\n")
+    for words in (*later, ["config", "set", "store.plain_qos0_delay_ms=5"], ["config", "apply", str(wanted)]):
+        assert "not confirmed yet" in run(*words, code=2).err
+    assert not settings_gate.new_keys(file.read_text())
+    (tmp_path / TRIAL).unlink()
+    for words in later:
+        run(*words)
+    assert declared(file) == ALL
+    assert load(Sources(file)).uplink[0].queue_qos0
