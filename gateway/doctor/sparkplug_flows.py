@@ -88,6 +88,13 @@ def _mapping(row: MappingStatus) -> Iterator[Finding]:
             reasons[0] if reasons else "they do not fit their mapping",
             f"the mapping or the device: forebay queue peek '$dead/{row['session']}'", GATEWAY, HERE,
         )  # fmt: skip
+    for use in row["mappings"]:
+        if field := use.get("mixes_tags"):
+            yield Finding(
+                "mapping_mixes_tags", WARNING, f"the mapping {use['name']} puts different tags into one metric",
+                f"it names values by their place in the payload, although the field {field} has their names",
+                "remove the mapping and add it again, which gives its metrics new names", GATEWAY, HERE,
+            )  # fmt: skip
     if row["dropped"]:
         yield Finding(
             "mapping_dropped", WARNING, f"{row['dropped']} messages were dropped from the queue of the mappings",

@@ -1,6 +1,6 @@
 """The status of Sparkplug edge nodes, replays, decoded topics and mappings."""
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 
 class NodeTotals(TypedDict):
@@ -139,6 +139,8 @@ class MappingUse(MappingCounts):
     nodes: int
     metrics: int
     last_refusal: str | None
+    rejected_times: NotRequired[int]  # device times that gave way to the arrival time
+    mixes_tags: NotRequired[str | None]  # the field that names them
 
 
 AWAITS_CLOCK: Final = "the clock is not synchronised, and no receiver is connected"  # an ``error`` of the mappings

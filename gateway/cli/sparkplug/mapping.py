@@ -8,11 +8,13 @@ import typer
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
+from gateway.cli.common.value_options import with_value_options
 from gateway.cli.monitor.status import mapping_summary
 from gateway.core.base.uplink_config import DEAD_PREFIX, MAPPING_ID
 from gateway.manage.errors import UsageError
 from gateway.manage.operations import mappings
 from gateway.settings.groups.mapping import TYPES
+from gateway.settings.groups.values import Given
 
 app = typer.Typer(
     help="Present plain topics as Sparkplug edge nodes, for hosts such as Ignition.", no_args_is_help=True
@@ -21,6 +23,7 @@ app = typer.Typer(
 _FILTER = typer.Option("--topic", "-t", metavar="FILTER", help="Topic filter of the plain messages.")
 _GROUP = typer.Option("--group", metavar="ID", help="Group id; {N} stands for level N of the topic.")
 _NODE = typer.Option("--node", metavar="ID", help="Edge node id; {N} stands for level N of the topic.")
+_VALUES_HELP = "Read tags with their own names, times and qualities (default), or name each JSON field by its path."
 DeviceOption = Annotated[
     str | None, typer.Option(metavar="ID", help="Device id, also with {N}; without it, the metrics are the node's.")
 ]
@@ -28,7 +31,7 @@ MetricOption = Annotated[
     str | None, typer.Option(metavar="NAME", help="Name of a bare value, or folder of the JSON fields; also with {N}.")
 ]
 TimeOption = Annotated[
-    str | None, typer.Option(metavar="FIELD", help="JSON field with the values' time; by default, the arrival time.")
+    str | None, typer.Option(metavar="FIELD", help="JSON field with the values' time, or its path, such as 0/bt.")
 ]
 TypesOption = Annotated[
     list[str] | None,
@@ -37,6 +40,7 @@ TypesOption = Annotated[
 
 
 @command(app)
+@with_value_options(_VALUES_HELP)
 def add(
     cli: Invocation,
     name: Annotated[str, typer.Argument(help="Name of the mapping.")],
@@ -52,11 +56,12 @@ def add(
     ] = "5m",
     max_nodes: Annotated[int, typer.Option(help="Most edge nodes that the mapping creates.")] = 100,
     max_metrics: Annotated[int, typer.Option(help="Most metrics in all its nodes and devices.")] = 10_000,
+    values: Given | None = None,
 ) -> None:
     """Publish the JSON fields or bare values of a topic filter as Sparkplug metrics too."""
     keys = _keys(
         types, name=name, topic=topic, group=group, node=node, device=device, metric=metric, time_field=time_field,
-        silence=silence, max_nodes=max_nodes, max_metrics=max_metrics,
+        silence=silence, max_nodes=max_nodes, max_metrics=max_metrics, values=values,
     )  # fmt: skip
     added = cli.call(mappings.add, keys)
     since = "now on" if added["running"] else "the gateway's next start"
@@ -77,11 +82,15 @@ def list_mappings(cli: Invocation) -> None:
         becomes = "/".join(filter(None, (row["group"], row["node"], row["device"])))
         use = uses.get(row["name"])
         numbers = [use.get(key, "-") if use else "-" for key in counts]
-        lines.append([row["name"], row["topic"], becomes, row["time_field"] or "arrival", row["silence"], *numbers])
+        reads_times = row.get("values") is True or not (row.get("values") or {"arrival_time": True}).get("arrival_time")
+        time = row["time_field"] or ("device" if reads_times else "arrival")
+        lines.append([row["name"], row["topic"], becomes, time, row["silence"], *numbers])
     stdout().print(table(("name", "topic", "becomes", "time", "silence", *counts), lines, right=counts))
     for name, use in uses.items():
         if use["last_refusal"]:
             typer.echo(f"{name}: last refused {shown(use['last_refusal'])}")
+        if rejected := use.get("rejected_times"):
+            typer.echo(f"{name}: {rejected} device times gave way to the arrival time; forebay values shows why")
     if status:
         hint = f": forebay queue peek '{DEAD_PREFIX}{MAPPING_ID}'" if status["dead_letters"] else ""
         typer.echo(mapping_summary(status) + for_target(hint))
@@ -105,6 +114,7 @@ def reclaim(
 
 
 @command(app, "test")
+@with_value_options(_VALUES_HELP)
 def try_sample(
     cli: Invocation,
     sample_topic: Annotated[str, typer.Argument(metavar="TOPIC", help="Topic of the sample message.")],
@@ -116,12 +126,15 @@ def try_sample(
     metric: MetricOption = None,
     time_field: TimeOption = None,
     types: TypesOption = None,
+    values: Given | None = None,
 ) -> None:
     """Show the metrics that a sample becomes, without publishing. Exit code 1 if it would be a dead letter.
 
     It uses the configured mappings, or the one that the options describe.
     """
-    keys = _keys(types, topic=topic, group=group, node=node, device=device, metric=metric, time_field=time_field)
+    keys = _keys(
+        types, topic=topic, group=group, node=node, device=device, metric=metric, time_field=time_field, values=values
+    )
     if keys and not (group and node):
         raise UsageError("a mapping to try needs --group and --node; without any options, the configured ones apply")
     if payload == "-":

@@ -1,7 +1,7 @@
 """Mappings: plain topics that the gateway presents as Sparkplug edge nodes."""
 
 import contextlib
-from typing import Any, TypedDict, cast
+from typing import Any, NotRequired, TypedDict, cast
 
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, OPERATOR, READ_ONLY
@@ -34,6 +34,8 @@ class SampleMetric(TypedDict):
     type: str
     value: bool | float | str | None
     timestamp: int
+    quality: NotRequired[int]
+    unit: NotRequired[str | None]
 
 
 class Sample(TypedDict):
@@ -57,7 +59,10 @@ def list_(gateway: Gateway) -> MappingList:
 
 @operation("POST", "/mappings", ADMIN)
 def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
-    """Add a mapping, which has the keys of a `[[mapping]]` table. It applies to messages from now on."""
+    """Add a mapping, which has the keys of a `[[mapping]]` table. It applies to messages from now on.
+
+    Here, `values` is true by default.
+    """
     path, settings, row = gateway.settings_file, gateway.settings, _parsed(mapping)
     for other in settings.mapping:
         if other.name == row.name:
@@ -114,7 +119,7 @@ def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | N
 
 def _parsed(mapping: dict[str, Any]) -> MappingRow:
     try:
-        return mapping_of(mapping, "mapping")
+        return mapping_of({"values": True} | mapping, "mapping")
     except RowError as error:
         raise UsageError(str(error)) from None
 

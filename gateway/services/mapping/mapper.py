@@ -10,17 +10,20 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Final, Protocol, final
 
+from gateway.core.values.model import BAD
 from gateway.services.mapping.nodes import Message, Metric, Node, Source
 from gateway.services.mapping.payloads import (
     METRICS_MAX,
     NAME_BYTES_MAX,
+    READ_METRICS_MAX,
+    Sample,
     Target,
     Targets,
     UnfitError,
     Value,
     converted,
+    is_tag_name,
     read,
-    type_of,
 )
 from gateway.settings.groups.mapping import MappingRow
 from sparkplug._cache.stored_message import Origin, Record
@@ -29,6 +32,7 @@ from sparkplug.datatypes import DataType
 from sparkplug.topic import NodeId
 
 SOURCE_KEY: Final = "mapping source "  # GROUP/NODE/DEVICE follows; DEVICE is empty for the node's own metrics
+_SYNCHRONISED: Final = "synchronised"
 _CONTROLS: Final = ("Node Control/", "Device Control/")
 
 
@@ -62,6 +66,10 @@ class Mapper:
         self.outdated: set[NodeId] = set()
         self.node_counts: Counter[str] = Counter()  # by mapping
         self.metric_counts: Counter[str] = Counter()
+        self.rejected_times: Counter[str] = Counter()
+        self.mixing: dict[
+            str, str
+        ] = {}  # mappings that put several tags into one metric, with the field that names them
         self._outlet = outlet
         self._deadlines: list[tuple[int, int, Source]] = []
         self._order = itertools.count()
@@ -89,6 +97,9 @@ class Mapper:
         """Apply changed mappings. What they no longer produce dies and is forgotten."""
         self.targets = Targets(rows)
         names = {row.name for row in rows}
+        self.mixing = {
+            row.name: self.mixing[row.name] for row in rows if row.name in self.mixing and row.values is None
+        }
         self._deadlines = []
         for source in [source for node in self.nodes.values() for source in node.sources.values()]:
             target = self._target(source.topic)
@@ -116,45 +127,78 @@ class Mapper:
         self.offset = record.offset
         try:
             target = self.targets.of(record.topic)
-            values, at = read(target, record.payload, arrived)
-            source = self._source(target, record.topic)
-            metrics, faults = self._typed(source, target.row, values, at)
-            if not metrics and (faults or not source.metrics):
-                raise UnfitError(_reason(faults) or "it has no values")
-            if not self._admit(source):
-                raise UnfitError(f"the id {target.node} belongs to a real edge node, or there are too many nodes")
+            reading = read(target, record.payload, arrived, record.clock == _SYNCHRONISED)
         except UnfitError as error:
             return str(error)
-        known = source.metrics
-        changed = {
-            name: one for name, one in metrics.items() if name not in known or known[name].datatype is not one.datatype
-        }
-        self.metric_counts.update(one.owner for name, one in changed.items() if name not in known)
-        latest = _newer(metrics, known) if requeued else metrics
-        known.update({name: _retyped(known[name], changed[name].datatype) for name in changed if name not in latest})
-        known.update(latest)
-        if not (requeued and source.alive):
-            source.topic, source.row, source.heard = record.topic, target.row, record.queued
-        self._send(source, metrics, changed, arrived, record)
+        source = self._source(target, record.topic)
+        self.rejected_times[target.row.name] += reading.rejected_times
+        faults: list[str] = []
+        data: list[tuple[str, Metric]] | None = None  # samples that share a message; None until one is taken
+        for samples in reading.rounds:
+            metrics, unfit = self._typed(source, target.row, samples)
+            faults += unfit
+            if not metrics and (unfit or not source.metrics):
+                continue
+            if not self._admit(source):
+                return f"the id {target.node} belongs to a real edge node, or there are too many nodes"
+            known = source.metrics
+            changed = {
+                name: one
+                for name, one in metrics.items()
+                if name not in known or known[name].datatype is not one.datatype
+            }
+            if changed and data:
+                self._send(source, data, {}, arrived, record)
+            if target.row.values is None and target.row.name not in self.mixing:
+                self._note_mixing(target.row, metrics, known)
+            self.metric_counts.update(one.owner for name, one in changed.items() if name not in known)
+            latest = _newer(metrics, known) if requeued else metrics
+            known.update(
+                {name: _retyped(known[name], changed[name].datatype) for name in changed if name not in latest}
+            )
+            known.update(latest)
+            if not (requeued and source.alive):
+                source.topic, source.row, source.heard = record.topic, target.row, record.queued
+            if changed or data is None:
+                self._send(source, list(metrics.items()), changed, arrived, record)
+                data = []
+            else:
+                data += metrics.items()
+        if data is None:
+            return _reason(faults) or "it has no values"
+        if data:
+            self._send(source, data, {}, arrived, record)
         self._watch(source)
         return _reason(faults)
+
+    def _note_mixing(self, row: MappingRow, metrics: dict[str, Metric], known: dict[str, Metric]) -> None:
+        """Note a field with a tag's name if it is in a list, or has changed: one metric then has several tags."""
+        for name, one in metrics.items():
+            before = known.get(name)
+            suspect = name.rpartition("/")[0][-1:].isdigit() if before is None else before.value != one.value
+            if suspect and is_tag_name(name, metrics):
+                self.mixing[row.name] = name
+                return
 
     def recall(self, record: Record) -> None:
         """Take the values of a message that was published before a restart."""
         self.offset = record.offset
         try:
             target = self.targets.of(record.topic)
-            values, at = read(target, record.payload, record.arrived or self.now + self.utc_offset)
+            arrived = record.arrived or self.now + self.utc_offset
+            reading = read(target, record.payload, arrived, record.clock == _SYNCHRONISED)
         except UnfitError:
             return
         node = self.nodes.get(target.node)
         source = node and node.sources.get(target.device)
         if source is None or not source.alive or record.offset <= source.saved:
             return
-        metrics, requeued = self._typed(source, target.row, values, at)[0], record.origin is Origin.REQUEUED
-        for name, metric in (_newer(metrics, source.metrics) if requeued else metrics).items():
-            if name in source.metrics and source.metrics[name].datatype is metric.datatype:
-                source.metrics[name] = metric
+        requeued = record.origin is Origin.REQUEUED
+        for samples in reading.rounds:
+            metrics = self._typed(source, target.row, samples)[0]
+            for name, metric in (_newer(metrics, source.metrics) if requeued else metrics).items():
+                if name in source.metrics and source.metrics[name].datatype is metric.datatype:
+                    source.metrics[name] = metric
         if not requeued:
             source.heard = record.queued
         self.unsaved.add(source)
@@ -230,7 +274,7 @@ class Mapper:
             self.node_counts[node.owner] -= 1
 
     def _typed(
-        self, source: Source, row: MappingRow, values: dict[str, Value], at: int
+        self, source: Source, row: MappingRow, samples: dict[str, Sample]
     ) -> tuple[dict[str, Metric], list[str]]:
         """Return the values that fit as metrics, and the reasons for the others."""
         if not source.node.sources and self.node_counts[row.name] >= row.max_nodes:
@@ -238,20 +282,26 @@ class Mapper:
         metrics: dict[str, Metric] = {}
         faults: list[str] = []
         added = 0
-        for name, value in values.items():
+        for name, sample in samples.items():
+            value = sample.value
             known = source.metrics.get(name)
             fixed = row.types.get(name)
-            if known is None and fixed is None and value is None:
+            datatype = DataType[fixed] if fixed else _datatype(known, sample, row)
+            if datatype is None:
                 continue  # it has no type yet
             try:
                 if known is None:
                     self._check_new(source, row, name, added)
-                datatype = DataType[fixed] if fixed else type_of(value) if known is None else known.datatype
-                if datatype is DataType.Int64 and type(value) is float and not fixed and value % 1 > 0:
-                    datatype = DataType.Double  # many devices write 21.0 as 21
-                elif fixed == "String" and value is not None and not isinstance(value, str):
+                if fixed == "String" and value is not None and not isinstance(value, str):
                     value = json.dumps(value)
-                metrics[name] = Metric(datatype, converted(value, datatype), at, known.owner if known else row.name)
+                metrics[name] = Metric(
+                    datatype,
+                    _fitted(value, datatype, sample.quality),
+                    sample.at,
+                    known.owner if known else row.name,
+                    sample.quality,
+                    sample.unit[:NAME_BYTES_MAX],
+                )
                 added += known is None
             except UnfitError as error:
                 faults.append(f"metric {name!r:.80}: {error}")
@@ -262,13 +312,19 @@ class Mapper:
             raise UnfitError(f"a name needs 1 to {NAME_BYTES_MAX} bytes of printable text")
         if name.startswith(_CONTROLS) or (name == BD_SEQ and source.device is None):
             raise UnfitError("Sparkplug reserves this name")
-        if len(source.metrics) + added >= METRICS_MAX:
-            raise UnfitError(f"a node or device can have at most {METRICS_MAX} metrics")
+        limit = METRICS_MAX if row.values is None else READ_METRICS_MAX
+        if len(source.metrics) + added >= limit:
+            raise UnfitError(f"a node or device can have at most {limit} metrics")
         if self.metric_counts[row.name] + added >= row.max_metrics:
             raise UnfitError(f"the mapping {row.name} has reached max_metrics = {row.max_metrics}")
 
     def _send(
-        self, source: Source, metrics: dict[str, Metric], changed: dict[str, Metric], arrived: int, record: Record
+        self,
+        source: Source,
+        metrics: list[tuple[str, Metric]],
+        changed: dict[str, Metric],
+        arrived: int,
+        record: Record,
     ) -> None:
         """Publish values: in a birth if the host needs one, or else as data. Requeued values are historical."""
         node, historical = source.node, record.origin is Origin.REQUEUED
@@ -280,14 +336,14 @@ class Mapper:
             whole = source.device is None or not node.online
             messages = node.births(arrived) if whole else [node.birth(source, arrived)]
             announced = {name for name, one in changed.items() if source.metrics[name] is one}
-            metrics = {name: one for name, one in metrics.items() if historical and name not in announced}
+            metrics = [(name, one) for name, one in metrics if historical and name not in announced]
             self.save(source)
         else:
             self.unsaved.add(source)
-            if historical and any(source.metrics[name] is one for name, one in metrics.items()):
+            if historical and any(source.metrics[name] is one for name, one in metrics):
                 self.outdated.add(node.id)
         if metrics:
-            messages.append(node.data(source, metrics.items(), arrived, historical))
+            messages.append(node.data(source, metrics, arrived, historical))
         self._outlet.publish(node, messages, arrived, record.qos)
 
     def _watch(self, source: Source) -> None:
@@ -313,6 +369,26 @@ class Mapper:
         self._outlet.publish(node, messages, utc, 0)
 
 
+def _datatype(known: Metric | None, sample: Sample, row: MappingRow) -> DataType | None:
+    """Return the type of a metric that the user has not fixed. It changes only if a number would lose digits."""
+    if known is None:
+        return sample.datatype
+    if known.datatype is DataType.Int64 and type(sample.value) is float and sample.value % 1 > 0:
+        return DataType.Double  # many devices write 21.0 as 21
+    is_long = row.values is not None and sample.datatype in (DataType.Int64, DataType.UInt64)
+    return sample.datatype if is_long and known.datatype is DataType.Double else known.datatype
+
+
+def _fitted(value: Value, datatype: DataType, quality: int) -> Value:
+    """Convert a value. A bad one that does not fit is a placeholder, and becomes null. Raises UnfitError."""
+    try:
+        return converted(value, datatype)
+    except UnfitError:
+        if quality != BAD:
+            raise
+        return None
+
+
 def _newer(metrics: dict[str, Metric], known: dict[str, Metric]) -> dict[str, Metric]:
     """Return the requeued values that are later than their metric's last value."""
     return {name: one for name, one in metrics.items() if name not in known or one.at > known[name].at}
@@ -327,7 +403,7 @@ def _retyped(metric: Metric, datatype: DataType) -> Metric:
         value = converted(value, datatype)
     except UnfitError:
         value = None
-    return Metric(datatype, value, metric.at, metric.owner)
+    return Metric(datatype, value, metric.at, metric.owner, metric.quality, metric.unit)
 
 
 def _key(id: NodeId, device: str | None) -> str:

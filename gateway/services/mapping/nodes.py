@@ -3,11 +3,13 @@
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final, TypedDict, final
+from typing import Any, Final, NotRequired, TypedDict, final
 
+from gateway.core.values.model import BAD, GOOD
 from gateway.services.mapping.payloads import Value, converted
 from gateway.settings.groups.mapping import TYPES, MappingRow
 from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH
+from sparkplug._metrics.named_values import QUALITY, UNIT
 from sparkplug.datatypes import DataType
 from sparkplug.sequence import SEQ_COUNT
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -16,6 +18,7 @@ from sparkplug.topic import NAMESPACE, NodeId
 Message = tuple[str, bytes]  # topic and payload
 
 _UINT64: Final = (1 << 64) - 1
+_STALE: Final = 500  # the only quality that Sparkplug has between good and bad
 
 
 @final
@@ -27,6 +30,8 @@ class Metric:
     value: Value
     at: int
     owner: str
+    quality: int = GOOD
+    unit: str = ""
 
 
 class SavedSource(TypedDict):
@@ -35,6 +40,7 @@ class SavedSource(TypedDict):
     heard: int
     saved: int
     metrics: list[tuple[str, str, Any, int, str]]  # name, datatype, value, timestamp and owner
+    properties: NotRequired[dict[str, tuple[int, str]]]  # quality and unit by name; earlier releases ignore them
 
 
 @final
@@ -57,6 +63,11 @@ class Source:
     def pack(self) -> bytes:
         metrics = [(name, one.datatype.name, one.value, one.at, one.owner) for name, one in self.metrics.items()]
         state = SavedSource(topic=self.topic, alive=self.alive, heard=self.heard, saved=self.saved, metrics=metrics)
+        notable = {
+            name: (one.quality, one.unit) for name, one in self.metrics.items() if one.unit or one.quality != GOOD
+        }
+        if notable:
+            state["properties"] = notable
         return json.dumps(state, separators=(",", ":")).encode()
 
     def restore(self, state: SavedSource) -> None:
@@ -66,6 +77,8 @@ class Source:
         for name, word, value, at, owner in state["metrics"]:
             datatype = DataType[TYPES[TYPES.index(word)]]
             self.metrics[str(name)] = Metric(datatype, converted(value, datatype), int(at), str(owner))
+        for name, (quality, unit) in dict(state.get("properties", {})).items():
+            self.metrics[name].quality, self.metrics[name].unit = int(quality), str(unit)
 
 
 @final
@@ -140,4 +153,10 @@ class Node:
                 metric.is_null = True
             else:
                 metric.string_value = value
+            if one.quality != GOOD:  # good is the default
+                metric.properties.keys.append(QUALITY)
+                metric.properties.values.add(type=DataType.Int32, int_value=BAD if one.quality == BAD else _STALE)
+            if one.unit:
+                metric.properties.keys.append(UNIT)
+                metric.properties.values.add(type=DataType.String, string_value=one.unit)
         return payload

@@ -2,10 +2,16 @@
 
 import json
 import math
+import re
+from collections import Counter
+from collections.abc import Collection
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple, TypeAlias, final
 
 from gateway.core.base.topics import matches
+from gateway.core.values import reader
+from gateway.core.values.model import BAD, GOOD
+from gateway.core.values.roles import ID, NAME, usual_role
 from gateway.settings.groups.mapping import LEVEL, MappingRow
 from sparkplug.datatypes import DataType
 from sparkplug.topic import NodeId
@@ -13,10 +19,14 @@ from sparkplug.topic import NodeId
 PAYLOAD_BYTES_MAX: Final = 131_072
 DEPTH_MAX: Final = 8
 METRICS_MAX: Final = 1000  # of one node or device, and so of one message
+READ_METRICS_MAX: Final = 20_000  # the same for a mapping with ``values``, which has the reader's other limits
 NAME_BYTES_MAX: Final = 256  # of a metric name or an id
 TEXT_BYTES_MAX: Final = 4096
 _TARGETS_MAX: Final = 20_000  # cached topics
 _TIMES_MS: Final = range(946_684_800_000, 4_102_444_800_000)  # the years 2000 to 2099
+_VALUE_KEYS: Final = ("value", "val", "v", "vs", "vb", "reading")
+_BARE: Final = "\0"  # the topic for the reader, which marks the values that have no name of their own
+_NAN: Final = re.compile(r"[+-]?nan", re.IGNORECASE)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 Value: TypeAlias = bool | int | float | str | None
@@ -38,6 +48,23 @@ class Target(NamedTuple):
     device: str | None
     bare: str
     folder: str
+
+
+class Sample(NamedTuple):
+    """A metric's value. ``datatype`` is the type for a new metric, or None if the value does not tell."""
+
+    value: Value
+    at: int
+    datatype: DataType | None
+    quality: int = GOOD
+    unit: str = ""
+
+
+class Reading(NamedTuple):
+    """A message's values by metric name. The first round has each metric's earliest sample, and so on."""
+
+    rounds: list[dict[str, Sample]]
+    rejected_times: int = 0
 
 
 @final
@@ -94,20 +121,57 @@ def _target(row: MappingRow, levels: list[str]) -> Target:
     return Target(row, node, device, bare or "value", path + "/" if path else "")
 
 
-def read(target: Target, payload: bytes, arrived: int) -> tuple[dict[str, Value], int]:
-    """Return a payload's values by metric name, and their time in UTC ms. Raises UnfitError."""
+def read(target: Target, payload: bytes, arrived: int, synchronised: bool) -> Reading:
+    """Return a payload's values. Raises UnfitError."""
+    options = target.row.values
+    if options is None:
+        return Reading([_fields(target, payload, arrived)])
+    if target.row.time_field:
+        options = options._replace(time_field=target.row.time_field)
+    result = reader.read(_BARE, payload, arrived, synchronised, options)
+    if result.error:
+        raise UnfitError(result.error)
+    rounds: list[dict[str, Sample]] = []
+    counts: Counter[str] = Counter()
+    for one in sorted(result.values, key=lambda one: one.time):
+        name = target.bare + one.name[1:] if one.name.startswith(_BARE) else target.folder + one.name
+        if counts[one.name] == len(rounds):
+            rounds.append({})
+        samples = rounds[counts[one.name]]
+        if name in samples:
+            raise UnfitError(f"two of its fields have the name {name!r:.80}")
+        counts[one.name] += 1
+        is_blank = one.datatype == "Unknown" or (one.quality == BAD and one.value == "")
+        datatype = None if is_blank else DataType[one.datatype]
+        samples[name] = Sample(None if is_blank else one.value, one.time, datatype, one.quality, one.unit)
+    return Reading(rounds, result.rejected_times)
+
+
+def _fields(target: Target, payload: bytes, arrived: int) -> dict[str, Sample]:
+    """Name each JSON field by its path. Mappings without ``values`` do so, and their hosts rely on these names."""
     document = _parsed(payload)
     values: dict[str, Value] = {}
     if type(document) is tuple:
         _flatten(document, target.folder, values, 1)
     else:
         _flatten(((target.bare, document),), "", values, 0)
-    field = target.row.time_field
-    if not field:
-        return values, arrived
-    if target.folder + field not in values:
-        raise UnfitError(f"it has no time field {field!r}")
-    return values, _time(field, values.pop(target.folder + field))
+    at = arrived
+    if field := target.row.time_field:
+        name = next((one for one in (target.folder + field, f"{target.bare}/{field}") if one in values), None)
+        if name is None:
+            raise UnfitError(f"it has no time field {field!r}")
+        at = _time(field, values.pop(name))
+    return {name: Sample(value, at, None if value is None else type_of(value)) for name, value in values.items()}
+
+
+def is_tag_name(name: str, names: Collection[str]) -> bool:
+    """Tell whether a field seems to name the tag whose value is in another field of its object."""
+    folder, _, key = name.rpartition("/")
+    kind = usual_role(key).kind
+    if kind != NAME and not (kind == ID and folder.rpartition("/")[2].isdigit()):
+        return False
+    prefix = folder and folder + "/"
+    return any(prefix + one in names for key in _VALUE_KEYS for one in (key, key.capitalize()))
 
 
 def _parsed(payload: bytes) -> Any:
@@ -128,7 +192,7 @@ def _parsed(payload: bytes) -> Any:
             raise UnfitError(f"the payload is not valid JSON: {error}") from None
     if not "".join(text.split()).isprintable():
         raise UnfitError("the payload is binary")
-    return text
+    return math.nan if _NAN.fullmatch(text) else text
 
 
 def _flatten(pairs: Any, folder: str, values: dict[str, Value], depth: int) -> None:

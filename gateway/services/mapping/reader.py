@@ -94,7 +94,8 @@ class Reader(Worker):
                 {
                     "name": name, "nodes": mapper.node_counts[name], "metrics": mapper.metric_counts[name],
                     "mapped": self._mapped[name], "refused": self._refused[name],
-                    "last_refusal": self._refusals.get(name),
+                    "last_refusal": self._refusals.get(name), "rejected_times": mapper.rejected_times[name],
+                    "mixes_tags": mapper.mixing.get(name),
                 }
                 for name in (row.name for row in mapper.targets.rows)
             ],

@@ -37,6 +37,7 @@ def try_sample(rows: list[MappingRow], topic: str, payload: bytes, utc_ms: int) 
         "device": source and source.device,
         "metrics": [
             {"name": name, "type": metric.datatype.name, "value": metric.value, "timestamp": metric.at}
+            | ({"quality": metric.quality, "unit": metric.unit or None} if row and row.values else {})
             for name, metric in (source.metrics.items() if source else ())
         ],
         "dead_letter": fault or None,

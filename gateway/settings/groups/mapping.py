@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from typing import Any, Final, final
 
 from gateway.core.base.topics import check_filter, overlap
+from gateway.core.base.value_options import Options
 from gateway.settings.entry import RowError, group, setting
+from gateway.settings.groups.values import VALUES
 from gateway.settings.kinds import Choice, Duration, Integer, Kind, quoted
 from gateway.settings.row_kinds import Rows, keys_of, parse_table, row_key, show_table, table_of
 from gateway.settings.uplink_kinds import Text
@@ -67,8 +69,13 @@ class MappingRow:
         "",
         "The name of a bare value, and the folder of JSON fields; empty = the wildcard levels that no id uses.",
     )
+    values: Options | None = row_key(
+        VALUES, False, "Read [values](values.md) with their own names, times and qualities; false = plain JSON fields."
+    )
     time_field: str = row_key(
-        Text("the name of a JSON field"), "", "The field with the values' time; empty = arrival time."
+        Text("the name of a JSON field"),
+        "",
+        "The field with the values' time; empty = any usual one with values, or else none.",
     )
     types: dict[str, str] = row_key(_Types(), {}, "Fixed datatypes. Any other metric gets the type of its first value.")
     silence: int = row_key(

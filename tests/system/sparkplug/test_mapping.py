@@ -62,7 +62,7 @@ def test_commands_manage_a_mapping_whose_dead_letters_can_be_requeued(tmp_path, 
         assert forebay(*add, "--max-metrics", "1").code == 0
         assert "already exists" in forebay(*add).err
         tried = forebay("mapping", "test", "line/a/data", '{"x": 1, "y": 2}', *at)
-        assert (tried.code, "Int64" in tried.out, "max_metrics" in tried.out) == (1, True, True)
+        assert (tried.code, "Double" in tried.out, "max_metrics" in tried.out) == (1, True, True)
         before = utc_ms()
         plc.publish("line/a/data", b'{"x": 1}')  # QoS 0
         plc.publish("line/a/data", b'{"y": 2}')

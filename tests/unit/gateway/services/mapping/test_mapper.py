@@ -315,3 +315,74 @@ def test_birth_that_a_replay_sends_as_data_keeps_its_datatypes():
     nulls = as_offline(Birth(message, 1, False), T)
     as_data(message)
     assert [one.datatype for one in (*message.metrics, *nulls.metrics)] == [DataType.Int64] * 2
+
+
+def tags(*rows):
+    return {"values": [dict(zip(("id", "v", "q", "t", "unit"), row, strict=False)) for row in rows]}
+
+
+def properties(payload):
+    return {
+        one.name: {key: item.value for key, item in one.properties.values.items()}
+        for one in payload.metrics
+        if one.properties
+    }
+
+
+def test_tags_keep_their_names_times_and_qualities_also_after_a_restart():
+    rig = Rig(values=True)
+    assert rig.put("a", tags(("Temp", 181, True, T - 5, "°C"), ("Speed", 42.5, True, T - 4))) == ""
+    assert rig.take()[1] == ("DBIRTH/n/a", {"Temp": (181.0, -5), "Speed": (42.5, -4)})
+    assert rig.put("a", tags(("Speed", "n/a", False, T + 1), ("Temp", 181.5, True, T + 2, "°C")), 9) == ""
+    expected = {"Speed": {"Quality": 0}, "Temp": {"engUnit": "°C"}}
+    assert properties(rig.sent[0][1]) == expected
+    assert rig.take() == [("DDATA/n/a", {"Speed": (None, 1), "Temp": (181.5, 2)})]  # a fraction needs no rebirth
+    rig.mapper.save(rig.mapper.nodes[NodeId("g", "n")].sources["a"])
+    assert rig.restart() == []
+    rig.mapper.rebirth(rig.mapper.nodes[NodeId("g", "n")])
+    assert properties(rig.sent[1][1]) == expected
+
+
+def test_each_sample_of_a_message_is_published_once_and_in_order():
+    rig = Rig(values=True)
+    numbers = [1, 2, 3, 2**60, 5, 6]
+    assert rig.put("a", {"name": "x", "samples": [[T + at, one] for at, one in enumerate(numbers)][::-1]}) == ""
+    sent = [(one.value, one.timestamp - T) for _, payload in rig.sent[1:] for one in payload.metrics]
+    assert sent == [(one, at) for at, one in enumerate(numbers)]
+    assert [topic[:6] for topic, _ in rig.sent] == ["NBIRTH", "DBIRTH", "DDATA/", "DBIRTH", "DDATA/"]
+
+
+def test_list_of_2000_tags_is_mapped_and_an_uptime_is_counted():
+    rig = Rig(values=True)
+    assert rig.put("a", tags(*[(f"Line1.Oven.Tag{n}", n, True, 93_012) for n in range(2000)])) == ""
+    assert rig.take()[1][1] == {f"Line1.Oven.Tag{n}": (n, 0) for n in range(2000)}
+    assert rig.mapper.rejected_times == {"m": 2000}
+
+
+@pytest.mark.parametrize("values", [True, False])
+def test_first_nan_leaves_a_metric_numeric(values):
+    rig = Rig(values=values)
+    for offset, payload in enumerate((b"nan", b"310.5"), 1):
+        assert rig.mapper.take(Record(offset, "line/a/data", payload)) == ""
+    assert [metrics for _, metrics in rig.take()[1:]] == [{"data": (None, 0)}, {"data": (310.5, 0)}]
+
+
+@pytest.mark.parametrize("values", [True, False])
+def test_time_field_can_be_in_a_top_level_list(values):
+    found = sample(b'[{"bt":1767225599,"n":"level","v":2.25}]', time_field="0/bt", values=values)
+    assert {one["timestamp"] for one in found["metrics"]} == {T - 1000}
+
+
+@pytest.mark.parametrize(
+    ("documents", "field"),
+    [
+        ([tags(("Temp", 1))], "values/0/id"),
+        ([{"Tag": "O2", "Value": 1}, {"Tag": "CO", "Value": 2}], "Tag"),
+        ([{"id": 1, "name": "pump", "value": 1}, {"id": 2, "name": "pump", "value": 2}], None),
+    ],
+)
+def test_mapping_of_an_earlier_release_keeps_its_names_and_notes_mixed_tags(documents, field):
+    rig = Rig()
+    assert not any(rig.put("a", document) for document in documents)
+    assert rig.mapper.mixing.get("m") == field
+    assert (field or "name") in rig.take()[1][1]
