@@ -19,25 +19,29 @@ CACHED_KEYS_MAX: Final = 10_000
 
 # Within a role, an earlier spelling wins. Case, spaces, dashes and underscores do not matter.
 _SPELLINGS: Final = {
-    NAME: "tagname tag tagpath propertyalias variablename variable varname metricname metric datapointname datapoint "
-    "pointname point itemname item signalname signal parametername parameter param channelname sensorname name "
-    "displayname browsename symbol label path key sensor channel register address addr property measurement",
+    NAME: "tagname tag tagpath propertyalias variablename variable varname metricname metric datapointname "
+    "datapoint pointname point itemname item signalname signal parametername parameter param channelname "
+    "sensorname resourcename propertyname name displayname browsename symbol label path key sensor channel "
+    "register address addr property measurement",
     ID: "tagid nodeid itemid variableid datapointid pointid propertyid sensorid channelid datasetwriterid id "
-    "identifier alias ch n",
+    "identifier alias ch n flag",
     DEVICE: "devicename deviceid device devname devid deveui machinename machineid machine assetname assetid asset "
     "equipmentid equipment stationid station plcname plc slaveid slave",
-    VALUE: "value val v tagvalue currentvalue presentvalue reading doublevalue floatvalue numericvalue integervalue "
-    "intvalue booleanvalue boolvalue stringvalue textvalue body",
+    VALUE: "value val v tagvalue currentvalue presentvalue reading datavalue measuredvalue processvalue sensorvalue "
+    "metricvalue pointvalue doublevalue floatvalue numericvalue integervalue intvalue booleanvalue boolvalue "
+    "stringvalue textvalue body",
     VALUES: "values vals samples datapoints points propertyvalues readings measurements metrics records data d tags "
     "taglist items variables fields payload params messages entries events",
     TIME: "sourcetimestamp sourcetime devicetime devicetimestamp timestamp timestampms timestampns timestampus "
-    "timestamputc utctimestamp unixtimestamp timestamps ts tsms time times timems timeutc utctime unixtime datetime "
-    "datetimeutc epoch epochms measuredat observedat sampletime eventtime stamp tst t date dt servertimestamp",
-    QUALITY: "quality qualitycode qual qc q statuscode status valid isvalid good isgood",
+    "timestamputc utctimestamp unixtimestamp timestamps ts tsms time times timems timeutc utctime unixtime "
+    "datetime datetimeutc epoch epochms measuredat observedat sampletime eventtime sampledat recordedat "
+    "readingtime measurementtime collecttime acquisitiontime reporttime stamp tst t date dt origin "
+    "updatetimestamp servertimestamp receivedat",
+    QUALITY: "quality qualitycode qual qc q statuscode status valid isvalid good isgood success",
     UNIT: "unit units uom engunit engunits engineeringunit engineeringunits unitofmeasure unitofmeasurement u",
     TYPE: "datatype valuetype dtype type",
 }
-_ALSO_DATA: Final = ("t", "dt", "date")  # such as a temperature
+_ALSO_DATA: Final = ("t", "dt", "date", "origin", "flag")  # such as a temperature
 
 
 @final

@@ -20,6 +20,7 @@ Pairs: TypeAlias = tuple[tuple[str, Any], ...]
 TOO_DEEP: Final = "the JSON is nested too deeply"
 _HEADERS: Final = ("header", "head", "meta", "metadata")  # objects whose time applies to the object around them
 _COLUMNS: Final = ("columns", "cols", "names", "tagnames", "tags", "keys", "dsnames", "fields", "headers")
+_NAME_ENDINGS: Final = ("Name", "_name", "Tag", "_tag", "Key", "_key", "Id", "ID", "_id")
 _ROWS: Final = ("values", "vals", "rows", "data")
 _NUMERIC: Final = re.compile(r"int|float|real|double|single|num|decimal|word|long|short|byte|analog|^[uif]\d", re.I)
 
@@ -102,8 +103,10 @@ class Walker:
         return text.strip("/")
 
     def _list(self, items: list[Any], place: Place) -> None:
+        keys = {item[0][0] for item in items if isinstance(item, tuple) and len(item) == 1}
+        is_keyed = len(items) == 1 or len(keys) == len(items)  # such as [{"a": 1}, {"b": 2}]
         for at, item in enumerate(items):
-            position = at if len(items) > 1 else -2
+            position = -2 if is_keyed else at
             if isinstance(item, tuple):
                 self._object(item, place, position)
             elif not (isinstance(item, list) and self._row(item, place)):
@@ -143,7 +146,7 @@ class Walker:
         return roles.usual_role(key)
 
     def _object(self, pairs: Pairs, outer: Place, position: int) -> None:
-        """``position`` is the index in a list, -2 for a list's only item, and -1 outside a list."""
+        """``position`` is the index in a list, -2 for an item that needs none, and -1 outside a list."""
         fields = [Field(key, content, self._role(key)) for key, content in pairs]
         value: Field | None = None
         place = outer
@@ -153,6 +156,8 @@ class Walker:
             if self._table(fields, outer):
                 return
             value = _best(fields, VALUE) or self._samples(fields)
+            if value is not None:
+                fields += self._properties(fields)
             place = self._described(fields, value, outer, position)
             if value is not None and place.name == outer.name and _has_other_data(fields, value):
                 if len(value.key) == 1 or value.role.kind == VALUES or not place.name:
@@ -163,6 +168,19 @@ class Walker:
                 self._any(field.content, own)
             elif not field.used:
                 self._member(field, fields, place)
+
+    def _properties(self, fields: list[Field]) -> list[Field]:
+        """Take a tag's quality and unit out of its object "properties", where each may be wrapped with its type."""
+        found: list[Field] = []
+        for field in fields:
+            if field.key == "properties" and isinstance(field.content, tuple):
+                inner = [Field(key, content, self._role(key)) for key, content in field.content]
+                found += [one for one in inner if one.role.kind in (QUALITY, UNIT)]
+                field.content = tuple([(one.key, one.content) for one in inner if one.role.kind not in (QUALITY, UNIT)])
+        for field in found:
+            if isinstance(field.content, tuple):
+                field.content = dict(field.content).get("value", field.content)
+        return found
 
     def _member(self, field: Field, fields: list[Field], place: Place) -> None:
         key = field.key
@@ -194,6 +212,8 @@ class Walker:
         names = self._names(fields, value, position)
         time = self._time(fields, bool(names) and value is not None)
         place = outer
+        if len(names) > 1 and names[0] == outer.name and not self._in_full:  # each tag repeats its device
+            names = names[1:]
         for name in names:
             place = place.within(self._part(name) or "_", name)
         if not names:
@@ -208,6 +228,7 @@ class Walker:
 
     def _names(self, fields: list[Field], value: Field | None, position: int) -> list[str]:
         labels = [field for field in fields if field.role.kind in (DEVICE, NAME, ID) and _is_label(field.content)]
+        labels = [field for field in labels if field.role.certain or isinstance(field.content, str)]
         tags = _content_of(fields, "tags")
         if labels and isinstance(tags, tuple) and isinstance(_content_of(fields, "fields"), tuple):  # from Telegraf
             for field in fields:
@@ -221,9 +242,8 @@ class Walker:
                 found.append(kinds[0])
             if self._in_full:
                 found += [field for field in labels if field not in found]
-            if position >= 0 and not any(found) and value is not None:
-                texts = [field for field in fields if field.role.kind == DATA and isinstance(field.content, str)]
-                found = [texts[0]] if len(texts) == 1 and texts[0].content else []
+            if position != -1 and not any(found):
+                found = [_other_name(fields, value is not None)]
         chosen = [field for field in found if field is not None]
         for field in chosen:
             field.used = True
@@ -316,6 +336,14 @@ def _best(fields: list[Field], kind: int) -> Field | None:
         if field.role.kind == kind and (best is None or field.role.rank < best.role.rank):
             best = field
     return best
+
+
+def _other_name(fields: list[Field], has_value: bool) -> Field | None:
+    """Return the field that names a list's item without having a usual spelling, if only one can."""
+    texts = [field for field in fields if field.role.kind == DATA and isinstance(field.content, str) and field.content]
+    if len(texts) > 1 or not has_value:
+        texts = [field for field in texts if field.key.endswith(_NAME_ENDINGS)]
+    return texts[0] if len(texts) == 1 and len(fields) > 1 else None
 
 
 def _content_of(fields: list[Field], key: str) -> Any:

@@ -73,6 +73,13 @@ def values_of(payload, **given):
         ([{"bn": "x", "t": -5, "v": 1}], [("x", 1, ARRIVED - 5000)]),
         (f'm,z=2,a=b\\ c f=1.5,n=2i,s="x\\"y" {T}000000\nm ok=t\n',
          [("m/a=b c/z=2/f", 1.5, T), ("m/a=b c/z=2/n", 2, T), ("m/a=b c/z=2/s", 'x"y', T), ("m/ok", True, ARRIVED)]),
+        ([{"a": 1}, {"b": 2}], [("a", 1, ARRIVED), ("b", 2, ARRIVED)]),
+        ([{"what": "a", "value": 1}], [("a", 1, ARRIVED)]),
+        ([{"ovenName": "a", "t1": 1}, {"ovenName": "b", "t1": 2}], [("a/t1", 1, ARRIVED), ("b/t1", 2, ARRIVED)]),
+        ([{"on": 1, "flag": "R1"}, {"value": 2, "flag": "R2"}], [("R1/on", 1, ARRIVED), ("R2", 2, ARRIVED)]),
+        ({"device": "d", "readings": [{"device": "d", "resourceName": "x", "origin": T * 10**6, "value": 1}]},
+         [("d/x", 1, T)]),
+        ({"received_at": "2026-03-02T08:15:00Z", "up": {"x": 1}}, [("up/x", 1, T)]),
         ({"temp": 1, "data": {"temp": 2}}, [("temp", 1, ARRIVED), ("data/temp", 2, ARRIVED)]),
         ([{"id": 1, "name": "T", "value": 1}, {"id": 2, "name": "T", "value": 2}],
          [("T/1", 1, ARRIVED), ("T/2", 2, ARRIVED)]),
@@ -136,6 +143,7 @@ def test_user_can_choose_the_arrival_time():
         ("StatusCode", 0, GOOD), ("StatusCode", 0x8000_0000, BAD),
         ("StatusCode", {"Symbol": "UncertainInitialValue"}, UNCERTAIN),
         ("status", "running", GOOD), ("quality", "purple", UNCERTAIN), ("valid", False, BAD),
+        ("success", False, BAD), ("properties", {"Quality": {"type": "Int32", "value": 0}}, BAD),
     ],
 )  # fmt: skip
 def test_spellings_of_a_quality(key, given, quality):
@@ -208,6 +216,7 @@ KEYS = [
     "device",
 ]
 KEYS += ["columns", "tags", "fields", "timestamps", "bn", "n", "bt", "s", "e", "bv", "header", str(T)]
+KEYS += ["properties", "flag", "metrics"]
 LEAVES = [
     0,
     1,
