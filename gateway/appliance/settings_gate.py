@@ -18,7 +18,10 @@ NEW_KEYS: Final = frozenset(
         "collector.queue_qos0",
         "collector.keep_queue",
         "collector.grow_window",
+        "collector.values",
         "uplink.queue_qos0",
+        "uplink.values",
+        "mapping.values",
         "store.plain_qos0_delay_ms",
     }
 )

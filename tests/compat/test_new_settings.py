@@ -8,7 +8,7 @@ import pytest
 from gateway.appliance import settings_gate
 from gateway.appliance.slots import TRIAL
 from gateway.cli.common.target import gateway_at
-from gateway.manage.operations import collectors
+from gateway.manage.operations import collectors, mappings
 from gateway.provisioning.applying import apply
 from gateway.provisioning.effects import Places
 from gateway.settings.table import SettingsError, Sources, load
@@ -38,6 +38,10 @@ def test_rollback_reads_what_was_declared_before_the_confirmation(released, tmp_
     gateway.call(collectors.add, "telegraf", "typed", ["a"])
     with pytest.raises(SettingsError, match="not confirmed yet"):
         gateway.call(collectors.set_, "typed", queue_qos0=True)
+    mapping = {"name": "early", "topic": "early/+", "group": "g", "node": "n"}
+    with pytest.raises(SettingsError, match="not confirmed yet"):
+        gateway.call(mappings.add, mapping | {"values": True})
+    gateway.call(mappings.add, mapping)
     (error,) = boot_with(COLLECTOR.format("explicit") + "keep_queue = true\n")
     assert "not confirmed yet" in error
     boot(released, tmp_path)
@@ -47,7 +51,9 @@ def test_rollback_reads_what_was_declared_before_the_confirmation(released, tmp_
 
     (tmp_path / TRIAL).unlink()
     assert boot_with(COLLECTOR.format("late") + UPLINK.format("late")) == []
+    gateway_at(settings, None).call(mappings.add, mapping | {"name": "late", "topic": "late/+"})
     now = load(Sources(settings))
+    assert {row.name for row in now.mapping if row.values} == {"late"}
     assert {rule.name for rule in now.collector if rule.queue_qos0} == {"explicit", "late"}, (
         "edited rows stay as they were"
     )

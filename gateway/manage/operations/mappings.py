@@ -3,6 +3,7 @@
 import contextlib
 from typing import Any, NotRequired, TypedDict, cast
 
+from gateway.appliance import settings_gate
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.core.base.topics import matches, overlap
@@ -75,6 +76,8 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     for other in settings.mapping:
         if overlap(other.topic, row.topic):
             gateway.warn(f"messages that also match {other.topic} go only to the earlier mapping {other.name}")
+    if row.values is None and "values" not in mapping:
+        gateway.warn(f"{settings_gate.UNCONFIRMED}, so {row.name} names fields by their path; add it again afterwards")
     access = Access(settings.access_file)
     if settings.acl or access.rules or access.roles:
         gateway.warn(f"clients that may read the Sparkplug topics get these values, even if denied {row.topic}")
@@ -119,7 +122,7 @@ def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | N
 
 def _parsed(mapping: dict[str, Any]) -> MappingRow:
     try:
-        return mapping_of({"values": True} | mapping, "mapping")
+        return mapping_of({"values": settings_gate.is_open()} | mapping, "mapping")
     except RowError as error:
         raise UsageError(str(error)) from None
 
