@@ -6,7 +6,6 @@ from mypy_extensions import i64
 
 from gateway.core.base.store_batch import Batch
 from gateway.core.log import awaiting_content, outcomes
-from gateway.core.log.outage import in_outage
 from gateway.core.model.backlog import LANE, RELEASING, SENT, Backlog
 from gateway.core.model.broker_state import Core
 from gateway.core.model.commit import Commit
@@ -458,3 +457,24 @@ def pack(core: Core, open: Commit, now: i64) -> Batch:
     batch.counters = open.counters
     batch.meta = open.meta
     return batch
+
+
+def in_outage(core: Core, t: Target, now: i64) -> bool:
+    s = t.owner
+    if s is not None:
+        return s.client is None and is_expected(core, s, now)
+    g = t.group
+    if g is None or any(member.client is not None for member in g.members):
+        return False
+    return any(is_expected(core, member, now) for member in g.members)
+
+
+def is_expected(core: Core, s: Session, now: i64) -> bool:
+    """Tell whether an offline subscriber is expected to reconnect."""
+    if s.left_at == 0:  # offline since before the start: estimate the time from the oldest message
+        s.left_at = now
+        for b in s.backlogs():
+            segment = core.log.segments.get(next(iter(b.owed), 0))
+            if segment is not None:
+                s.left_at = min(s.left_at, segment.since)
+    return now - s.left_at < s.policy.outage_ms

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.store_batch import Batch
-from gateway.store import deferred_deletes
+from gateway.store import disk_space
 from gateway.store.committer import Committer
 from gateway.store.db import write_batch
 from gateway.store.db.connection import connect
@@ -223,7 +223,7 @@ def test_deferred_deletes_do_not_count_against_the_quota(opened: Open, monkeypat
     def unreadable(*_: object) -> None:
         raise ReadError
 
-    monkeypatch.setattr(deferred_deletes, "delete_segments", unreadable)
+    monkeypatch.setattr(disk_space, "delete_segments", unreadable)
     monkeypatch.setattr(write_batch, "write", lambda *arguments: unreadable() if arguments[-1] else commit(*arguments))
     batch = Batch(3)
     batch.dead_segments, batch.freed, batch.measure = [1], 100_000, True
