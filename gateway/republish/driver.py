@@ -6,7 +6,6 @@ it: a broker answers a ping only after it has read all earlier packets.
 
 import asyncio
 import ssl
-import time
 from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -18,6 +17,7 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, w
 
 from gateway.client import Client, Delivery, LostError, RefusedError, Subscription, Will
 from gateway.republish.state_file import SavedState, save
+from gateway.util.times import utc_ms
 from sparkplug._republish.sources import Output, ToSource
 from sparkplug.actions import Action, Disconnect, Publish, Refused, Subscribe
 from sparkplug.node import Phase
@@ -55,11 +55,6 @@ class Totals:
     sessions: int = 0
     lost: int = 0
     commands: int = 0
-
-
-def _now() -> int:
-    """Return the UTC time in ms."""
-    return time.time_ns() // 1_000_000
 
 
 @final
@@ -146,7 +141,7 @@ class RepublishDriver:
         """Receive from the source broker, reconnecting as needed."""
         await self._source.reopen(self._first_retry_s)
         self._opened = True
-        self._do(self._machine.ask_all(_now()))
+        self._do(self._machine.ask_all(utc_ms()))
         while True:
             filters = [*self._filters, *(CERTIFICATES + name for name in self._filters)]
             try:
@@ -158,9 +153,9 @@ class RepublishDriver:
             # what was not acknowledged comes again
             self._waiting.clear()
             self._done.clear()
-            self._do(self._machine.gateway_lost(_now()))
+            self._do(self._machine.gateway_lost(utc_ms()))
             await self._source.reopen(self._retry_s)
-            self._do(self._machine.ask_all(_now()))
+            self._do(self._machine.ask_all(utc_ms()))
 
     async def _count_arrivals(self) -> None:
         """Count new messages using a separate clean session. They are not yet visible through the queue, and the
@@ -212,7 +207,7 @@ class RepublishDriver:
             self._waiting.append((key, one))
         try:
             actions = self._machine.take(
-                key, topic, payload, _now(), late=said.get("forebay-late") == "1",
+                key, topic, payload, utc_ms(), late=said.get("forebay-late") == "1",
                 received=int(received) if received.isdecimal() else None, repeated=said.get("forebay-repeated") == "1",
                 qos=int(said.get("forebay-qos") in ("1", "2")),
             )  # fmt: skip
@@ -266,12 +261,12 @@ class RepublishDriver:
                 self.totals.lost += 1
             finally:
                 self._outbox.clear()
-                self._machine.disconnected(_now())
+                self._machine.disconnected(utc_ms())
                 self._acknowledge()
 
     async def _open(self) -> Client:
         """Store the next bdSeq, then connect with its will. Raises LostError or RefusedError."""
-        place, will = self._destinations[0], self._machine.connect(_now()).will
+        place, will = self._destinations[0], self._machine.connect(utc_ms()).will
         self._remember()
         link = Client(
             place.host, place.port, client_id=place.client_id, username=place.username, password=place.password,
@@ -283,7 +278,7 @@ class RepublishDriver:
         except BaseException as error:
             if isinstance(error, LostError):
                 self._destinations.rotate(-1)
-            self._machine.disconnected(_now())
+            self._machine.disconnected(utc_ms())
             link.lost.set()  # what is half open is of no use
             await link.close()
             raise
@@ -295,7 +290,7 @@ class RepublishDriver:
         watching = asyncio.ensure_future(self._wake_when_lost(link))
         try:
             self._outbox.clear()
-            self._do(self._machine.connected(_now()))
+            self._do(self._machine.connected(utc_ms()))
             while await self._perform(link):
                 if self._machine.unconfirmed:
                     mark = self._machine.sent
@@ -303,11 +298,11 @@ class RepublishDriver:
                     self._machine.confirmed(mark)
                     self._acknowledge()
                 if self._stopping.is_set():
-                    self._do(self._machine.leave(_now()))
+                    self._do(self._machine.leave(utc_ms()))
                     if await self._perform(link):
                         await link.close()
                     return
-                self._do(self._machine.tick(_now()))
+                self._do(self._machine.tick(utc_ms()))
                 if not self._outbox:
                     await self._sleep()
         except BaseException:
@@ -348,5 +343,5 @@ class RepublishDriver:
         return True
 
     def _from_destination(self, one: Delivery) -> None:
-        self._do(self._machine.message(one.topic, one.payload, _now(), retained=one.retain))
+        self._do(self._machine.message(one.topic, one.payload, utc_ms(), retained=one.retain))
         one.ack()

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TextIO, final
 
 from gateway.util.masking import mask_urls
+from gateway.util.times import utc_ms
 
 LEVELS: Final = ("debug", "info", "warning", "error")
 RECENT_LINES: Final = 500  # kept in memory for status reports
@@ -22,10 +23,6 @@ NOISE_WINDOW_MS: Final = 10_000
 
 def _monotonic_ms() -> int:
     return time.monotonic_ns() // 1_000_000
-
-
-def _wall_ms() -> int:
-    return time.time_ns() // 1_000_000
 
 
 class Line(NamedTuple):
@@ -47,7 +44,7 @@ class Log:
 
     def __init__(
         self, stream: TextIO, level: str = "info", form: str = "console", clock: Callable[[], int] = _monotonic_ms,
-        wall: Callable[[], int] = _wall_ms,
+        wall: Callable[[], int] = utc_ms,
     ) -> None:  # fmt: skip
         self.level = level
         self.form = form

@@ -1,6 +1,7 @@
 """Read a point in time from a command line or a request."""
 
 import re
+import time
 from datetime import UTC, datetime
 from typing import Final
 
@@ -31,3 +32,7 @@ def parse_time(text: str, now_ms: int, local: bool = False) -> int:
         return max(0, round(moment.timestamp() * 1000))
     except (ValueError, OverflowError, OSError):
         raise ValueError(f"{text}: expected {EXPECTED}") from None
+
+
+def utc_ms() -> int:
+    return time.time_ns() // 1_000_000

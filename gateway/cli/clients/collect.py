@@ -11,16 +11,9 @@ from typing import Annotated, Final, final
 
 import typer
 
-from gateway.cli.common.mqtt_options import (
-    HostOption,
-    PortOption,
-    TlsOption,
-    UserOption,
-    password_of,
-    run_client,
-    tls_with,
-)
-from gateway.cli.common.options import PasswordFileOption, UsageError
+from gateway.cli.common.command import with_options
+from gateway.cli.common.mqtt_options import BrokerOptions, expiry_seconds, run_client
+from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import print_error
 from gateway.cli.common.value_options import options_of, with_value_options
 from gateway.client import Client, Subscription
@@ -28,16 +21,16 @@ from gateway.collect.collector import WANTS_ARRIVAL_TIME, ClientIdFile, Collecto
 from gateway.collect.files import file_at
 from gateway.collect.output import FileError
 from gateway.collect.value_table import ValueTable
-from gateway.core.base.limits import NEVER
 from gateway.settings.groups.values import Given
-from gateway.settings.kinds import Duration
 
 _KEEPALIVE_S: Final = 30
 _SHUTDOWN_S: Final = 10.0
 
 
 @with_value_options("Store one row for each named, dated value.")
+@with_options(BrokerOptions)
 def collect(
+    broker: BrokerOptions,
     filters: list[str],
     into: Annotated[
         Path,
@@ -60,11 +53,7 @@ def collect(
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print the totals as JSON at the end.")] = False,
     wanted_id: Annotated[str, typer.Option("--id", "-i", help="Client id of a new output (default: random).")] = "",
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
+    *,
     values: Given | None = None,
 ) -> None:
     """Save messages to a file until Ctrl-C, acknowledging each once it is on disk.
@@ -72,14 +61,10 @@ def collect(
     Uses a persistent session, so the broker queues messages while this command is not running. The client id is stored
     in FILE.id.
     """
-    span = Duration(1, words={"never": NEVER})
-    try:
-        expiry_s = span.parse(expiry)
-    except ValueError:
-        raise UsageError(f'--expiry "{expiry}": expected {span.allowed}') from None
+    expiry_s = expiry_seconds(expiry)
     if len(wanted_id.encode()) > 128 or not wanted_id.isprintable() or wanted_id != wanted_id.strip():
         raise UsageError("--id: expected at most 128 bytes of printable text")
-    password, tls = password_of(user, password_file), tls_with(tls_ca)
+    new_client = broker.client_factory()
     identity = ClientIdFile(into)
     options = options_of(values)
     table = None if options is None else ValueTable(options)
@@ -93,10 +78,9 @@ def collect(
     async def work() -> None:
         collector = Collector(file, batch, print_error, count)
         session_check = _SessionCheck(expiry_s, is_known=not identity.is_new)
-        client = Client(
-            host, port, client_id=client_id, clean=False, expiry_s=expiry_s, receive_maximum=2 * batch,
-            keepalive_s=_KEEPALIVE_S, username=user, password=password, tls=tls, deliver=collector.deliver,
-            on_connected=session_check, user_properties=[WANTS_ARRIVAL_TIME],
+        client = new_client(
+            client_id=client_id, clean=False, expiry_s=expiry_s, receive_maximum=2 * batch, keepalive_s=_KEEPALIVE_S,
+            deliver=collector.deliver, on_connected=session_check, user_properties=[WANTS_ARRIVAL_TIME],
             on_lost=lambda why: print_error(f"{why}; trying again"),
         )  # fmt: skip
         collector.attach(client)

@@ -7,23 +7,12 @@ from typing import Annotated, final
 
 import typer
 
-from gateway.cli.common.mqtt_options import (
-    HostOption,
-    PortOption,
-    RetryOption,
-    TlsOption,
-    UserOption,
-    password_of,
-    run_client,
-    tls_with,
-    while_open,
-)
-from gateway.cli.common.options import PasswordFileOption, UsageError
+from gateway.cli.common.command import with_options
+from gateway.cli.common.mqtt_options import BrokerOptions, RetryOption, expiry_seconds, run_client, while_open
+from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import json_text, shown
 from gateway.client import Client, Delivery, RefusedError, Subscription
-from gateway.core.base.limits import NEVER
 from gateway.manage.message_rows import row_of
-from gateway.settings.kinds import Duration
 
 _RESUME_S = 300  # how long the broker keeps a QoS 2 publisher that went away
 
@@ -31,33 +20,28 @@ QosOption = Annotated[int, typer.Option("--qos", "-q", min=0, max=2)]
 IdOption = Annotated[str, typer.Option("--id", "-i", help="Client id (default: random).")]
 
 
+@with_options(BrokerOptions)
 def pub(
+    broker: BrokerOptions,
     topic: str,
     message: Annotated[
         str | None, typer.Argument(help="Payload (default: one message per line of stdin).", show_default=False)
     ] = None,
     qos: QosOption = 1,
     retain: Annotated[bool, typer.Option("--retain", "-r", help="Publish as a retained message.")] = False,
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
     client_id: IdOption = "",
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
+    *,
     retry: RetryOption = 60,
 ) -> None:
     """Publish messages and wait until the broker has acknowledged them."""
     if not topic or "+" in topic or "#" in topic:
         raise UsageError(f'"{topic}": expected a topic without + and #')
-    password = password_of(user, password_file)
+    new_client = broker.client_factory()
 
     async def work() -> None:
         # QoS 2 goes on where it was only if the broker keeps the session; QoS 1 may simply be sent again.
         expiry_s = _RESUME_S if qos == 2 else 0
-        link = Client(
-            host, port, client_id=client_id, clean=qos < 2, expiry_s=expiry_s,
-            username=user, password=password, tls=tls_with(tls_ca),
-        )  # fmt: skip
+        link = new_client(client_id=client_id, clean=qos < 2, expiry_s=expiry_s)
         await link.open()
         try:
             await while_open(link, _publish_all(link, topic, message, qos, retain), retry)
@@ -130,7 +114,9 @@ class _Printer:
         return "\n".join(map(shown, line.decode(errors="backslashreplace").split("\n"))).encode()
 
 
+@with_options(BrokerOptions)
 def sub(
+    broker: BrokerOptions,
     filters: list[str],
     qos: QosOption = 1,
     persistent: Annotated[
@@ -148,30 +134,19 @@ def sub(
     as_json: Annotated[
         bool, typer.Option("--json", help="Print JSON lines, in the format of forebay queue replay.")
     ] = False,
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
     client_id: IdOption = "",
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
+    *,
     retry: RetryOption = 60,
 ) -> None:
     """Subscribe and print messages until Ctrl-C, acknowledging each once printed."""
     if persistent and not client_id:
         raise UsageError("--persistent: expected --id too, because the client id identifies the session")
-    span = Duration(1, words={"never": NEVER})
-    try:
-        expiry_s = span.parse(expiry) if persistent else 0
-    except ValueError:
-        raise UsageError(f'--expiry "{expiry}": expected {span.allowed}') from None
-    password = password_of(user, password_file)
+    expiry_s = expiry_seconds(expiry) if persistent else 0
+    new_client = broker.client_factory()
 
     async def work() -> None:
         printer = _Printer(count, verbose, as_json)
-        link = Client(
-            host, port, client_id=client_id, clean=not persistent, expiry_s=expiry_s,
-            username=user, password=password, tls=tls_with(tls_ca), deliver=printer,
-        )  # fmt: skip
+        link = new_client(client_id=client_id, clean=not persistent, expiry_s=expiry_s, deliver=printer)
         if count == 0:
             printer.ended.set()
         await link.open()

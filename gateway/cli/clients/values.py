@@ -8,21 +8,16 @@ from typing import Annotated
 
 import typer
 
+from gateway.cli.common.command import with_options
 from gateway.cli.common.mqtt_options import (
-    HostOption,
-    PortOption,
+    BrokerOptions,
     RetryOption,
-    TlsOption,
-    UserOption,
-    password_of,
     run_client,
-    tls_with,
     while_open,
 )
-from gateway.cli.common.options import PasswordFileOption
 from gateway.cli.common.terminal import JsonOption, json_text, print_error, shown, stdout, table
 from gateway.cli.common.value_options import options_of, with_value_options
-from gateway.client import Client, Delivery, Subscription
+from gateway.client import Delivery, Subscription
 from gateway.collect.collector import WANTS_ARRIVAL_TIME, row_of
 from gateway.collect.output import Row
 from gateway.collect.value_table import ValueTable, entry_of
@@ -38,18 +33,16 @@ _QUALITIES = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 
 
 @with_value_options()
+@with_options(BrokerOptions)
 def show_values(
+    broker: BrokerOptions,
     topic: Annotated[str, typer.Argument(help="Topic of the sample, or a filter for live messages.")],
     payload: Annotated[
         str | None, typer.Argument(help="Sample payload; - reads stdin (default: live messages).", show_default=False)
     ] = None,
     count: Annotated[int | None, typer.Option("--count", "-n", min=1, help="Exit after this many messages.")] = None,
     as_json: JsonOption = False,
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
+    *,
     retry: RetryOption = 60,
     values: Given | None = None,
 ) -> None:
@@ -63,14 +56,11 @@ def show_values(
         if not printer.show(Row(topic, data, 0, False, time.time_ns() // 1_000_000, {}, clock="synchronised")):
             raise typer.Exit(1)
         return
-    password = password_of(user, password_file)
+    new_client = broker.client_factory()
 
     async def work() -> None:
         received: asyncio.Queue[Delivery] = asyncio.Queue()
-        link = Client(
-            host, port, username=user, password=password, tls=tls_with(tls_ca), user_properties=[WANTS_ARRIVAL_TIME],
-            deliver=received.put_nowait,
-        )  # fmt: skip
+        link = new_client(user_properties=[WANTS_ARRIVAL_TIME], deliver=received.put_nowait)
 
         async def show() -> None:
             seen = 0

@@ -1,11 +1,10 @@
-"""Declare a command that manages a gateway, with the options ``--config``, ``--data-dir`` and ``--json``."""
+"""Declare groups of options once, such as ``--config``, ``--data-dir`` and ``--json`` for managing a gateway."""
 
 import dataclasses
 import functools
 import inspect
 from collections.abc import Callable
-from pathlib import Path
-from typing import Concatenate, Final, ParamSpec, TypeVar, final
+from typing import Concatenate, ParamSpec, TypeVar, final
 
 import typer
 
@@ -17,8 +16,7 @@ from gateway.manage.operation import Operation
 
 P = ParamSpec("P")
 R = TypeVar("R")
-
-_OPTIONS: Final = (("config", ConfigOption, None), ("data_dir", DataDirOption, None), ("as_json", JsonOption, False))
+Command = Callable[..., None]
 
 
 @final
@@ -26,9 +24,9 @@ _OPTIONS: Final = (("config", ConfigOption, None), ("data_dir", DataDirOption, N
 class Invocation:
     """The common options of one run of a command, and the local or remote gateway that they select."""
 
-    config: Path | None
-    data_dir: str | None
-    as_json: bool
+    config: ConfigOption = None
+    data_dir: DataDirOption = None
+    as_json: JsonOption = False
 
     @functools.cached_property
     def gateway(self) -> Local | Remote:
@@ -48,25 +46,31 @@ class Invocation:
         return self.as_json
 
 
-def command(
-    app: typer.Typer | None = None, name: str | None = None
-) -> Callable[[Callable[Concatenate[Invocation, P], None]], Callable[..., None]]:
-    """Make a command of a function whose first parameter is the Invocation, and add it to ``app`` if that is given.
+def with_options(group: Callable[..., R]) -> Callable[[Callable[Concatenate[R, P], None]], Command]:
+    """Give a command the parameters of ``group`` as options; its first parameter gets the result of ``group``.
 
-    The help lists the common options after the function's own, but before its keyword-only ones.
+    The help lists them after the function's own, but before its keyword-only ones.
     """
 
-    def declare(function: Callable[..., None]) -> Callable[..., None]:
-        @functools.wraps(function)
-        def run(config: Path | None, data_dir: str | None, as_json: bool, **own: object) -> None:
-            function(Invocation(config, data_dir, as_json), **own)
+    def decorate(function: Command) -> Command:
+        common = inspect.signature(group).parameters
 
-        kind = inspect.Parameter.POSITIONAL_OR_KEYWORD
-        common = [inspect.Parameter(key, kind, default=default, annotation=type) for key, type, default in _OPTIONS]
+        @functools.wraps(function)
+        def run(**given: object) -> None:
+            function(group(**{name: given.pop(name) for name in common}), **given)
+
         _, *own = inspect.signature(function).parameters.values()
-        parameters = sorted([*own, *common], key=lambda one: one.kind)
+        parameters = sorted([*own, *common.values()], key=lambda one: one.kind)
         vars(run)["__signature__"] = inspect.Signature(parameters)
         run.__annotations__ = {one.name: one.annotation for one in parameters}
-        return run if app is None else app.command(name)(run)
+        return run
 
-    return declare
+    return decorate
+
+
+def command(
+    app: typer.Typer | None = None, name: str | None = None
+) -> Callable[[Callable[Concatenate[Invocation, P], None]], Command]:
+    """Make a command of a function whose first parameter is the Invocation, and add it to ``app`` if that is given."""
+    declare = with_options(Invocation)
+    return declare if app is None else lambda function: app.command(name)(declare(function))

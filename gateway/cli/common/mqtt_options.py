@@ -2,19 +2,22 @@
 
 import asyncio
 import ssl
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
+from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, NamedTuple, final
 
 import typer
 
-from gateway.cli.common.options import UsageError, read_password
+from gateway.cli.common.options import PasswordFileOption, UsageError, read_password
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.target import chosen_remote
 from gateway.cli.common.terminal import print_error
 from gateway.client import Client, LostError, RefusedError
+from gateway.core.base.limits import NEVER
 from gateway.net.tls import TlsError, trusting
 from gateway.net.tls_files import load_trust
+from gateway.settings.kinds import Duration
 from gateway.util.hostname import is_host
 
 
@@ -24,15 +27,37 @@ def _host(text: str) -> str:
     return text
 
 
-HostOption = Annotated[str, typer.Option("--host", "-h", help="Broker host name or address.", callback=_host)]
-PortOption = Annotated[int, typer.Option("--port", "-p", min=1, max=65535)]
-UserOption = Annotated[str | None, typer.Option("--user", "-u", help="User name.", show_default=False)]
-TlsOption = Annotated[
-    Path | None, typer.Option("--tls-ca", help="Use TLS, and trust the CA in this PEM file.", show_default=False)
-]
 RetryOption = Annotated[
     float, typer.Option("--retry", min=0, help="Seconds to keep reconnecting after a lost connection.")
 ]
+
+
+@final
+class BrokerOptions(NamedTuple):
+    """Where an MQTT client command connects, and as whom."""
+
+    host: Annotated[str, typer.Option("--host", "-h", help="Broker host name or address.", callback=_host)] = (
+        "127.0.0.1"
+    )
+    port: Annotated[int, typer.Option("--port", "-p", min=1, max=65535)] = 1883
+    user: Annotated[str | None, typer.Option("--user", "-u", help="User name.", show_default=False)] = None
+    password_file: PasswordFileOption = None
+    tls_ca: Annotated[
+        Path | None, typer.Option("--tls-ca", help="Use TLS, and trust the CA in this PEM file.", show_default=False)
+    ] = None
+
+    def client_factory(self) -> Callable[..., Client]:
+        """Read the password and the CA, and return Client with them and the address filled in. Raises UsageError."""
+        password = password_of(self.user, self.password_file)
+        return partial(Client, self.host, self.port, username=self.user, password=password, tls=tls_with(self.tls_ca))
+
+
+def expiry_seconds(expiry: str) -> int:
+    span = Duration(1, words={"never": NEVER})
+    try:
+        return span.parse(expiry)
+    except ValueError:
+        raise UsageError(f'--expiry "{expiry}": expected {span.allowed}') from None
 
 
 def password_of(user: str | None, file: Path | None) -> bytes | None:

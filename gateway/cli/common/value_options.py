@@ -7,14 +7,13 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from gateway.cli.common.command import Command
 from gateway.core.base.value_options import Options
 from gateway.manage.errors import UsageError
 from gateway.settings.groups.values import KEYS, VALUES, Given
 
 _PANEL: Final = "Reading values"
 _PLACEHOLDERS: Final = {"time_zone": "ZONE", "good_quality": "QUALITY"}
-
-Command = Callable[..., None]
 
 
 def with_value_options(help: str = "") -> Callable[[Command], Command]:

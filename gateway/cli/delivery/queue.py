@@ -17,19 +17,13 @@ from rich.console import Console
 from rich.progress import Progress
 
 from gateway.cli.common import completion
-from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.mqtt_options import (
-    HostOption,
-    PortOption,
+    BrokerOptions,
     RetryOption,
-    TlsOption,
-    UserOption,
-    password_of,
     run_client,
-    tls_with,
     while_open,
 )
-from gateway.cli.common.options import PasswordFileOption
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import (
     JsonOption,
@@ -209,15 +203,13 @@ def requeue(
 
 
 @app.command()
+@with_options(BrokerOptions)
 def replay(
+    broker: BrokerOptions,
     file: Annotated[Path, typer.Argument(help="JSON lines from forebay queue export.", show_default=False)],
     prefix: Annotated[str, typer.Option("--prefix", help="Topic prefix, such as replay/.")] = "",
     yes: YesOption = False,
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
+    *,
     retry: RetryOption = 60,
     as_json: JsonOption = False,
 ) -> None:
@@ -226,11 +218,11 @@ def replay(
     messages = [one for one in exported if not is_command(one.topic.encode(errors="replace"))]
     expired = len(exported) - len(messages)
     if not yes:
-        confirm(f"Publish {len(messages)} messages at {host}:{port}?")
-    password = password_of(user, password_file)
+        confirm(f"Publish {len(messages)} messages at {broker.host}:{broker.port}?")
+    new_client = broker.client_factory()
 
     async def work() -> None:
-        link = Client(host, port, username=user, password=password, tls=tls_with(tls_ca))
+        link = new_client()
         await link.open()
         try:
             await while_open(link, _publish_all(link, messages), retry)

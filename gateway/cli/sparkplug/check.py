@@ -1,24 +1,17 @@
 """``forebay sparkplug check``: check a live edge node's conformance as a subscriber."""
 
 import asyncio
-import time
 from dataclasses import asdict
 from typing import Annotated, Final, final
 
 import typer
 
-from gateway.cli.common.mqtt_options import (
-    HostOption,
-    PortOption,
-    TlsOption,
-    UserOption,
-    password_of,
-    run_client,
-    tls_with,
-)
-from gateway.cli.common.options import PasswordFileOption, UsageError
+from gateway.cli.common.command import with_options
+from gateway.cli.common.mqtt_options import BrokerOptions, run_client
+from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import json_text, shown
 from gateway.client import Client, Delivery, LostError, Subscription
+from gateway.util.times import utc_ms
 from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.actions import Publish
 from sparkplug.check.checker import Checker
@@ -33,11 +26,6 @@ _ROLES: Final = ("edge node", "device", "payload")
 _NODE, _OTHERS = "node", "others"  # who published what a subscriber sees is told by the type alone
 
 
-def _now() -> int:
-    """Return the UTC time in ms."""
-    return time.time_ns() // 1_000_000
-
-
 @final
 class _Watch:
     """Feeds the node's messages to the checker."""
@@ -50,11 +38,13 @@ class _Watch:
         commands = [type for type in COMMANDS if f"/{type}/" in one.topic]
         self.messages += not commands
         message = Publish(one.topic, one.payload, one.qos, one.retain)
-        self.checker.see(Published(_OTHERS if commands else _NODE, _now(), message))
+        self.checker.see(Published(_OTHERS if commands else _NODE, utc_ms(), message))
         one.ack()
 
 
+@with_options(BrokerOptions)
 def check(
+    broker: BrokerOptions,
     node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="The edge node.", show_default=False)],
     duration: Annotated[float, typer.Option("--duration", min=0.1, help="Seconds to watch.")] = 60,
     rebirth: Annotated[
@@ -62,11 +52,6 @@ def check(
     ] = False,
     everything: Annotated[bool, typer.Option("--all", help="Also show passed and unexercised checks.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print everything as JSON.")] = False,
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
 ) -> None:
     """Check a live edge node and its devices against the Sparkplug requirements (tck-ids).
 
@@ -79,12 +64,11 @@ def check(
         parse(request)
     except TopicError as error:
         raise UsageError(f"{node}: {error}: expected GROUP/NODE") from None
-    password = password_of(user, password_file)
+    new_client = broker.client_factory()
     watch = _Watch()
-    tls = tls_with(tls_ca)
 
     async def work() -> None:
-        link = Client(host, port, username=user, password=password, tls=tls, deliver=watch.deliver)
+        link = new_client(deliver=watch.deliver)
         await _run(link, group, name, request if rebirth else None, duration)
 
     run_client(work())
@@ -101,8 +85,8 @@ async def _run(link: Client, group: str, node: str, request: str | None, duratio
     filters = [f"{NAMESPACE}/{group}/+/{node}", f"{NAMESPACE}/{group}/+/{node}/+"]
     await link.subscribe([Subscription(one, 2, retain_as_published=True) for one in filters])
     if request is not None:
-        metric = Metric(REBIRTH, None, _now(), DataType.Boolean, True)
-        await link.send(request, encode(Payload(_now(), [metric]), with_datatypes=False), 0, False)
+        metric = Metric(REBIRTH, None, utc_ms(), DataType.Boolean, True)
+        await link.send(request, encode(Payload(utc_ms(), [metric]), with_datatypes=False), 0, False)
     try:
         async with asyncio.timeout(duration_s):
             await link.lost.wait()

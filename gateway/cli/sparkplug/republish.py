@@ -13,21 +13,12 @@ from typing import Annotated, Final
 import typer
 
 from gateway.cli.common import completion
-from gateway.cli.common.mqtt_options import (
-    HostOption,
-    PortOption,
-    TlsOption,
-    UserOption,
-    password_of,
-    run_client,
-    tls_with,
-)
-from gateway.cli.common.options import ConfigOption, PasswordFileOption, UsageError, settings_from
-from gateway.core.base.limits import NEVER
+from gateway.cli.common.command import with_options
+from gateway.cli.common.mqtt_options import BrokerOptions, expiry_seconds, password_of, run_client, tls_with
+from gateway.cli.common.options import ConfigOption, UsageError, settings_from
 from gateway.manage.operations.uplinks import uplink_named
 from gateway.republish.driver import BrokerEndpoint, RepublishDriver
 from gateway.republish.state_file import StateFileError, load
-from gateway.settings.kinds import Duration
 from sparkplug.actions import Refused
 from sparkplug.model import PayloadError
 from sparkplug.republish import Republisher
@@ -90,7 +81,9 @@ RetryOption = Annotated[
 ExpiryOption = Annotated[str, typer.Option("--expiry", help="Expiry of the local session: 2h, 7d, never.")]
 
 
+@with_options(BrokerOptions)
 def republish(
+    broker: BrokerOptions,
     node: Annotated[str, typer.Argument(metavar="GROUP/NODE", help="Edge node to publish as.", show_default=False)],
     state: StateOption,
     to: ToOption = None,
@@ -109,11 +102,7 @@ def republish(
     keep_alive: Annotated[int, typer.Option("--keep-alive", min=1, max=65535, help="MQTT keep alive in seconds.")] = 30,
     duration: Annotated[float | None, typer.Option("--duration", min=0, help="Exit after this many seconds.")] = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
+    *,
     retry: RetryOption = None,
     replay_window: WindowOption = 120,
 ) -> None:
@@ -124,14 +113,17 @@ def republish(
     id = _node_id("GROUP/NODE", node)
     if primary_host is not None:
         _check("--primary-host", primary_host)
-    expiry_s = _seconds(expiry)
+    expiry_s = expiry_seconds(expiry)
     filters = [_filter(one) for one in source or ()] or [f"{NAMESPACE}/#"]
     if to_user is None and to_password_file is not None:
         raise UsageError("--to-password-file: expected --to-user too")
     if (to is None) == (uplink is None):
         raise UsageError("expected either --to HOST or --uplink NAME")
-    name, password = f"{id.group}-{id.node}", password_of(user, password_file)
-    local = BrokerEndpoint(host, port, f"forebay-republish-{name}", user, password, tls_with(tls_ca), keep_alive)
+    name, password = f"{id.group}-{id.node}", password_of(broker.user, broker.password_file)
+    tls = tls_with(broker.tls_ca)
+    local = BrokerEndpoint(
+        broker.host, broker.port, f"forebay-republish-{name}", broker.user, password, tls, keep_alive
+    )
     if to is not None:
         password = password_of(to_user, to_password_file)
         destinations = [
@@ -222,14 +214,6 @@ def _reporter(machine: Republisher) -> Callable[[Refused], None]:
                 typer.echo(f"refused {refused.topic!r}: {refused.reason} ({printed} so far)", err=True)
 
     return report
-
-
-def _seconds(expiry: str) -> int:
-    span = Duration(1, words={"never": NEVER})
-    try:
-        return span.parse(expiry)
-    except ValueError:
-        raise UsageError(f'--expiry "{expiry}": expected {span.allowed}') from None
 
 
 def _check(what: str, id: str) -> str:

@@ -2,27 +2,20 @@
 
 import asyncio
 import json
-import ssl
 import time
 from collections import Counter, deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Final, final
 
 import typer
 from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, wait_exponential
 
-from gateway.cli.common.mqtt_options import (
-    HostOption,
-    PortOption,
-    RetryOption,
-    TlsOption,
-    UserOption,
-    password_of,
-    run_client,
-    tls_with,
-)
-from gateway.cli.common.options import PasswordFileOption, UsageError
+from gateway.cli.common.command import with_options
+from gateway.cli.common.mqtt_options import BrokerOptions, RetryOption, run_client
+from gateway.cli.common.options import UsageError
 from gateway.client import Client, Delivery, LostError, Subscription, Will
+from gateway.util.times import utc_ms
 from sparkplug.actions import Action, Command, Disconnect, Publish, Refused, Subscribe
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, PayloadError, Value
@@ -35,15 +28,9 @@ _PAUSE_S: Final = (0.1, 5.0)  # initial and maximum reconnect backoff
 _KINDS: Final = (DataType.Int64, DataType.Double, DataType.Int32, DataType.Boolean, DataType.String)
 
 
-def _now() -> int:
-    """Return the UTC time in ms."""
-    return time.time_ns() // 1_000_000
-
-
 @dataclass(slots=True)
 class _Plan:
-    host: str
-    port: int
+    new_client: Callable[..., Client]
     group: str
     devices: int
     metrics: int
@@ -52,9 +39,6 @@ class _Plan:
     retry_s: float
     keepalive_s: int
     primary_host: str | None
-    username: str | None
-    password: bytes | None
-    tls: ssl.SSLContext | None
 
 
 @dataclass(slots=True)
@@ -76,7 +60,7 @@ class _Node:
     """A simulated edge node that reconnects as needed."""
 
     def __init__(self, plan: _Plan, number: int, totals: _Totals) -> None:
-        now = _now()
+        now = utc_ms()
         name = f"node-{number}"
         own = [
             Metric("Properties/Hardware Make", datatype=DataType.String, value="Forebay"),
@@ -138,12 +122,13 @@ class _Node:
 
     async def _session(self) -> None:
         """Run one connection until it ends. Raises LostError, RefusedError."""
-        plan, will = self._plan, self.machine.connect(_now()).will
-        link = Client(
-            plan.host, plan.port, client_id=self._client_id, username=plan.username, password=plan.password,
-            tls=plan.tls, deliver=self._deliver, will=Will(will.topic, will.payload, will.qos, will.retain),
+        plan, will = self._plan, self.machine.connect(utc_ms()).will
+        link = plan.new_client(
+            client_id=self._client_id,
+            deliver=self._deliver,
+            will=Will(will.topic, will.payload, will.qos, will.retain),
             keepalive_s=plan.keepalive_s,
-        )  # fmt: skip
+        )
         watching = asyncio.ensure_future(self._wake_when_lost(link))
         try:
             await link.open()
@@ -151,9 +136,9 @@ class _Node:
             if min(self._due) == float("inf"):
                 step, start = plan.interval_s / len(self._due), asyncio.get_running_loop().time()
                 self._due = [start + step * (i + 1) for i in range(len(self._due))]
-            self._outbox.extend(self.machine.connected(_now()))
+            self._outbox.extend(self.machine.connected(utc_ms()))
             while await self._perform(link) and not self._over:
-                self._outbox.extend(self.machine.tick(_now()))
+                self._outbox.extend(self.machine.tick(utc_ms()))
                 if not self._outbox:
                     await self._sleep(1.0)
             if self._over:
@@ -162,7 +147,7 @@ class _Node:
         finally:
             watching.cancel()
             self._outbox.clear()
-            self.machine.disconnected(_now())
+            self.machine.disconnected(utc_ms())
 
     async def _wake_when_lost(self, link: Client) -> None:
         await link.lost.wait()
@@ -191,18 +176,18 @@ class _Node:
             self._due[i] = max(self._due[i] + self._plan.interval_s, now - _LAG_S)
             self._counts[i] += 1
             values = {name: _value(j, self._counts[i]) for j, name in enumerate(self._names)}
-            self._outbox.extend(self.machine.write(source, values, _now()))
+            self._outbox.extend(self.machine.write(source, values, utc_ms()))
 
     def _deliver(self, one: Delivery) -> None:
-        self._outbox.extend(self.machine.message(one.topic, one.payload, _now(), retained=one.retain))
+        self._outbox.extend(self.machine.message(one.topic, one.payload, utc_ms(), retained=one.retain))
         self._wake.set()
         one.ack()
 
     def _queue_deaths(self) -> None:
         for device in self._sources:
             if device is not None:
-                self._outbox.extend(self.machine.device_lost(device, _now()))
-        self._outbox.extend(self.machine.leave(_now()))
+                self._outbox.extend(self.machine.device_lost(device, utc_ms()))
+        self._outbox.extend(self.machine.leave(utc_ms()))
 
     async def _perform(self, link: Client) -> bool:
         """Run the state machine's actions; return False after a disconnect. Raises LostError, RefusedError."""
@@ -229,12 +214,14 @@ class _Node:
 
     def _apply_command(self, device: str | None, name: str, value: Any) -> None:
         try:
-            self._outbox.extend(self.machine.write(device, {name: value}, _now()))
+            self._outbox.extend(self.machine.write(device, {name: value}, utc_ms()))
         except PayloadError:
             self._totals.refused += 1
 
 
+@with_options(BrokerOptions)
 def simulate(
+    broker: BrokerOptions,
     nodes: Annotated[int, typer.Option("--nodes", min=1, max=10_000, help="Edge nodes.")] = 1,
     devices: Annotated[int, typer.Option("--devices", min=0, help="Devices per node; 0 = nodes only.")] = 2,
     metrics: Annotated[int, typer.Option("--metrics", min=1, help="Metrics per device.")] = 10,
@@ -249,11 +236,7 @@ def simulate(
     ] = None,
     keep_alive: Annotated[int, typer.Option("--keep-alive", min=1, max=65535, help="MQTT keep alive in seconds.")] = 30,
     as_json: Annotated[bool, typer.Option("--json", help="Print the summary as JSON.")] = False,
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
+    *,
     retry: RetryOption = 60,
 ) -> None:
     """Simulate edge nodes (node-1, ...) and devices (device-1, ...) with births, data, rebirths and deaths.
@@ -268,11 +251,7 @@ def simulate(
     except TopicError as error:
         raise UsageError(f"{error}: expected text without + / #") from None
     interval_s = nodes * max(devices, 1) / rate
-    password = password_of(user, password_file)
-    plan = _Plan(
-        host, port, group, devices, metrics, interval_s, count, retry, keep_alive, primary_host, user, password,
-        tls_with(tls_ca),
-    )  # fmt: skip
+    plan = _Plan(broker.client_factory(), group, devices, metrics, interval_s, count, retry, keep_alive, primary_host)
     run_client(_run(plan, nodes, duration, as_json))
 
 
