@@ -57,13 +57,13 @@ def write_index(bundle: Path, compatible: str, version: str) -> Path:
     return path
 
 
-def newest(url: str, compatible: str) -> dict[str, Any]:
-    """Look up the newest bundle for this board on a web server, without downloading it. Raises SourceError.
+def newest(url: str, compatible: str) -> tuple[str, str]:
+    """Return the version and URL of the newest bundle for this board on a web server. Raises SourceError.
 
     ``url`` ends with .raucb for one bundle, else it is the folder of the index.
     """
     if url.endswith(SUFFIX):
-        return {"version": "", "bundle": url}
+        return "", url
     address = f"{url.rstrip('/')}/{index_name(compatible)}"
     with _open(address) as answer:
         text = _read(address, answer, _INDEX_BYTES_MAX)
@@ -72,7 +72,7 @@ def newest(url: str, compatible: str) -> dict[str, Any]:
         bundle = urllib.parse.urljoin(address, told["bundle"])
         if not is_web(bundle):
             raise ValueError(f"bundle {bundle}: expected an HTTP or HTTPS URL")
-        return {**told, "version": str(told["version"]), "bundle": bundle}
+        return str(told["version"]), bundle
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise SourceError(f"{address}: invalid update index: {type(error).__name__}: {error}") from None
 

@@ -63,8 +63,7 @@ class Updater:
         with self._exclusive() as updates:
             reason = ""
             if isinstance(source, str) and update_sources.is_web(source) and not source.endswith(update_sources.SUFFIX):
-                index = update_sources.newest(source, updates.where.compatible)
-                version, name = index["version"], index["bundle"]
+                version, name = update_sources.newest(source, updates.where.compatible)
             else:
                 with _verified(updates, source, progress, self._room()) as bundle:
                     version = bundle.holds.version
@@ -211,7 +210,7 @@ def _fetched(updates: Updates, source: Source, progress: Progress, room: Room) -
             if isinstance(source, int):
                 update_sources.receive(source, copy, fetching, room)
             else:
-                update_sources.download(update_sources.newest(source, where.compatible)["bundle"], copy, fetching, room)
+                update_sources.download(update_sources.newest(source, where.compatible)[1], copy, fetching, room)
             yield copy
         except BundleError as error:
             name = update_sources.UPLOAD if isinstance(source, int) else source

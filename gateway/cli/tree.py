@@ -39,11 +39,11 @@ _PANELS: Final = {name: title for title, names in GROUPS.items() for name in nam
 
 
 @final
-class _LazyCommands(Mapping[str, Any]):
+class _LazyCommands(Mapping[str, object]):
     """The commands in the order of the help."""
 
     def __init__(self) -> None:
-        self._loaded: dict[str, Any] = {}
+        self._loaded: dict[str, object] = {}
 
     def __iter__(self) -> Iterator[str]:
         return iter(_PANELS)
@@ -51,7 +51,7 @@ class _LazyCommands(Mapping[str, Any]):
     def __len__(self) -> int:
         return len(_PANELS)
 
-    def __getitem__(self, name: str) -> Any:
+    def __getitem__(self, name: str) -> object:
         if name not in self._loaded:
             self._loaded[name] = load(name)
         return self._loaded[name]

@@ -4,36 +4,40 @@ import hashlib
 import json
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from gateway.image.plan import BuildError, Plan
 from gateway.image.signing import check
 
 SUFFIX: Final = ".manifest.json"
 SIGNATURE: Final = ".manifest.sig"
-_BLOCK: Final = 1 << 20
+
+
+class Manifest(TypedDict):
+    board: str
+    compatible: str
+    version: str
+    epoch: int
+    disk: dict[str, int | str]  # bytes and sha256 of the uncompressed image
+    partitions: list[dict[str, int | str]]  # name, start_mib and mib
+    files: list[dict[str, int | str]]  # name, bytes and sha256
 
 
 def digest(path: Path) -> str:
-    """Return the file's SHA-256 digest in hexadecimal."""
-    found = hashlib.sha256()
     with open(path, "rb") as file:
-        while block := file.read(_BLOCK):
-            found.update(block)
-    return found.hexdigest()
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def describe(plan: Plan, version: str, epoch: int, disk: Path, files: Sequence[Path]) -> str:
     """Return the manifest's text; ``disk`` is the uncompressed image."""
-    rows = [{"name": path.name, "bytes": path.stat().st_size, "sha256": digest(path)} for path in files]
-    table = {
+    table: Manifest = {
         "board": plan.board,
         "compatible": plan.compatible,
         "version": version,
         "epoch": epoch,
         "disk": {"bytes": disk.stat().st_size, "sha256": digest(disk)},
         "partitions": [{"name": part.name, "start_mib": part.start, "mib": part.size} for part in plan.partitions()],
-        "files": rows,
+        "files": [{"name": path.name, "bytes": path.stat().st_size, "sha256": digest(path)} for path in files],
     }
     return json.dumps(table, indent=2) + "\n"
 
@@ -46,7 +50,7 @@ def stem(image: Path) -> Path:
     raise BuildError(f"{image}: expected a file that ends in .img.zst, .img.xz or .img")
 
 
-def verify(image: Path, authority: Path) -> dict[str, Any]:
+def verify(image: Path, authority: Path) -> Manifest:
     """Verify the signature and checksums of an image and its companion files; return the manifest.
 
     Raises BuildError.
@@ -55,7 +59,7 @@ def verify(image: Path, authority: Path) -> dict[str, Any]:
     text = base.with_name(base.name + SUFFIX)
     check(text, base.with_name(base.name + SIGNATURE), authority)
     try:
-        table: dict[str, Any] = json.loads(text.read_text())
+        table: Manifest = json.loads(text.read_text())
         rows = {str(row["name"]): (int(row["bytes"]), str(row["sha256"])) for row in table["files"]}
         disk = int(table["disk"]["bytes"]), str(table["disk"]["sha256"])
     except (ValueError, KeyError, TypeError):

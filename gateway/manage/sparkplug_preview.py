@@ -1,11 +1,10 @@
 """Show a Sparkplug payload as text, with the metric names of its birth."""
 
 import functools
-import json
-from typing import Any, Final, final
+from typing import Final, final
 
 from gateway.services.nodes.metric_names import Names
-from sparkplug._codec.json_values import plain
+from sparkplug._codec.json_values import label, plain, value_text
 from sparkplug.model import PayloadError
 from sparkplug.topic import CERTIFICATES, MessageType, Topic, TopicError, node_topic
 
@@ -49,13 +48,8 @@ def preview(name: str, payload: bytes, birth: Birth | None, chars_max: int) -> s
     except (PayloadError, TopicError):
         return None
     metrics = [] if found is None else plain(found[3])["metrics"]
-    text = ", ".join(map(_assignment, metrics[:chars_max]))
+    text = ", ".join(f"{label(one)} = {value_text(one)}" for one in metrics[:chars_max])
     return text[: chars_max - 3] + "..." if len(text) > chars_max else text or "no metrics"
-
-
-def _assignment(metric: dict[str, Any]) -> str:
-    name, value = metric.get("name") or f"alias {metric.get('alias', '?')}", metric.get("value")
-    return f"{name} = {value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)}"
 
 
 @functools.lru_cache(maxsize=64)

@@ -4,6 +4,7 @@ from collections import OrderedDict, deque
 from typing import Final, NamedTuple, final
 
 from gateway.net.throttle import host_of
+from gateway.status.process import FlappingBan
 
 KEYS_MAX: Final = 10_000  # tracked clients
 BANS_MAX: Final = 10_000
@@ -62,7 +63,7 @@ class Flapping:
             self._bans.popitem(last=False)
         return ban
 
-    def bans(self, now: int) -> list[dict[str, object]]:
+    def bans(self, now: int) -> list[FlappingBan]:
         """List the bans for ``forebay user bans``, each with its client id, remaining seconds and addresses."""
         return [
             {"client_id": name, "left_s": -(-(ban.until - now) // 1000), "addresses": list(ban.addresses)}

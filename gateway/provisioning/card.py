@@ -16,6 +16,7 @@ from gateway.provisioning.ssh import parse_keys
 from gateway.provisioning.topology import parse_networks
 from gateway.settings.entry import RowError
 from gateway.settings.groups.collector import OPTIONAL_KEYS, PRODUCTS, Collectors
+from gateway.settings.sources import flat
 from gateway.util import typed_toml
 from gateway.util.text import TextError
 
@@ -223,17 +224,6 @@ def _collector(where: str, row: object) -> Preset:
         except RowError:
             raise CardError(f"{where}.{key} = {value!r}: expected {OPTIONAL_KEYS[key]}") from None
     return Preset(product.lower(), name, password, tuple(topics), client_id, options)
-
-
-def flat(table: Mapping[str, Any], above: str = "") -> dict[str, object]:
-    """Flatten nested tables to dotted names."""
-    found: dict[str, object] = {}
-    for key, value in table.items():
-        if isinstance(value, dict):
-            found |= flat(value, f"{above}{key}.")
-        else:
-            found[above + key] = value
-    return found
 
 
 def is_secret(key: str) -> bool:

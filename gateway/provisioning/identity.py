@@ -11,12 +11,12 @@ from gateway.auth import renewal
 from gateway.auth.ca import Authority
 from gateway.auth.certificates import read_chain
 from gateway.net import served_https
-from gateway.provisioning.card import flat
 from gateway.provisioning.effects import Places, hostname, set_keys
 from gateway.provisioning.host import read_host
 from gateway.provisioning.topology import static_addresses
 from gateway.settings.file import read
 from gateway.settings.kinds import Addresses
+from gateway.settings.sources import flat
 from gateway.settings.table import SettingsError, Sources, load
 from gateway.system.impersonate import as_owner_of
 from gateway.util.fingerprint import fingerprint

@@ -1,6 +1,6 @@
 """Listeners, authentication, ACLs and bans, configured from the settings and the user files."""
 
-from typing import Any, final
+from typing import final
 
 from gateway.auth.hash_worker import HashWorkers
 from gateway.core.base.identity import PASSWORD
@@ -14,6 +14,7 @@ from gateway.net.throttle import Failures, host_of
 from gateway.net.tls import TlsError
 from gateway.server.realms import UserFiles
 from gateway.settings.table import Settings
+from gateway.status.process import Bans
 from gateway.util.log import Log
 
 
@@ -113,7 +114,7 @@ class AccessControl:
                     router.disconnect(client, NOT_AUTHORIZED, self._turn.now(), "the password file was deleted")
         self._turn.touch()
 
-    def bans(self, now: int) -> dict[str, Any]:
+    def bans(self, now: int) -> Bans:
         """List the manual bans and the temporary flapping bans."""
         flapping = self._admission.flapping
         return {

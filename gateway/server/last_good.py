@@ -8,7 +8,7 @@ import contextlib
 import dataclasses
 import hashlib
 import json
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any, Final, TypedDict, cast
 
@@ -222,15 +222,8 @@ def _is_valid(name: str, values: Values) -> bool:
 
 
 def _values(path: Path) -> Values:
-    def flat(table: Mapping[str, Any], above: str) -> Iterator[tuple[str, Any]]:
-        for key, value in table.items():
-            if isinstance(value, dict) and above + key not in TABLE:
-                yield from flat(value, f"{above}{key}.")
-            else:
-                yield above + key, value
-
     with contextlib.suppress(SettingsError):
-        return dict(flat(source_files.read(path), ""))
+        return source_files.flat(source_files.read(path), TABLE)
     return {}
 
 

@@ -8,7 +8,7 @@ import json
 import secrets
 import tomllib
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypedDict, cast
 
 from gateway.settings.lock import settings_lock
 from gateway.settings.table import TABLE, Settings
@@ -16,6 +16,11 @@ from gateway.util.files import replace_durably, sync_folder
 
 FILE: Final = "pending-listener.json"  # in the data folder
 SETTINGS: Final = ("http.listen", "http.listen_tls", "tls.cert", "tls.key", "tls.min_version", "password_file")
+
+
+class _Trial(TypedDict, total=False):
+    id: str
+    previous: dict[str, object]  # by setting
 
 
 def begin(folder: Path, text: str, old: Settings, new: Settings) -> bool:
@@ -52,9 +57,9 @@ def revert(folder: Path, settings_file: Path, trial: str) -> bool:
     return True
 
 
-def _read(folder: Path) -> dict[str, Any]:
+def _read(folder: Path) -> _Trial:
     try:
-        return dict(json.loads((folder / FILE).read_bytes()))
+        return cast(_Trial, dict(json.loads((folder / FILE).read_bytes())))
     except (OSError, ValueError, TypeError):
         return {}
 

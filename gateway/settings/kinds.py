@@ -141,7 +141,6 @@ class Strings:
         return "[" + ", ".join(map(quoted, value)) + "]"
 
 
-@final
 class Integer:
     """An integer setting. A keyword may stand for a number ("unlimited" for 0)."""
 
@@ -192,38 +191,24 @@ class Ratio:
 
 
 @final
-class Size:
+class Size(Integer):
     """Bytes, as a number or with a unit: 1048576, "512MiB"."""
 
     def __init__(self, low: int = 0, high: int = SIZE_MAX, words: dict[str, int] | None = None) -> None:
-        self.low, self.high = low, high
-        self.words = words or {}
+        super().__init__(low, high, words)
         self.allowed = _or_words(f'an integer{_range(low, high)} (bytes) or a size such as "512MiB"', self.words)
 
     def parse(self, value: object) -> int:
-        if isinstance(value, str):
-            if value.lower() in self.words:
-                return self.words[value.lower()]
-            amount = _quantity(value, _SIZES)
-            if amount > self.high:  # and so what is no int at all
-                raise ValueError
-            value = int(amount)
-        if not isinstance(value, int) or isinstance(value, bool) or not _within(value, self.low, self.high):
-            raise ValueError
-        return value
-
-    def from_text(self, text: str) -> object:
-        return int(text) if _WHOLE.fullmatch(text) else text
+        if isinstance(value, str) and value.lower() not in self.words:
+            value = int(min(_quantity(value, _SIZES), 2 * SIZE_MAX))  # infinity is no int
+        return super().parse(value)
 
     def show(self, value: object) -> str:
         assert isinstance(value, int)
-        for word, number in self.words.items():
-            if value == number:
-                return json.dumps(word)
         for unit in ("GiB", "MiB", "KiB"):
-            if value and value % _SIZES[unit.lower()] == 0:
+            if value and value % _SIZES[unit.lower()] == 0 and value not in self.words.values():
                 return f'"{value // _SIZES[unit.lower()]}{unit}"'
-        return str(value)
+        return super().show(value)
 
 
 @final

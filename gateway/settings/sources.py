@@ -1,6 +1,7 @@
 """The sources of settings, and reading of the TOML file."""
 
 import dataclasses
+from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -55,3 +56,12 @@ def parse(data: bytes, where: str) -> dict[str, Any]:
         return typed_toml.load(data)
     except TextError as error:
         raise SettingsError(f"{where}: {error}") from None
+
+
+def flat(table: Mapping[str, object], whole: Container[str] = (), above: str = "") -> dict[str, object]:
+    """Flatten nested tables to dotted names, except for the tables that ``whole`` names."""
+    found: dict[str, object] = {}
+    for key, value in table.items():
+        name = above + key
+        found |= flat(value, whole, name + ".") if isinstance(value, dict) and name not in whole else {name: value}
+    return found

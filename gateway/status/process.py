@@ -45,3 +45,14 @@ class ProcessStatus(SettingsStatus):
     certificates: list[CertificateRow]
     read_only: str | None  # why the disk cannot be written
     listeners: list[str]
+
+
+class FlappingBan(TypedDict):
+    client_id: str
+    left_s: int
+    addresses: list[str]
+
+
+class Bans(TypedDict):
+    bans: list[dict[str, str]]  # one kind with its value each
+    flapping: list[FlappingBan]

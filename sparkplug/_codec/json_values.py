@@ -5,7 +5,8 @@ become hex. Array elements are numbers up to 32 bits and strings beyond. Absent 
 ``seq``, which is null.
 """
 
-from typing import Any, Final
+import json
+from typing import Any, Final, TypedDict
 
 from sparkplug.datatypes import DataType, type_name
 from sparkplug.model import DataSet, MetaData, Metric, Payload, PropertySet, PropertyValue, Template
@@ -22,9 +23,41 @@ _NARROW_ARRAYS: Final = frozenset(
 )
 
 
-def plain(payload: Payload) -> dict[str, Any]:
+class PlainMetric(TypedDict, total=False):
+    name: str
+    alias: str
+    datatype: str | int
+    timestamp: int
+    value: object
+    is_historical: bool
+    is_transient: bool
+    is_null: bool
+    metadata: dict[str, object]
+    properties: dict[str, object]
+    unknown: str
+
+
+class PlainPayload(TypedDict, total=False):
+    timestamp: int
+    seq: int | None
+    metrics: list[PlainMetric]
+    uuid: str
+    body: str
+    unknown: str
+
+
+def label(metric: PlainMetric) -> str:
+    return metric.get("name") or f"alias {metric.get('alias', '?')}"
+
+
+def value_text(metric: PlainMetric) -> str:
+    value = metric.get("value")
+    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+
+
+def plain(payload: Payload) -> PlainPayload:
     """Convert a payload to dicts, lists and strings."""
-    found: dict[str, Any] = {}
+    found: PlainPayload = {}
     if payload.timestamp is not None:
         found["timestamp"] = payload.timestamp
     found["seq"] = payload.seq
@@ -38,8 +71,8 @@ def plain(payload: Payload) -> dict[str, Any]:
     return found
 
 
-def _metric(metric: Metric) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+def _metric(metric: Metric) -> PlainMetric:
+    found: PlainMetric = {}
     if metric.name is not None:
         found["name"] = metric.name
     if metric.alias is not None:

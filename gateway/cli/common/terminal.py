@@ -5,7 +5,7 @@ import re
 import sys
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from rich.console import Console, RenderableType
@@ -40,14 +40,6 @@ def table(
     for row in rows:
         made.add_row(*(shown(str(cell)) for cell in row))
     return made
-
-
-def metric_value(metric: dict[str, Any]) -> str:
-    """Format a metric value from its JSON form."""
-    value = metric.get("value")
-    if value is None:
-        return "null"
-    return shown(value if isinstance(value, str) else json.dumps(value, ensure_ascii=False))
 
 
 def time_of(ms: int | None) -> str:

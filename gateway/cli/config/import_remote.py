@@ -6,7 +6,7 @@ import socket
 import ssl
 import tempfile
 import time
-from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -90,7 +90,7 @@ def _with_certificate(remote: Remote, values: dict[str, Any], ca: Path) -> Remot
     try:
         server = server_context(certificate, Path(values["tls.key"]))
         ca.write_text(ssl.DER_cert_to_PEM_cert(read_chain(certificate)[-1].der))
-        for name in (remote.server_name or remote.host, *_names(_handshake(server, ca, None))):
+        for name in (remote.server_name or remote.host, *_handshake(server, ca, None)):
             with contextlib.suppress(ssl.SSLError, ValueError):
                 _handshake(server, ca, name)
                 return dataclasses.replace(remote, ca=ca, server_name="" if name == remote.host else name)
@@ -100,8 +100,8 @@ def _with_certificate(remote: Remote, values: dict[str, Any], ca: Path) -> Remot
     raise UsageError(f"{certificate}: no admin could log in with this certificate: {why}; nothing was changed")
 
 
-def _handshake(server: ssl.SSLContext, ca: Path, name: str | None) -> dict[str, Any]:
-    """Verify the server in memory as ``Remote`` would, and return its certificate. Raises ssl.SSLError."""
+def _handshake(server: ssl.SSLContext, ca: Path, name: str | None) -> list[str]:
+    """Verify the server in memory as ``Remote`` would, and return its certificate's names. Raises ssl.SSLError."""
     context, up, down = client_context(ca, None, None), ssl.MemoryBIO(), ssl.MemoryBIO()
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.check_hostname = name is not None
@@ -109,14 +109,9 @@ def _handshake(server: ssl.SSLContext, ca: Path, name: str | None) -> dict[str, 
     for end in ends * 3:
         with contextlib.suppress(ssl.SSLWantReadError):
             end.do_handshake()
-    return dict(ends[0].getpeercert() or {})
-
-
-def _names(certificate: dict[str, Any]) -> Iterator[str]:
-    common = [pair for part in certificate.get("subject", ()) for pair in part if pair[0] == "commonName"]
-    for kind, name in (*certificate.get("subjectAltName", ()), *common):
-        if kind in ("DNS", "IP Address", "commonName"):
-            yield name.strip().replace("*", "gateway")
+    certificate: Any = ends[0].getpeercert() or {}
+    pairs = [*certificate.get("subjectAltName", ()), *chain(*certificate.get("subject", ()))]
+    return [one.strip().replace("*", "gateway") for kind, one in pairs if kind in ("DNS", "IP Address", "commonName")]
 
 
 def _follow(remote: Remote) -> None:

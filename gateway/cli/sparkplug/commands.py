@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from gateway.cli.common.options import UsageError
-from gateway.cli.common.terminal import json_text, metric_value, shown, stdout, table, time_of
+from gateway.cli.common.terminal import json_text, shown, stdout, table, time_of
 from gateway.cli.sparkplug.check import check
 from gateway.cli.sparkplug.ladder import ladder, upgrade
 from gateway.cli.sparkplug.nodes import nodes, rebirth
@@ -17,7 +17,7 @@ from gateway.cli.sparkplug.simulate import simulate
 from gateway.cli.sparkplug.watch import watch
 from gateway.services.nodes.compressed_payloads import inflated
 from sparkplug._codec.anomalies import remarks
-from sparkplug._codec.json_values import plain
+from sparkplug._codec.json_values import plain, value_text
 from sparkplug.model import Payload, PayloadError
 from sparkplug.payload import decode
 
@@ -102,5 +102,5 @@ def _print(payload: Payload) -> None:
         flags = [name.removeprefix("is_") for name in ("is_historical", "is_transient") if name in metric]
         flags += [name for name in ("metadata", "properties") if name in metric]
         cells = [metric.get(key, "-") for key in ("name", "alias", "datatype")]
-        rows.append([*cells, metric_value(metric), time_of(metric.get("timestamp")), " ".join(flags)])
+        rows.append([*cells, shown(value_text(metric)), time_of(metric.get("timestamp")), " ".join(flags)])
     stdout().print(table(("metric", "alias", "datatype", "value", "time", ""), rows))

@@ -1,48 +1,38 @@
 """``forebay sparkplug watch``: print live metrics with aliases resolved."""
 
 import asyncio
-from typing import Annotated, Any, final
+from typing import Annotated, final
 
 import typer
 
-from gateway.cli.common.mqtt_options import (
-    HostOption,
-    PortOption,
-    TlsOption,
-    UserOption,
-    password_of,
-    run_client,
-    tls_with,
-)
-from gateway.cli.common.options import PasswordFileOption, UsageError
-from gateway.cli.common.terminal import json_text, metric_value, shown, time_of
-from gateway.client import Client, Delivery, LostError, Subscription
+from gateway.cli.common.command import with_options
+from gateway.cli.common.mqtt_options import BrokerOptions, run_client
+from gateway.cli.common.options import UsageError
+from gateway.cli.common.terminal import json_text, shown, time_of
+from gateway.client import Delivery, LostError, Subscription
 from gateway.services.nodes.metric_names import Names
-from sparkplug._codec.json_values import plain
+from sparkplug._codec.json_values import PlainPayload, label, plain, value_text
 from sparkplug.model import PayloadError
 from sparkplug.topic import CERTIFICATES, MessageType, TopicError, check_id
 
 
+@with_options(BrokerOptions)
 def watch(
+    broker: BrokerOptions,
     node: Annotated[str, typer.Argument(help="Show only this GROUP or GROUP/EDGE_NODE.")] = "",
     count: Annotated[int | None, typer.Option("--count", "-n", min=1, help="Exit after this many messages.")] = None,
     timeout: Annotated[
         float | None, typer.Option("--timeout", "-w", min=0, help="Exit after this many seconds.")
     ] = None,
     as_json: Annotated[bool, typer.Option("--json", help="One JSON object for each message.")] = False,
-    host: HostOption = "127.0.0.1",
-    port: PortOption = 1883,
-    user: UserOption = None,
-    password_file: PasswordFileOption = None,
-    tls_ca: TlsOption = None,
 ) -> None:
     """Print live Sparkplug metrics with aliases resolved, until Ctrl-C."""
     filter = f"spBv1.0/{_below(node)}"
-    password = password_of(user, password_file)
+    new_client = broker.client_factory()
 
     async def work() -> None:
         screen = _Screen(count, as_json)
-        link = Client(host, port, username=user, password=password, tls=tls_with(tls_ca), deliver=screen)
+        link = new_client(deliver=screen)
         await link.open()
         try:
             await link.subscribe([Subscription(CERTIFICATES + filter, 0)])  # the births that are in force come first
@@ -107,9 +97,8 @@ class _Screen:
             if self._left == 0:
                 self.ended.set()
 
-    def _print(self, kind: MessageType, who: str, decoded: dict[str, Any]) -> None:
+    def _print(self, kind: MessageType, who: str, decoded: PlainPayload) -> None:
         typer.echo(f"{time_of(decoded.get('timestamp'))} {kind.value} {shown(who)} seq {decoded['seq']}")
         for metric in decoded["metrics"]:
-            name = metric.get("name") or f"alias {metric.get('alias', '?')}"
             history = " (historical)" if metric.get("is_historical") else ""
-            typer.echo(f"    {shown(name)} = {metric_value(metric)}{history}")
+            typer.echo(f"    {shown(label(metric))} = {shown(value_text(metric))}{history}")

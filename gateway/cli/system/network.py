@@ -65,7 +65,7 @@ def set_(
         given["domains"] = [] if domain == ["none"] else domain
     if route:
         given["routes"] = [] if route == ["none"] else route
-    changes: dict[str, Any] = {"hostname": hostname} if hostname else {}
+    changes: dict[str, object] = {"hostname": hostname} if hostname else {}
     if given or interface or vlan is not None or remove:
         now = gateway.call(machine.network)
         changes["network"] = _entries(dict(now), interface, vlan, None if remove else given)
@@ -89,7 +89,7 @@ def confirm(cli: Invocation) -> None:
     cli.say("confirmed", **cli.call(machine.confirm_network))
 
 
-def _set(values: dict[str, Any]) -> dict[str, Any]:
+def _set(values: dict[str, object]) -> dict[str, object]:
     return {key: value for key, value in values.items() if value}
 
 

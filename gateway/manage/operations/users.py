@@ -12,6 +12,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.login import PASSWORD_CHARS_MIN
 from gateway.provisioning import setup_code
+from gateway.status.process import Bans, FlappingBan
 
 
 class UserRole(TypedDict):
@@ -33,17 +34,6 @@ class RemovedUser(TypedDict):
     user: str
     removed: bool
     sessions: list[str] | None  # None if the broker is not running
-
-
-class FlappingBan(TypedDict):
-    client_id: str
-    left_s: int
-    addresses: list[str]
-
-
-class Bans(TypedDict):
-    bans: list[dict[str, str]]  # one kind with its value each
-    flapping: list[FlappingBan]
 
 
 @operation("GET", "/users", ADMIN)

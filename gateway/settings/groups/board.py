@@ -3,10 +3,10 @@
 import platform
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
 
 from gateway.settings.entry import core_setting, group, setting
 from gateway.settings.kinds import Choice, Duration, Integer, Size
+from gateway.settings.sources import flat
 from gateway.system.boards import AUTO, NONE, board, detect, names
 from gateway.system.commit_pacer import AUTO_ALLOWANCE
 from gateway.system.disk_info import compatible, disk_of
@@ -100,14 +100,5 @@ def found(data_dir: Path) -> str:
 def defaults_of(name: str) -> Iterator[tuple[str, str, object]]:
     """Return (source, name, value) for each setting that the board has a default for."""
     if name != NONE:
-        for key, value in flat(board(name).settings):
+        for key, value in flat(board(name).settings).items():
             yield f"board {name}", key, value
-
-
-def flat(table: dict[str, Any], above: str = "") -> Iterator[tuple[str, object]]:
-    """Flatten nested tables to dotted names and values."""
-    for key, value in table.items():
-        if isinstance(value, dict):
-            yield from flat(value, f"{above}{key}.")
-        else:
-            yield above + key, value

@@ -8,7 +8,7 @@ from typing import Any, Final, TypedDict, final
 from gateway.services.nodes.metric_names import Names
 from gateway.web.render import Values
 from gateway.web.views.times import clock_of
-from sparkplug._codec.json_values import plain
+from sparkplug._codec.json_values import PlainPayload, label, plain
 from sparkplug.model import PayloadError
 from sparkplug.topic import TopicError
 
@@ -60,13 +60,13 @@ class NodeValues:
             if found is not None:
                 self._note(device, plain(found[3]), type.endswith("BIRTH"))
 
-    def _note(self, device: str, said: dict[str, Any], birth: bool) -> None:
+    def _note(self, device: str, said: PlainPayload, birth: bool) -> None:
         for metric in said["metrics"]:
-            name = metric.get("name") or f"alias {metric.get('alias', '?')}"
+            name = label(metric)
             old = self._values.get((device, name))
             at = metric.get("timestamp", said.get("timestamp"))
             self._values[device, name] = {
-                "type": metric.get("datatype") or (old["type"] if old else ""),
+                "type": str(metric.get("datatype") or (old["type"] if old else "")),
                 "value": _shown(metric.get("value")),
                 "at": "" if at is None else clock_of(at),
                 "changed": 0 if birth else self._changes,

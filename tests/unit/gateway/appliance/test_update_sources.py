@@ -63,14 +63,13 @@ def server(tmp_path: Path) -> Iterator[str]:
 
 
 def test_newest_bundle_is_found_on_a_server(server: str, tmp_path: Path) -> None:
-    told = newest(server, "forebay-test")
-    assert (told["version"], told["bytes"]) == ("1.3.0", len(DATA))
-    assert told["bundle"] == f"{server}/forebay-1.3.0-test.raucb"
+    version, url = newest(server, "forebay-test")
+    assert (version, url) == ("1.3.0", f"{server}/forebay-1.3.0-test.raucb")
     steps: list[tuple[int, int]] = []
-    download(told["bundle"], tmp_path / "new" / "file", lambda *step: steps.append(step), Room(tmp_path))
+    download(url, tmp_path / "new" / "file", lambda *step: steps.append(step), Room(tmp_path))
     assert (tmp_path / "new" / "file").read_bytes() == DATA
     assert steps[-1] == (len(DATA), len(DATA)) and len(steps) > 1
-    assert newest(f"{server}/x.raucb", "forebay-test")["bundle"] == f"{server}/x.raucb"
+    assert newest(f"{server}/x.raucb", "forebay-test")[1] == f"{server}/x.raucb"
     assert is_web(server) and not is_web("/media/stick")
 
 

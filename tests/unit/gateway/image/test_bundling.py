@@ -47,7 +47,7 @@ def test_update_bundle_is_built_for_a_pc(tmp_path: Path) -> None:
     assert (folder / "root.squashfs").read_bytes() == (tmp_path / "built/slot/root.squashfs").read_bytes()
     index = json.loads((tmp_path / "out/forebay-x86-64.json").read_text())
     assert (index["version"], index["bundle"], index["bytes"]) == ("1.3.0", made.name, made.stat().st_size)
-    assert newest(f"file://{made}", "forebay-x86-64")["bundle"] == f"file://{made}"
+    assert newest(f"file://{made}", "forebay-x86-64")[1] == f"file://{made}"
 
 
 @needs_rauc

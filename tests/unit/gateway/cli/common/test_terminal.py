@@ -9,7 +9,8 @@ import pytest
 import typer
 
 from gateway.cli.common.options import UsageError
-from gateway.cli.common.terminal import confirm, metric_value, print_error, shown, time_of
+from gateway.cli.common.terminal import confirm, print_error, shown, time_of
+from sparkplug._codec.json_values import value_text
 
 
 def test_control_characters_are_escaped() -> None:
@@ -29,9 +30,9 @@ def test_timestamps_are_formatted_as_utc() -> None:
 
 
 def test_metric_values_are_formatted_and_escaped() -> None:
-    assert metric_value({}) == "null"
-    assert metric_value({"value": "a\x07"}) == "a\\x07"
-    assert metric_value({"value": [1, 2]}) == "[1, 2]"
+    assert shown(value_text({})) == "null"
+    assert shown(value_text({"value": "a\x07"})) == "a\\x07"
+    assert shown(value_text({"value": [1, 2]})) == "[1, 2]"
 
 
 def test_confirmation_prompt_is_written_to_stderr(

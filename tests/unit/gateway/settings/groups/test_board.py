@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.settings.groups.board import defaults_of, flat, found
+from gateway.settings.groups.board import defaults_of, found
+from gateway.settings.sources import flat
 from gateway.settings.table import TABLE, SettingsError, Sources, load
 from gateway.system.boards import board, names
 
@@ -52,4 +53,4 @@ def test_unknown_board_gives_a_one_line_error() -> None:
 
 
 def test_nested_tables_are_flattened_to_dotted_keys() -> None:
-    assert dict(flat({"a": 1, "b": {"c": 2, "d": {"e": 3}}})) == {"a": 1, "b.c": 2, "b.d.e": 3}
+    assert flat({"a": 1, "b": {"c": 2, "d": {"e": 3}}}) == {"a": 1, "b.c": 2, "b.d.e": 3}
