@@ -93,10 +93,6 @@ def _add_admin(passwords: Passwords, access: Access, password: str) -> None:
         access.set_role(_FIRST_ADMIN, ADMIN)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
-
-
 def remember(places: Places, given: str) -> list[str]:
     """Store and return the hosts in ``given``; without any, return those that were given last.
 
@@ -117,3 +113,7 @@ def remember(places: Places, given: str) -> list[str]:
     # A volume of 0.3.0 has the names only in its certificate. The renewal keeps former addresses itself.
     own = renewal.machine_names(hostname(places), ())
     return [one for one in renewal.automatic_hosts(places.data / "ca") if one not in own and not is_address(one)]
+
+
+if __name__ == "__main__":
+    sys.exit(main())

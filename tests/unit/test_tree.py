@@ -24,6 +24,13 @@ def test_init_files_hold_no_code() -> None:
             assert not text or re.fullmatch(r'__version__ = "\d+\.\d+\.\d+"', text)
 
 
+def test_nothing_follows_the_main_block() -> None:
+    """A later definition exists for a test that imports the module, but not when the module runs as a program."""
+    for module in modules(*PACKAGES, "tools"):
+        block = (ROOT / module).read_text().partition('\nif __name__ == "__main__":\n')[2]
+        assert not re.search(r"^\S", block, re.MULTILINE), module
+
+
 def test_no_leftover_work_markers_are_in_the_code() -> None:
     marker = re.compile(r"\b(TO" + r"DO|FIX" + r"ME|XX" + r"X|HA" + r"CK)\b")
     for module in modules(*PACKAGES, "tests"):
