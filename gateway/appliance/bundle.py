@@ -15,7 +15,7 @@ _LINE: Final = re.compile(
 )
 _BUILD: Final = re.compile(r"schema=(\d+) min_reader=(\d+)")
 _TAIL_BYTES: Final = 8  # the size of the preceding signature
-_BLOCK: Final = 4096
+_BLOCK: Final = 4096  # dm-verity's block size
 _READ: Final = 256 * _BLOCK
 
 
@@ -96,6 +96,7 @@ def root_hash(path: Path, count: int, salt: bytes) -> bytes:
     """Return the dm-verity root hash (version 1, SHA-256) of the first ``count`` bytes. Raises OSError and ValueError.
 
     RAUC verifies each block only when it reads it, so it would find a modified payload while it writes a slot.
+    Comparing the signed root hash beforehand verifies the whole payload first.
     """
     hashes: list[bytes] = []
     salted = hashlib.sha256(salt)

@@ -28,6 +28,7 @@ from gateway.core.session.lifecycle import disconnect
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 from gateway.status.drop_reasons import DISCARDED, EXPIRED
 
+# results of Router.discard() other than a count
 NO_QUEUE: Final = -1
 PRESENT: Final = -2  # the client is connected, and sent messages cannot be recalled
 

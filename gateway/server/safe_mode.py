@@ -18,12 +18,15 @@ from gateway.util.files import replace
 from gateway.util.log import Log
 
 GOOD: Final = "settings.good.toml"  # in the data folder
-FILE: Final = "starts.json"
+FILE: Final = "starts.json"  # the crash history, in the same folder
 
 
 @final
 class CrashHistory:
-    """The history of recent starts. Times are CLOCK_BOOTTIME ms. Nothing is counted if the file cannot be read or
+    """Counts recent crashes in a file. Times are CLOCK_BOOTTIME ms.
+
+    Each start is recorded until the run is stable or ends cleanly, so a leftover entry is a crash. Entries from before
+    the last boot are ignored, because a power cut is not a crash. Nothing is counted if the file cannot be read or
     written.
     """
 

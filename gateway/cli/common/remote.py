@@ -274,5 +274,5 @@ def _parse(body: bytes) -> _Body:
 
 
 def with_options(text: str, options: str) -> str:
-    """Insert options such as ``--gateway NAME`` into each forebay command in the text."""
+    """Insert options such as ``--gateway NAME`` into the commands that a remote gateway suggests."""
     return _COMMAND.sub(lambda _: f"forebay {options} ", text) if options else text

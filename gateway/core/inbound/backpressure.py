@@ -3,6 +3,8 @@
 They wait in a bounded buffer while acknowledgements, pings and subscriptions are processed, so a client can drain the
 queue that blocks it. When the buffer is full the socket is not read. If that would starve the connection (its
 acknowledgements or pings are stuck behind), reading resumes and further PUBLISHes are discarded and counted.
+
+The publish rate limits pause a connection in the same way, instead of refusing its messages.
 """
 
 from typing import Final

@@ -2,10 +2,10 @@
 
 from mypy_extensions import i64
 
-from gateway.core.inbound import publisher_acks, sparkplug_ingest
+from gateway.core.inbound import sparkplug_ingest
 from gateway.core.inbound.admission import admit, admit_qos0
 from gateway.core.inbound.delivery import deliver_acknowledged, deliver_qos0, forward_qos0, message_of
-from gateway.core.inbound.publisher_acks import count_received
+from gateway.core.inbound.publisher_acks import count_received, remember_qos2
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each
 from gateway.core.model.session import Channel, Route, Session
@@ -47,7 +47,7 @@ def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None
     if p.qos == 0:
         c.qos0_commit = core.commit.number
     elif p.qos == 2:
-        publisher_acks.remember(core, s, route, p, now)
+        remember_qos2(core, s, route, p, now)
 
 
 def find_route(core: Core, c: Channel, s: Session, topic: bytes, p: Publish) -> Route:

@@ -150,7 +150,7 @@ def crc_of(route: Route, p: Publish) -> int:
     return crc32(p.payload, crc32(route.topic))
 
 
-def remember(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
+def remember_qos2(core: Core, s: Session, route: Route, p: Publish, now: i64) -> None:
     """Record the content and arrival of an accepted message, until its PUBREL."""
     if p.packet_id in s.awaiting:
         s.awaiting.note_content(p.packet_id, crc_of(route, p))

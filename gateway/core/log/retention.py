@@ -19,9 +19,7 @@ from gateway.core.model.session import Session, session_of
 from gateway.status.drop_reasons import RETENTION
 
 EVERYTHING: Final = 1 << 60  # bytes
-RETAINED_LOG_PERCENT: Final = (
-    90  # percent of the quota above which they are deleted, so that they never cause backpressure
-)
+RETAINED_LOG_PERCENT: Final = 90  # above this share of the quota, it is trimmed so that it never causes backpressure
 
 
 def set_limits(core: Core, s: Session, max_bytes: int, max_age_s: int, drop_newest: bool = False) -> None:
@@ -154,7 +152,7 @@ def is_next(core: Core, b: Backlog, id: int) -> bool:
 
 
 def trim_retained_log(core: Core, now: i64) -> None:
-    """Delete the oldest segments beyond the limits."""
+    """Delete the oldest segments of the retained log beyond its limits."""
     log = core.log
     if not log.kept:
         return

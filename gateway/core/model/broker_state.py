@@ -130,9 +130,7 @@ class Applications:
         self.bounded: dict[Session, bool] = {}  # sessions with a size or age limit
         self.paced: dict[Session, int] = {}  # throttled by their drain rate until this time
         self.drains: dict[Session, Drain] = {}  # connected, with messages waiting
-        self.lagging: dict[
-            Session, int
-        ] = {}  # acknowledgement counts of the sessions that lagged at the last memory audit
+        self.lagging: dict[Session, int] = {}  # lagged at the last memory audit, with their acknowledgement counts
         self.histories: dict[Backlog, bool] = {}  # queues that still read their history
 
 

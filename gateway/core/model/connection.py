@@ -22,6 +22,8 @@ DIRECT: Final = 0  # the session ends with the connection
 DEVICE: Final = 1
 APPLICATION: Final = 2
 BATCH_MAX: Final = 200  # PUBLISHes and PUBRELs of one batch of an APPLICATION
+
+# why a connection is not being read
 CONNECTING: Final = 1  # between CONNECT and CONNACK
 PUBLISHES_PAUSED: Final = 2  # see backpressure.py
 OUTPUT_UNREAD: Final = 4  # the client does not read its responses
@@ -32,6 +34,8 @@ PENDING_MAX: Final = 2048  # responses of one connection that may wait for a com
 
 @final
 class ReadGate:
+    """The reasons why a connection is not being read."""
+
     def __init__(self) -> None:
         self.reasons: i64 = 0  # bit set
         self._pending: i64 = 0

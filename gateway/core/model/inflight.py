@@ -16,6 +16,12 @@ UNLIMITED: Final = 0x7FFFFFFFFFFF
 
 @final
 class PacketIds:
+    """Allocates the ids of outgoing packets.
+
+    A persistent session takes them from blocks that are reserved on disk before use, so that a late PUBACK from before
+    a crash cannot acknowledge another message. After a crash, the rest of the block is skipped.
+    """
+
     def __init__(self) -> None:
         self.counter: i64 = 0
         self.end: i64 = UNLIMITED  # the counter's limit that is on disk

@@ -13,7 +13,7 @@ from gateway.mqtt.packets import V5, Connect, Properties, Will
 from gateway.services.base import Context
 from gateway.services.replay.host_view import HostView
 from gateway.services.replay.link import Link, LinkError
-from gateway.services.uplink.connect import DialError, Files, OpenConnection, dial, tls_context
+from gateway.services.uplink.connect import DialError, OpenConnection, TlsFileWatch, dial, tls_context
 from gateway.services.uplink.core_config import password_of
 from gateway.services.uplink.state_machine import STEADY_MS, pause_ms
 from gateway.settings.groups.replay import SparkplugRow
@@ -51,7 +51,7 @@ class HostWatch:
         self._lost, self._found, self._seen = lost, found, seen
         self._address = 0
         self._tls: ssl.SSLContext | None = None
-        self._files = Files((row.ca, row.cert, row.key))
+        self._files = TlsFileWatch((row.ca, row.cert, row.key))
         self._session: tuple[int, state.State | None] | None = None  # the address index and STATE of the host's session
         self._seen_at = self._waiting_since = context.turn.now()
         self._announced = False

@@ -9,7 +9,7 @@ from sparkplug._replay.node_replay import NodeReplay
 from sparkplug._replay.stream_replay import Replay
 from sparkplug.topic import NodeId
 
-SPAN_MS: Final = 10_000
+SPAN_MS: Final = 10_000  # the period from which a forecast extrapolates
 SPAN_MS_MIN: Final = 1000
 
 

@@ -22,12 +22,10 @@ from gateway.util.text import first_line
 from gateway.util.threads import in_thread
 
 BYTES_ACKED_AT: Final = 120  # offset of tcpi_bytes_acked in struct tcp_info
+NAMES_MAX: Final = 256  # host names whose failed addresses are remembered
 
 StepReporter = Callable[[str, str], None]
 """Gets the name of a step that worked, and what came of it."""
-
-
-NAMES_MAX: Final = 256
 
 # By host and port, the IP addresses that have failed, the latest last. All connections of the process share it.
 _failed: dict[tuple[str, int], list[str]] = {}
@@ -51,7 +49,7 @@ class Candidate:
 
 
 async def resolve(host: str, port: int) -> list[Candidate]:
-    """Resolve a host name, with the addresses that have failed last. Raises OSError or UnicodeError.
+    """Resolve a host name, and put the addresses that have failed last. Raises OSError or UnicodeError.
 
     A lookup that hangs delays neither other lookups nor the gateway's exit.
     """
@@ -332,7 +330,7 @@ def _secured(transport: asyncio.BaseTransport) -> str:
 
 
 @final
-class Files:
+class TlsFileWatch:
     """Watches an uplink's TLS files for changes, by their metadata."""
 
     def __init__(self, paths: Iterable[Path | None]) -> None:

@@ -22,7 +22,7 @@ from gateway.core.base.uplink_config import (
 from gateway.mqtt.reasons import SESSION_TAKEN_OVER, reason_name
 from gateway.net.connection import Connection, Turn
 from gateway.services.uplink import state_machine
-from gateway.services.uplink.connect import DialError, Files, OpenConnection, dial, why
+from gateway.services.uplink.connect import DialError, OpenConnection, TlsFileWatch, dial, why
 from gateway.services.uplink.core_config import client_id_of, login_of, refusal, rule_problem, status_topic_of
 from gateway.services.uplink.fallbacks import WILL_CODES, Fallbacks
 from gateway.services.uplink.former_addresses import FormerSessions, Target, incoming, place_of
@@ -118,7 +118,7 @@ class Supervisor:
         self.row = row
         self.client_id = client_id_of(row, self._site.remembered.gateway_id)
         self._course = UplinkStateMachine(len(row.addresses), row.hold_off_ms, now, address)
-        self._files = Files((row.ca, row.cert, row.key))
+        self._files = TlsFileWatch((row.ca, row.cert, row.key))
         self._fallbacks = Fallbacks()
         self._takeovers = Takeovers()
         self._incoming = incoming(row)

@@ -11,7 +11,7 @@ POINTS: Final = 240
 STEP_S: Final = 1.0
 STEP_S_MAX: Final = 15.0  # of 240 points that is an hour
 SERIES_MAX: Final = 400
-WIDTH: Final = 240
+WIDTH: Final = 240  # of a chart
 HEIGHT: Final = 40
 
 

@@ -12,7 +12,10 @@ OPEN_IDS_MAX: Final = 1024  # per address
 
 @final
 class RemoteSessions:
-    """An uplink's sessions at remote brokers, by address. An address consists of the client id, host and port."""
+    """An uplink's sessions at remote brokers, by address. The record is kept across connections and restarts.
+
+    An address consists of the client id, host and port.
+    """
 
     def __init__(self) -> None:
         self.last: str = ""  # the address of the last CONNACK
