@@ -55,7 +55,7 @@ EXAMPLES: Final = {
     "values": """line/oven '{"values": [{"id": "Temp", "v": 181.5, "q": true}]}'""",
     "collect": "'line/#' --into line.db",
     "consume": "presses:app",
-    "collector add": "telegraf historian -t 'line/#' -t 'spBv1.0/#' --decoded --timestamp",
+    "collector add": "telegraf historian -t 'line/#' -t 'spBv1.0/#' --values",
     "uplink add": "cloud mqtts://broker.example --out 'line/#' -c forebay.toml",
     "mapping add": "presses -t 'line/+/data' --group Plant --node Line --device '{2}'",
     "mapping test": """line/press1/data '{"temperature": 21.5}'""",

@@ -148,7 +148,7 @@ def _summary(told: SetUp, config: Path | None) -> str:
         f"User      {told['user']}{password}",
         f"Role      {permissions}",
         "",
-        f"Add a collector: forebay collector add telegraf historian --topic '#' --timestamp{option}",
+        f"Add a collector: forebay collector add telegraf historian --topic '#' --values{option}",
         start,
     ]
     return "\n".join(lines)

@@ -27,6 +27,15 @@ def client_config(wanted: CollectorSpec, password: str) -> list[str]:
 
 def _time(wanted: CollectorSpec) -> list[str]:
     stamp = wanted.stamp
+    if wanted.values is not None:
+        return (
+            []
+            if wanted.product == "telegraf"
+            else [
+                'Plain payloads are JSON with a list "metrics": name, value, timestamp (UTC ms), quality and unit.',
+                "A message that cannot be read as values stays as it is.",
+            ]
+        )
     if stamp.place == PROPERTY:
         return ["Connect with MQTT 5. The user property forebay-received has each message's arrival time in UTC ms."]
     if stamp.place == PAYLOAD:
@@ -40,7 +49,7 @@ def _time(wanted: CollectorSpec) -> list[str]:
         return []
     return [
         "Note: after an outage, queued values are dated by their delivery, unless the payload has its own time.",
-        "To keep the time at which they arrived, add the collector with --timestamp.",
+        "To keep the time at which they arrived, add the collector with --timestamp, or with --values.",
     ]
 
 
@@ -84,10 +93,7 @@ def _factry(wanted: CollectorSpec, password: str) -> list[str]:
 
 
 def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
-    """Build the Telegraf configuration. Telegraf discards what an input cannot parse, so the input reads text and a
-    processor parses that.
-    """
-    binary = any(map(is_sparkplug, wanted.topics))
+    """Build the Telegraf configuration."""
     return [
         "# For telegraf.conf, beside your outputs:",
         *_comments(_trust(wanted)),
@@ -102,6 +108,28 @@ def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
         f"  client_id = {quoted(wanted.client_id)}",
         f"  max_undelivered_messages = {wanted.window}",
         '  keepalive = "30s"',
+        *(_telegraf_text(wanted) if wanted.values is None else _telegraf_values(wanted)),
+        "",
+        "# Use Telegraf 1.38 or later: 1.32 to 1.37 stop collecting after an outage of the gateway.",
+        f"# To change the topics, edit them here and run: forebay collector set {wanted.name} --topic FILTER",
+    ]
+
+
+def _telegraf_values(wanted: CollectorSpec) -> list[str]:
+    """The measurement has a name of its own, because earlier settings may have given its fields other types."""
+    return [
+        f"  name_override = {quoted(wanted.name + '_values')}",
+        "  # The gateway sends line protocol: a point for each value, with the tags topic and metric.",
+        "  # Numbers are in the field value, text in value_string, and true or false in value_bool.",
+        '  data_format = "influx"',
+        '  topic_tag = ""',
+    ]
+
+
+def _telegraf_text(wanted: CollectorSpec) -> list[str]:
+    """Telegraf discards what an input cannot parse, so the input reads text and a processor parses that."""
+    binary = any(map(is_sparkplug, wanted.topics))
+    return [
         f"  name_override = {quoted(wanted.name)}",
         "  # Keep this data format: Telegraf acknowledges and discards a message that the input cannot parse.",
         '  data_format = "value"',
@@ -112,9 +140,6 @@ def _telegraf(wanted: CollectorSpec, password: str) -> list[str]:
             if binary
             else _telegraf_parsers(wanted)
         ),
-        "",
-        "# Use Telegraf 1.38 or later: 1.32 to 1.37 stop collecting after an outage of the gateway.",
-        f"# To change the topics, edit them here and run: forebay collector set {wanted.name} --topic FILTER",
     ]
 
 

@@ -9,6 +9,7 @@ from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.stamp import NO_STAMP, Stamp
 from gateway.core.base.topics import split_share
+from gateway.core.base.value_options import Options
 from gateway.settings.groups.bridge import state_topics
 from gateway.settings.groups.collector import WIDEST_WINDOWS, WINDOW, CollectorRule, is_sparkplug
 
@@ -39,6 +40,7 @@ class CollectorSpec:
     failover_client_id: str = ""
     stamp: Stamp = NO_STAMP
     delivery: frozenset[str] = frozenset()  # the ``DELIVERY_KEYS`` that are on
+    values: Options | None = None
 
     @property
     def plain_topics(self) -> list[str]:
@@ -70,7 +72,13 @@ class CollectorSpec:
 def rows(wanted: CollectorSpec) -> dict[str, list[Mapping[str, Any]]]:
     """The rows of the settings file, by table."""
     rule = CollectorRule(
-        wanted.name, wanted.client_id, wanted.product, wanted.topics, wanted.failover_client_id, wanted.stamp
+        wanted.name,
+        wanted.client_id,
+        wanted.product,
+        wanted.topics,
+        wanted.failover_client_id,
+        wanted.stamp,
+        values=wanted.values,
     )
     own = {"max_inflight": wanted.max_inflight, "drain_rate": wanted.drains_at}
     return {

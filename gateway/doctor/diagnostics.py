@@ -33,8 +33,8 @@ def collect(
         | {"collectors": [rule[:4] for rule in gateway.collectors]},  # earlier releases expect four items
         "collector_options": {rule.name: rule.options() for rule in gateway.collectors},
         "timestamped": [
-            *(rule.client_id for rule in gateway.collectors if rule.stamp.place != OFF),
-            *(SESSION_PREFIX + row.name for row in settings.uplink if row.timestamp != OFF),
+            *(rule.client_id for rule in gateway.collectors if rule.form().place != OFF),
+            *(SESSION_PREFIX + row.name for row in settings.uplink if row.timestamp != OFF or row.values),
         ],
         "clients": map(vars, facts.clients),
         "keepers": map(vars, facts.sessions),

@@ -27,6 +27,7 @@ from gateway.settings.file import check, edited, read, write
 from gateway.settings.groups.collector import DELIVERY_KEYS, chosen_delivery, default_delivery
 from gateway.settings.groups.timestamps import stamp_of
 from gateway.settings.groups.uplink import with_queue_qos0
+from gateway.settings.groups.values import VALUES
 from gateway.settings.lock import settings_lock
 from gateway.settings.ports import ports_of
 from gateway.settings.rows import with_rows, without_rows
@@ -206,7 +207,7 @@ def add_collector(places: Places, preset: Preset, stamp: str) -> None:
     wanted = CollectorSpec(
         preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S,
         failover_client_id=str(preset.options.get("failover_client_id", "")), stamp=stamp_of(preset.options),
-        delivery=chosen_delivery(delivery, preset.options),
+        delivery=chosen_delivery(delivery, preset.options), values=VALUES.parse(preset.options.get("values", False)),
     )  # fmt: skip
     earlier = is_ours(preset.name, preset.client_id)
     _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), rows(wanted)), stamp)

@@ -64,14 +64,18 @@ def _collector(form: Form) -> Values:
         "product": form.get("product", ""),
         **{key: text for key in _COLLECTOR_FIELDS if (text := form.get(key, "").strip())},
     }
-    return _named(form) | given | _turned_off(form) | {"topics": _lines(form.get("topics", ""))}
+    return _named(form) | given | _turned_off(form) | _values(form) | {"topics": _lines(form.get("topics", ""))}
 
 
 def _uplink(form: Form) -> Values:
     row: Values = {key: form[key] for key in ("name", "user", "password", "ca", "cert", "key") if form.get(key)}
     row["addresses"] = _lines(form.get("addresses", ""))
     row["rules"] = [{"direction": way, "filter": one} for way in ("out", "in") for one in _lines(form.get(way, ""))]
-    return {"uplink": row | _turned_off(form)}
+    return {"uplink": row | _turned_off(form) | _values(form)}
+
+
+def _values(form: Form) -> Values:
+    return {"values": True} if form.get("values") == "on" else {}
 
 
 def _turned_off(form: Form) -> Values:

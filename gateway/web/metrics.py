@@ -35,6 +35,8 @@ COUNTERS: Final = (
     ("message_sent_bytes", "Payload bytes delivered.", "qos", {q: f"sent_bytes_qos{q}" for q in "012"}),
     ("messages_unmatched", "Messages received that matched no subscription.", "", {"": "no_subscriber"}),
     ("timestamps_omitted", "Messages sent without their configured arrival time.", "", {"": "timestamps_omitted"}),
+    ("values_unconverted", "Messages sent whole instead of as values.", "", {"": "values_unconverted"}),
+    ("device_times_rejected", "Device times replaced by the arrival time.", "", {"": "device_times_rejected"}),
     ("messages_doubtful", "QoS 2 messages discarded by packet id that may be new.", "", {"": "qos2_doubtful"}),
     ("acknowledgements_received", "Acknowledgements from clients.", "type", {t: f"{t}_received" for t in ACKS}),
     ("acknowledgements_sent", "Acknowledgements to clients.", "type", {t: f"{t}_sent" for t in ACKS}),

@@ -5,7 +5,8 @@ from time import perf_counter_ns
 from typing import Final
 
 from gateway.core.base.limits import Collector
-from gateway.core.base.stamp import NO_STAMP, PAYLOAD, Stamp
+from gateway.core.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, PAYLOAD, Stamp, with_values
+from gateway.core.base.value_options import DEFAULTS
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.packets import V311
 from gateway.store.db.compression import Compressor
@@ -78,6 +79,9 @@ def main() -> None:
         print(f"{sizes}  stored bytes per message, {per_commit} per commit")
     print(f"{store_ns(False):9,.0f}{store_ns(True):9,.0f}  ns to queue and commit a message")
     print(f"{deliver_ns(NO_STAMP):9,.0f}{deliver_ns(Stamp(PAYLOAD)):9,.0f}  ns to deliver ten fields (--timestamp)")
+    for place, form in ((JSON_VALUES, "JSON"), (LINE_VALUES, "Telegraf")):
+        converted = deliver_ns(with_values(NO_STAMP, DEFAULTS, place))
+        print(f"{deliver_ns(NO_STAMP):9,.0f}{converted:9,.0f}  ns to deliver ten fields (--values, {form})")
 
 
 if __name__ == "__main__":

@@ -38,6 +38,8 @@ def test_rollback_reads_what_was_declared_before_the_confirmation(released, tmp_
     gateway.call(collectors.add, "telegraf", "typed", ["a"])
     with pytest.raises(SettingsError, match="not confirmed yet"):
         gateway.call(collectors.set_, "typed", queue_qos0=True)
+    with pytest.raises(SettingsError, match="not confirmed yet"):
+        gateway.call(collectors.add, "telegraf", "converted", ["a"], values=True)
     mapping = {"name": "early", "topic": "early/+", "group": "g", "node": "n"}
     with pytest.raises(SettingsError, match="not confirmed yet"):
         gateway.call(mappings.add, mapping | {"values": True})

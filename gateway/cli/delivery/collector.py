@@ -3,8 +3,9 @@
 import enum
 import json
 import shlex
+import sys
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -12,7 +13,7 @@ from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.delivery_options import GrowWindow, KeepQueue, QueueQos0
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import for_target, is_remote
-from gateway.cli.common.terminal import stdout, table
+from gateway.cli.common.terminal import answer, print_error, stdout, table
 from gateway.cli.common.timestamp_options import (
     Timestamp,
     TimestampField,
@@ -20,24 +21,29 @@ from gateway.cli.common.timestamp_options import (
     TimestampProperty,
     timestamp_keys,
 )
+from gateway.cli.common.value_options import with_value_options
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.commission.collector_config import CA_COMMAND
 from gateway.core.base.stamp import OFF
 from gateway.manage.operations import collectors
-from gateway.settings.groups.collector import DELIVERY_KEYS, PRODUCTS
+from gateway.settings.groups.collector import DELIVERY_KEYS, PRODUCTS, is_sparkplug
+from gateway.settings.groups.values import Given
 
 app = typer.Typer(
     help="Set up collectors: subscribers such as Telegraf that must not miss messages.", no_args_is_help=True
 )
 
 Product = enum.StrEnum("Product", {name: name for name in PRODUCTS})  # type: ignore[misc]
+_VALUES_HELP = "Deliver named, dated values, read from JSON, line protocol, bare values or Sparkplug."
 Host = Annotated[
     str, typer.Option("--host", help="Address at which the collector reaches this gateway (default: the login's).")
 ]
 Port = Annotated[
     int | None, typer.Option(min=1, max=65_535, help="Port at that address, if it is forwarded to the listener's.")
 ]
-Payload = Annotated[str, typer.Option(metavar="json|number|text", help="Payload format for Telegraf's parser.")]
+Payload = Annotated[
+    str, typer.Option(metavar="json|number|text", help="Payload format for Telegraf's parser.", show_default="json")
+]
 Tls = Annotated[
     bool | None, typer.Option("--tls/--no-tls", help="Connect with TLS; the default if there is a TLS listener.")
 ]
@@ -47,6 +53,7 @@ DrainRate = Annotated[
 
 
 @command(app)
+@with_value_options(_VALUES_HELP)
 def add(
     cli: Invocation,
     product: Annotated[Product, typer.Argument(help="Collector software.")],
@@ -69,7 +76,7 @@ def add(
     decoded: Annotated[
         bool, typer.Option("--decoded", help="Collect the Sparkplug topics as JSON values with their names.")
     ] = False,
-    payload: Payload = "json",
+    payload: Payload = "",
     tls: Tls = None,
     max_inflight: Annotated[
         int | None, typer.Option(min=1, max=65_535, help="Maximum unacknowledged messages for this collector.")
@@ -83,15 +90,23 @@ def add(
     queue_qos0: QueueQos0 = None,
     keep_queue: KeepQueue = None,
     grow_window: GrowWindow = None,
+    values: Given | None = None,
 ) -> None:
     """Start queueing for a collector, and print its configuration. Its password is shown once."""
     outage_s = seconds_of("--outage", outage)
+    times = timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format)
+    undated = product == "telegraf" and values is None and not (times or payload) and not all(map(is_sparkplug, topics))
+    if undated and not cli.as_json and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty():
+        reply = answer("Deliver named values that keep their times through an outage (--values)? [Y/n]", "--values")
+        values = reply.lower() in ("", "y", "yes")
     added = cli.call(
-        collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded, payload,
-        max_inflight, drain_rate, failover_client_id, port=port,
+        collectors.add, str(product), name, topics, client_id, host, outage_s, host_id, stand_in, tls, decoded,
+        payload or "json", max_inflight, drain_rate, failover_client_id, port=port,
         queue_qos0=queue_qos0, keep_queue=keep_queue, grow_window=grow_window,
-        **timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format),
+        values=bool(values), value_options=_value_options(values), **times,
     )  # fmt: skip
+    if undated and not values and any("--timestamp" in line for line in added["set"]):
+        print_error(f"without --values, {name} stores the values of an outage with the wrong time: that of delivery")
     added["set"] = [line.replace(CA_COMMAND, _ca_command(cli.config, cli.data_dir)) for line in added["set"]]
     if cli.printed_json(added):
         return
@@ -104,6 +119,7 @@ def add(
 
 
 @command(app, "set")
+@with_value_options(_VALUES_HELP)
 def set_collector(
     cli: Invocation,
     name: str,
@@ -125,6 +141,7 @@ def set_collector(
     queue_qos0: QueueQos0 = None,
     keep_queue: KeepQueue = None,
     grow_window: GrowWindow = None,
+    values: Given | None = None,
 ) -> None:
     """Change a collector's declaration. Its queue and password stay."""
     place = timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format).get("timestamp")
@@ -133,7 +150,7 @@ def set_collector(
     saved = cli.call(
         collectors.set_, name, topics or None, failover_client_id, max_inflight, drain_rate,
         OFF if no_timestamp else place, timestamp_field or None, timestamp_format or None, queue_qos0, keep_queue,
-        grow_window,
+        grow_window, None if values is None else bool(values), _value_options(values),
     )  # fmt: skip
     cli.say(f"{name}: changed; {for_target(f'forebay collector show {name}')} prints its configuration", **saved)
 
@@ -151,6 +168,10 @@ def show(
     typer.echo(f"# Replace {collectors.PASSWORD} with its password.\n")
     for line in shown["set"]:
         typer.echo(line)
+
+
+def _value_options(values: Given | None) -> dict[str, Any] | None:
+    return values if isinstance(values, dict) else None
 
 
 def _ca_command(config: Path | None, data_dir: str | None) -> str:
@@ -177,5 +198,6 @@ def list_collectors(cli: Invocation) -> None:
     for row in found:
         ids = " or ".join(filter(None, (row["client_id"], row.get("failover_client_id"))))
         user = "yes" if row["user"] else "no"
-        rows.append([row["name"], row["product"], ids, ", ".join(row["topics"]), user, row.get("timestamp", "off")])
+        time = "values" if row.get("values") else row.get("timestamp", "off")
+        rows.append([row["name"], row["product"], ids, ", ".join(row["topics"]), user, time])
     stdout().print(table(("name", "kind", "client id", "topics", "user", "timestamp"), rows))

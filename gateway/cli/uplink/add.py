@@ -22,10 +22,12 @@ from gateway.cli.common.timestamp_options import (
     timestamp_keys,
 )
 from gateway.cli.common.transfer import open_upload
+from gateway.cli.common.value_options import with_value_options
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import certificates, uplinks
 from gateway.settings.groups.replay import KEYS
 from gateway.settings.groups.uplink import FIELDS
+from gateway.settings.groups.values import Given
 from gateway.settings.uplink_presets import PRESETS, publish_prefix
 
 SPARKPLUG = "sparkplug."  # the prefix of its keys in --set
@@ -38,6 +40,7 @@ def _pem_option(name: str, help: str) -> Any:
 
 
 @command()
+@with_value_options("Send named, dated values as JSON, in place of the payloads.")
 def add(
     cli: Invocation,
     name: Annotated[str, typer.Argument(help="Name of the uplink.", show_default=False)],
@@ -80,11 +83,16 @@ def add(
     timestamp_field: TimestampField = "",
     timestamp_format: TimestampFormat = "",
     queue_qos0: QueueQos0 = None,
+    values: Given | None = None,
 ) -> None:
     """Add an uplink to the settings file and apply it to the running broker."""
     flags = {"preset": preset, "client_id": client_id, "proxy": proxy}
     flags |= timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format)
     others = {key: value for key, value in flags.items() if value} | _others(sets or [])
+    if values:
+        if "timestamp" in others:
+            raise UsageError("--values and --timestamp exclude each other: values have their times")
+        others["values"] = values
     if queue_qos0 is not None:
         others["queue_qos0"] = queue_qos0
     device = str(others.get("client_id", ""))

@@ -51,6 +51,8 @@ class Ledger:
         self.no_subscriber: int = 0  # published, matched nobody: not a drop
         self.qos2_doubtful: int = 0  # taken for retransmissions by their packet id, but perhaps new messages
         self.timestamps_omitted: int = 0  # deliveries that had no room for their arrival time
+        self.values_unconverted: int = 0  # deliveries that were sent whole instead of as values
+        self.device_times_rejected: int = 0  # in deliveries as values; the arrival time took their place
         self._loaded: dict[str, int] = {}
         self._taken: dict[str, int] = {}
         self._drops: dict[str, int] = {}  # reason -> total
@@ -165,6 +167,8 @@ class Ledger:
             "no_subscriber": self.no_subscriber,
             "qos2_doubtful": self.qos2_doubtful,
             "timestamps_omitted": self.timestamps_omitted,
+            "values_unconverted": self.values_unconverted,
+            "device_times_rejected": self.device_times_rejected,
         }
         for name, value in self._loaded.items():
             out[name] = out.get(name, 0) + value

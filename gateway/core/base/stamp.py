@@ -5,12 +5,15 @@ from typing import Final, NamedTuple
 
 from mypy_extensions import i64
 
+from gateway.core.base.value_options import Options
 from gateway.mqtt.user_properties import encode_pair, without_prefix
 
 # where a receiver gets the time
 OFF: Final = "off"
 PAYLOAD: Final = "payload"
 PROPERTY: Final = "property"
+JSON_VALUES: Final = "json values"  # the payload is replaced by its dated values
+LINE_VALUES: Final = "line values"  # likewise, in InfluxDB line protocol
 
 UNIX_MS: Final = "unix_ms"
 ISO8601: Final = "iso8601"
@@ -32,6 +35,7 @@ class Stamp(NamedTuple):
     place: str
     field: str = "timestamp"
     format: str = UNIX_MS
+    values: Options | None = None  # for JSON_VALUES and LINE_VALUES
 
 
 NO_STAMP: Final = Stamp(OFF)
@@ -44,6 +48,11 @@ def _refuse(name: str) -> None:
 # Only the structure matters, so numbers are not converted: that takes quadratic time for a long integer.
 _STRICT: Final = json.JSONDecoder(parse_int=len, parse_float=len, parse_constant=_refuse)
 _LENIENT: Final = json.JSONDecoder(parse_int=len, parse_float=len, strict=False)  # an object may hold NaN
+
+
+def with_values(stamp: Stamp, values: Options | None, place: str = JSON_VALUES) -> Stamp:
+    """Return the form for a receiver that may get values. They have their times, so they replace its ``stamp``."""
+    return stamp if values is None else Stamp(place, NO_STAMP.field, UNIX_MS, values)
 
 
 def is_sparkplug(topic: bytes) -> bool:

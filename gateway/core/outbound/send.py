@@ -5,6 +5,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.loop_prevention import add_hop
+from gateway.core.base.stamp import LINE_VALUES
 from gateway.core.log import drops, outcomes
 from gateway.core.log.arrival import reveal
 from gateway.core.log.durable_queue import add_direct, forget_inflight, push, settle
@@ -75,10 +76,11 @@ def is_corrected(core: Core, d: Delivery) -> bool:
 def write_with_time(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
     """Write the PUBLISH with its arrival time, or without if the time would make it too large.
 
-    A receiver that announces no limit is assumed to have this gateway's.
+    A receiver that announces no limit is assumed to have this gateway's. Telegraf, which gets line protocol, has none,
+    and would discard the original.
     """
     m = d.message
-    assumed: i64 = 0 if c.max_packet else core.limits.max_packet_bytes
+    assumed: i64 = 0 if c.max_packet or c.times.stamp.place == LINE_VALUES else core.limits.max_packet_bytes
     preferred = True
     for version in stamping.versions(core, c, d, now):
         if version is not None:

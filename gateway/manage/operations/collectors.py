@@ -1,7 +1,7 @@
 """Collectors: subscribers that must not miss messages."""
 
 from collections.abc import Sequence
-from typing import Annotated, Final, NotRequired, TypedDict, cast
+from typing import Annotated, Any, Final, NotRequired, TypedDict, cast
 
 from gateway.appliance import settings_gate
 from gateway.auth.passwords import AuthError, Passwords, check_user, generate
@@ -13,6 +13,7 @@ from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.stamp import NO_STAMP, OFF, PROPERTY, Stamp
 from gateway.core.base.topics import check_filter, split_share
+from gateway.core.base.value_options import Options
 from gateway.core.outbound.permissions import rule_of
 from gateway.manage.endpoint import endpoint
 from gateway.manage.errors import UsageError
@@ -32,12 +33,14 @@ from gateway.settings.groups.collector import (
     set_command,
 )
 from gateway.settings.groups.timestamps import KEYS, keys_of, stamp_of
+from gateway.settings.groups.values import VALUES
 from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.settings.sources import parse
 from gateway.settings.table import Settings
 from sparkplug.topic import TopicError, check_id
 
 PASSWORD: Final = "PASSWORD"  # stands for it in a configuration that is shown again
+_BOTH: Final = "--values and --timestamp exclude each other: values have their times"
 
 
 class CollectorRow(TypedDict):
@@ -50,6 +53,7 @@ class CollectorRow(TypedDict):
     timestamp: NotRequired[str]
     timestamp_field: NotRequired[str]
     timestamp_format: NotRequired[str]
+    values: NotRequired[Any]  # true, or an object with the reader's options
     queue_qos0: NotRequired[bool]
     keep_queue: NotRequired[bool]
     grow_window: NotRequired[bool]
@@ -93,6 +97,7 @@ def add(
     timestamp: str = OFF, timestamp_field: str = NO_STAMP.field, timestamp_format: str = NO_STAMP.format,
     port: Annotated[int, Range(1, 65_535)] | None = None,
     queue_qos0: bool | None = None, keep_queue: bool | None = None, grow_window: bool | None = None,
+    values: bool = False, value_options: dict[str, Any] | None = None,
 ) -> AddedCollector:  # fmt: skip
     """Create a collector's user, ACL rules, settings and session. Return its password, once, and its configuration.
 
@@ -102,14 +107,19 @@ def add(
     `timestamp` is `off`, or where the collector gets each message's arrival time: `payload` or `property`.
     `host` and `port` are the gateway's address as the collector sees it, such as behind a forwarded port.
     `queue_qos0`, `keep_queue` and `grow_window` are true unless given, except `keep_queue` for a Sparkplug host.
+    With `values` or `value_options`, it gets named, dated values in place of payloads, also of Sparkplug topics.
     """
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
     _check_payload(payload)
     stamp = _stamp(product, dict(zip(KEYS, (timestamp, timestamp_field, timestamp_format), strict=True)))
+    options = _options(value_options or values)
+    if options is not None and stamp.place != OFF:
+        raise UsageError(_BOTH)
     if not host_id and not decoded and product == "ignition" and any(map(is_sparkplug, topics)):
         host_id = name
-    filters, decoding = _decoded_topics(gateway, topics) if decoded else (tuple(topics), {})
+    decoded = decoded or (options is not None and not host_id and any(map(is_sparkplug, topics)))
+    filters, decoding = decoded_topics(gateway, topics) if decoded else (tuple(topics), {})
     choices = dict(zip(DELIVERY_KEYS, (queue_qos0, keep_queue, grow_window), strict=True))
     defaults = default_delivery(product, filters, bool(host_id))
     delivery = chosen_delivery(defaults if settings_gate.is_open() else frozenset(), choices)
@@ -117,7 +127,7 @@ def add(
     wanted = CollectorSpec(
         product, name, client_id or name, filters, end.host, end.port, outage_s, host_id, end.tls, end.ca_file,
         end.ca_pem, payload, _decoded_prefix(settings, filters, decoded),
-        max_inflight, drain_rate, failover_client_id, stamp, delivery,
+        max_inflight, drain_rate, failover_client_id, stamp, delivery, options,
     )  # fmt: skip
     changes = {**decoding, **_host_settings(gateway, wanted, stand_in)}
     text = with_rows(path, planned(path, changes) if changes else read(path), rows(wanted))
@@ -161,11 +171,12 @@ def set_(
     drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None, timestamp: str | None = None,
     timestamp_field: str | None = None, timestamp_format: str | None = None,
     queue_qos0: bool | None = None, keep_queue: bool | None = None, grow_window: bool | None = None,
+    values: bool | None = None, value_options: dict[str, Any] | None = None,
 ) -> Saved:  # fmt: skip
     """Change what is given in a collector's declaration. Its queue and password stay.
 
     `topics` replace the declared ones. The collector may still read the former ones, which its queue may hold.
-    A `max_inflight` of 0 restores the default.
+    A `max_inflight` of 0 restores the default. `values` or `value_options` replace all earlier options for values.
     """
     path, settings = gateway.settings_file, gateway.settings
     rule = _named(settings, name)
@@ -177,6 +188,16 @@ def set_(
     times = zip(KEYS, (timestamp, timestamp_field, timestamp_format), strict=True)
     if given := {key: value for key, value in times if value is not None}:
         keys |= dict.fromkeys(KEYS) | keys_of(_stamp(rule.product, keys_of(rule.stamp) | given))
+    if values is not None or value_options:
+        if _options(value_options or values) is not None:
+            keys |= dict.fromkeys(KEYS)
+        keys["values"] = value_options or values or None
+        if rule.product == "telegraf" and bool(keys["values"]) != (rule.values is not None):
+            gateway.warn(
+                f"Telegraf needs other settings now: stop it until it has those of forebay collector show {name}"
+            )
+    if timestamp not in (None, OFF) and keys.get("values", rule.values):
+        raise UsageError(_BOTH)
     if topics is not None:
         _check_topics(topics)
         keys["topics"] = topics
@@ -216,7 +237,7 @@ def show(
         rule.product, name, rule.client_id, rule.topics, end.host, end.port, 0,
         settings.primary_host_id if _is_host(settings, name) else "", end.tls, end.ca_file, end.ca_pem, payload,
         _decoded_prefix(settings, rule.topics), own and max(own.max_inflight, 0), own and max(own.drain_rate, 0),
-        rule.failover_client_id, rule.stamp, rule.delivery(),
+        rule.failover_client_id, rule.stamp, rule.delivery(), rule.values,
     )  # fmt: skip
     row = next(one for one in list_.function(gateway) if one["name"] == name)
     return {**row, "set": client_config(wanted, PASSWORD)}
@@ -279,6 +300,13 @@ def _check_topics(topics: list[str]) -> None:
             raise UsageError(f"--topic {topic}: expected a topic filter such as line/#")
 
 
+def _options(given: object) -> Options | None:
+    try:
+        return VALUES.parse(given)
+    except RowError as error:
+        raise UsageError(str(error.inside("value_options"))) from None
+
+
 def _stamp(product: str, keys: dict[str, str]) -> Stamp:
     try:
         stamp = stamp_of(keys)
@@ -289,7 +317,7 @@ def _stamp(product: str, keys: dict[str, str]) -> Stamp:
     return stamp
 
 
-def _decoded_topics(gateway: Gateway, topics: list[str]) -> tuple[tuple[str, ...], dict[str, object]]:
+def decoded_topics(gateway: Gateway, topics: list[str]) -> tuple[tuple[str, ...], dict[str, object]]:
     """Replace the Sparkplug topic filters with filters for the decoded JSON topics. Also return the settings that
     decoding needs.
     """

@@ -12,11 +12,13 @@ from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX
 from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+from gateway.manage.operations.collectors import decoded_topics
 from gateway.manage.operations.queues import finish_edit
 from gateway.manage.settings_edit import Saved, save, save_or_warn
 from gateway.services.uplink.orphans import ORPHANED
 from gateway.settings.entry import RowError
-from gateway.settings.file import read
+from gateway.settings.file import planned, read
+from gateway.settings.groups.collector import is_sparkplug
 from gateway.settings.groups.uplink import UplinkRow, parsed, with_queue_qos0
 from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
@@ -63,7 +65,7 @@ def list_(gateway: Gateway) -> list[ListedUplink]:
 def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     """Add an uplink, given with the keys of [[uplink]], to the settings file and start it.
 
-    `queue_qos0` is true unless it is given.
+    `queue_qos0` is true unless it is given. With `values`, rules that send Sparkplug topics send the decoded ones.
     """
     from gateway.services.uplink.core_config import rule_problem  # imported on demand
 
@@ -73,7 +75,9 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     except RowError as error:
         raise UsageError(f"uplink{error}") from None
     name, is_open = new.name, settings_gate.is_open()
-    saved = save(gateway, with_rows(path, read(path), {"uplink": [with_queue_qos0(uplink, is_open)]}))
+    uplink, changes = (uplink, {}) if new.values is None else _with_decoded_rules(gateway, uplink)
+    text = planned(path, changes) if changes else read(path)
+    saved = save(gateway, with_rows(path, text, {"uplink": [with_queue_qos0(uplink, is_open)]}))
     if not is_open and "queue_qos0" not in uplink:
         later = f"forebay uplink set {name} --queue-qos0"
         gateway.warn(f"{settings_gate.UNCONFIRMED}, so {name} queues no QoS 0 yet; afterwards run: {later}")
@@ -287,3 +291,16 @@ def _trial(row: UplinkRow, number: int, client_id: str, shared: bool, topics: li
     except DialError as error:
         return {"address": str(remote), "works": False, "steps": steps, "failed": error.step, "error": error.why}
     return {"address": str(remote), "works": True, "steps": steps, "failed": None, "error": None}
+
+
+def _with_decoded_rules(gateway: Gateway, uplink: dict[str, Any]) -> tuple[dict[str, Any], dict[str, object]]:
+    """Replace the Sparkplug filters of outgoing rules. Also return the settings that decoding needs."""
+    rules: list[dict[str, Any]] = []
+    changes: dict[str, object] = {}
+    for rule in uplink.get("rules", []):
+        if rule.get("direction") == "out" and not rule.get("local_prefix") and is_sparkplug(rule["filter"]):
+            (decoded,), changes = decoded_topics(gateway, [rule["filter"]])
+            rule = rule | {"filter": decoded}
+        if rule not in rules:
+            rules.append(rule)
+    return uplink | ({"rules": rules} if rules else {}), changes

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from gateway.core.base.stamp import Stamp
+from gateway.core.base.stamp import Stamp, with_values
 from gateway.core.base.uplink_config import IN, OUT, Login, TopicLimits, Uplink
 from gateway.mqtt.packets import V5
 from gateway.mqtt.reasons import reason_name
@@ -47,7 +47,7 @@ def uplink_of(row: UplinkRow) -> Uplink:
     uplink.ack_timeout_ms = row.ack_timeout_ms
     uplink.max_qos = row.max_qos
     uplink.max_payload = row.max_payload
-    uplink.stamp = Stamp(row.timestamp, row.timestamp_field, row.timestamp_format)
+    uplink.stamp = with_values(Stamp(row.timestamp, row.timestamp_field, row.timestamp_format), row.values)
     uplink.trusts_time = row.trust_timestamp
     preset = PRESETS.get(row.preset, NO_PRESET)
     uplink.paces_live = "max_rate" in preset.defaults()

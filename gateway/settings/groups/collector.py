@@ -8,10 +8,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple, final
 
 from gateway.core.base.limits import UNSET, Collector, Limits
-from gateway.core.base.stamp import NO_STAMP, Stamp
+from gateway.core.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, Stamp, with_values
 from gateway.core.base.topics import check_filter, split_share
+from gateway.core.base.value_options import Options
 from gateway.settings.entry import group, setting
 from gateway.settings.groups import timestamps
+from gateway.settings.groups.values import VALUES
 from gateway.settings.kinds import Boolean, String, Strings, one_of
 from gateway.settings.row_kinds import Key, Rows, parse_table, show_table, table_of
 
@@ -23,6 +25,7 @@ DELIVERY_KEYS: Final = ("queue_qos0", "keep_queue", "grow_window")  # see ``Coll
 _OPTIONS: Final = {  # they are written only if they are set, because earlier releases refuse them
     "failover_client_id": Key(String("a client id in quotes"), ""),
     **{name: one._replace(field=f"stamp.{one.field}") for name, one in timestamps.KEYS.items()},
+    "values": Key(VALUES, False),
     **dict.fromkeys(DELIVERY_KEYS, Key(Boolean(), False)),
 }
 OPTIONAL_KEYS: Final = {name: one.kind.allowed for name, one in _OPTIONS.items()}
@@ -39,12 +42,17 @@ class CollectorRule(NamedTuple):
     queue_qos0: bool = False
     keep_queue: bool = False
     grow_window: bool = False
+    values: Options | None = None
+
+    def form(self) -> Stamp:
+        """Return the form in which it gets messages."""
+        return with_values(self.stamp, self.values, LINE_VALUES if self.product == "telegraf" else JSON_VALUES)
 
     def delivery(self) -> frozenset[str]:
         """Return the ``DELIVERY_KEYS`` that are on."""
         return frozenset(key for key in DELIVERY_KEYS if getattr(self, key))
 
-    def options(self) -> dict[str, str | bool]:
+    def options(self) -> dict[str, Any]:
         """Return the optional keys that are set. Without any, earlier releases can read the row."""
         return table_of(show_table(_OPTIONS, self))
 
@@ -77,7 +85,7 @@ def set_command(name: str, keys: Iterable[str]) -> str:
 
 
 def _rule(**fields: Any) -> CollectorRule:
-    stamp = Stamp(*(fields.pop(f"stamp.{name}") for name in Stamp._fields))
+    stamp = Stamp(*(fields.pop(f"stamp.{name}") for name in ("place", "field", "format")))
     return CollectorRule(**fields, stamp=stamp)
 
 
@@ -119,7 +127,7 @@ class CollectorSettings:
         own_window = {rule.username for rule in limits.client_types if rule.max_inflight != UNSET}
         limits.declared = [
             Collector(
-                rule.client_id, rule.name, rule.queued_topics(), rule.failover_client_id, rule.stamp, rule.queue_qos0,
+                rule.client_id, rule.name, rule.queued_topics(), rule.failover_client_id, rule.form(), rule.queue_qos0,
                 rule.keep_queue, rule.grow_window, window if rule.name in batching - own_window else UNSET,
                 WIDEST_WINDOWS.get(rule.product, 0),
             )

@@ -31,7 +31,7 @@ def stamp_of(row: Mapping[str, object]) -> Stamp:
 
 def keys_of(stamp: Stamp) -> dict[str, str]:
     """Return the keys that differ from their defaults."""
-    return {key: value for key, value, default in zip(KEYS, stamp, NO_STAMP, strict=True) if value != default}
+    return {key: value for key, value, default in zip(KEYS, stamp[:3], NO_STAMP[:3], strict=True) if value != default}
 
 
 @group("Arrival time")

@@ -13,9 +13,11 @@ from typing import Final, final
 from gateway.core.base.limits import NEVER
 from gateway.core.base.stamp import NO_STAMP, PROPERTY
 from gateway.core.base.uplink_config import Rule, host_rules, looping
+from gateway.core.base.value_options import Options
 from gateway.settings.entry import RowError, group, setting
 from gateway.settings.groups import timestamps
 from gateway.settings.groups.replay import SparkplugRow, SparkplugTable
+from gateway.settings.groups.values import VALUES
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Size
 from gateway.settings.row_kinds import Rows, Unset, keys_of, parse_table, row_key, show_table
 from gateway.settings.uplink_kinds import (
@@ -159,6 +161,9 @@ class UplinkRow:
     )
     timestamp_field: str = row_key(timestamps.FIELD, NO_STAMP.field, "Name of that payload field.")
     timestamp_format: str = row_key(timestamps.FORMAT, NO_STAMP.format, "Format of that payload field.")
+    values: Options | None = row_key(
+        VALUES, False, "Send plain messages as named, dated [values](values.md). This replaces timestamp."
+    )
     trust_timestamp: bool = row_key(
         Boolean(),
         False,

@@ -26,7 +26,7 @@ def file(tmp_path: Path) -> Path:
 
 def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     code, out, err = forebay("collector", "add", "telegraf", "line1", "-t", "line/1/#", "-c", str(file))
-    assert (code, err) == (0, "")
+    assert code == 0 and err.startswith("forebay: without --values") and err.count("\n") == 1
     assert "persistent_session = true" in out
     password = next(line.split('"')[1] for line in out.splitlines() if line.strip().startswith("password"))
     assert Passwords(tmp_path / "data" / "passwd").verify("line1", password.encode())

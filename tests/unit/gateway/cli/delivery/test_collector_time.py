@@ -38,6 +38,25 @@ def test_add_says_when_queued_values_would_lose_their_time(run) -> None:
     assert r'"it\x27\x27\x27s"' in printed["processors"]["starlark"][0]["source"]
 
 
+def test_telegraf_needs_no_script_for_values_and_a_script_without_them_is_warned(run, tmp_path: Path) -> None:
+    assert "wrong time" in run("collector add telegraf a -t line/#").err
+    added = run("collector add telegraf b -t line/# -t spBv1.0/# --decimal-comma")
+    printed = tomllib.loads(added.out)
+    assert list(printed) == ["inputs"] and "wrong time" not in added.err
+    (consumer,) = printed["inputs"]["mqtt_consumer"]
+    assert (consumer["data_format"], consumer["topics"]) == ("influx", ["line/#", "uns/#"])
+    assert "exclude" in run("collector add other c -t line/# --values --timestamp").err
+    assert "other settings" in run("collector set a --values").err
+    assert 'data_format = "influx"' in run("collector show a").out
+    assert run("uplink add up mqtt://127.0.0.1:9 --out spBv1.0/g/# --time-zone UTC").code == 0
+    stored = tomllib.loads((tmp_path / "forebay.toml").read_text())
+    assert [row["values"] for row in stored["collector"]] == [True, {"decimal_comma": True}]
+    (uplink,) = stored["uplink"]
+    assert (uplink["values"], uplink["rules"][0]["filter"]) == ({"time_zone": "UTC"}, "uns/g/#")
+    assert run("collector set b --no-values").code == 0
+    assert "values" not in json.loads(run("collector list --json").out)[1]
+
+
 def test_only_the_chosen_collector_gets_the_time_and_all_tools_agree_on_it(
     run, forebay: Forebay, tmp_path: Path
 ) -> None:
