@@ -8,8 +8,8 @@ from typing import Any, Final, NotRequired, TypedDict, final
 from gateway.core.values.model import BAD, GOOD
 from gateway.services.mapping.payloads import Value, converted
 from gateway.settings.groups.mapping import TYPES, MappingRow
-from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH
-from sparkplug._metrics.named_values import QUALITY, UNIT
+from sparkplug._metrics.metric_table import BD_SEQ, QUALITY, REBIRTH
+from sparkplug._metrics.named_values import UNIT
 from sparkplug.datatypes import DataType
 from sparkplug.sequence import SEQ_COUNT
 from sparkplug.sparkplug_b_pb2 import Payload as Pb

@@ -13,8 +13,8 @@ from tests.support.peers.engines import CACHE
 
 MODULE: Final = "github.com/influxdata/telegraf@v1.38.2"
 PLUGINS: Final = (
-    "inputs.mqtt_consumer,outputs.file,outputs.influxdb,parsers.value,parsers.json,processors.parser,"
-    "processors.starlark,serializers.influx,serializers.json"
+    "inputs.mqtt_consumer,outputs.file,outputs.influxdb,outputs.influxdb_v2,parsers.influx,parsers.value,"
+    "parsers.json,processors.parser,processors.starlark,serializers.influx,serializers.json"
 )
 BUILD_TIMEOUT_S: Final = 1200
 

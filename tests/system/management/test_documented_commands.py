@@ -57,7 +57,7 @@ def follow_tutorial(forebay: Forebay, gateway: Managed) -> None:
         for process in collectors:
             process.terminate()
             process.wait()
-    assert json.loads(json.loads(collected.read_text())["payload"])["value"] == 21.5
+    assert json.loads(json.loads(collected.read_text())["payload"])["metrics"][0]["value"] == 21.5
 
 
 def follow_commissioning_list(forebay: Forebay, gateway: Managed) -> None:
