@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol, final
 
 from gateway.collect.csv_file import CsvFile
 from gateway.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
-from gateway.collect.value_table import ValueTable, entry_of
+from gateway.collect.value_table import Values, ValueTable, entry_of
 from gateway.util.files import synced
 
 _HEAD: Final = b'{"topic": "'  # of a line
@@ -46,9 +46,9 @@ class _BatchValues:
     def __init__(self, table: ValueTable) -> None:
         self._table = table
         self._batch: Sequence[Row] = ()
-        self._found: list[list[dict[str, Any]]] = []
+        self._found: list[list[Values]] = []
 
-    def of(self, rows: Sequence[Row]) -> list[list[dict[str, Any]]]:
+    def of(self, rows: Sequence[Row]) -> list[list[Values]]:
         if rows is not self._batch:
             self._batch, self._found = rows, [self._table.values(entry_of(row)) for row in rows]
         return self._found
@@ -105,7 +105,7 @@ class Database:
         except Exception as error:
             raise FileError(f"{self._path}: cannot be written: {error}") from None
 
-    def _insert(self, row: Row, values: list[dict[str, Any]]) -> bool:
+    def _insert(self, row: Row, values: list[Values]) -> bool:
         """Insert a message with its values, unless it is already stored."""
         connection = self._database.conn
         cells = row._asdict() | {"properties": _text(row.properties), "ingest": row.ingest or None}
@@ -188,7 +188,7 @@ def _is_torn(rest: bytes) -> bool:
     return _HEAD.startswith(rest[: len(_HEAD)]) or not rest.strip(b"\0")
 
 
-def _line(row: Row, values: list[dict[str, Any]] | None) -> bytes:
+def _line(row: Row, values: list[Values] | None) -> bytes:
     said: dict[str, Any] = {"topic": row.topic}
     try:
         said["payload"] = row.payload.decode()

@@ -5,7 +5,7 @@ import json
 import shlex
 import sys
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -170,7 +170,7 @@ def show(
         typer.echo(line)
 
 
-def _value_options(values: Given | None) -> dict[str, Any] | None:
+def _value_options(values: Given | None) -> dict[str, object] | None:
     return values if isinstance(values, dict) else None
 
 

@@ -9,7 +9,7 @@ from gateway.core.values.times import Clock
 _KEYS: Final = ["name", "datatype", "value", "timestamp", "quality", "unit", "historical"]
 
 
-def metrics_of(document: Any) -> list[dict[str, Any]]:
+def metrics_of(document: Any) -> list[dict[str, object]]:
     """Return the metrics of a document, or none if it is something else."""
     if not isinstance(document, tuple) or len(document) == 0:
         return []
@@ -23,14 +23,14 @@ def _is_metric(item: Any) -> bool:
     return isinstance(item, tuple) and len(item) >= 7 and item[0][0] == "name" and [one[0] for one in item[:7]] == _KEYS
 
 
-def read_metrics(metrics: list[dict[str, Any]], clock: Clock, result: Result) -> None:
+def read_metrics(metrics: list[dict[str, object]], clock: Clock, result: Result) -> None:
     for metric in metrics:
         given = metric["timestamp"]
         time = clock.time_for(clock.checked(given)) if type(given) is int else 0
         _add(joined("", str(metric["name"]) or "_"), metric["value"], metric, time, result)
 
 
-def _add(name: str, given: Any, metric: dict[str, Any], time: int, result: Result) -> None:
+def _add(name: str, given: Any, metric: dict[str, object], time: int, result: Result) -> None:
     """Add a value, or each element of an array or a DataSet."""
     if isinstance(given, list):
         given = tuple([(str(at), item) for at, item in enumerate(given)])

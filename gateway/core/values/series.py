@@ -1,7 +1,7 @@
 """Read the two standard formats for series of values: SenML (RFC 8428) and the InfluxDB line protocol."""
 
 import re
-from typing import Any, Final
+from typing import Final
 
 from gateway.core.values.model import GOOD, Result, joined
 from gateway.core.values.scalars import value_of
@@ -23,7 +23,7 @@ _FIELD: Final = re.compile(rf"({_WORD})=({_FIELD_VALUE}),?", re.ASCII)
 _ESCAPED: Final = re.compile(r'\\([ ,="\\])')
 
 
-def senml_records(document: object) -> list[dict[str, Any]]:
+def senml_records(document: object) -> list[dict[str, object]]:
     """Return the records of a SenML pack, or none if the document is something else."""
     if isinstance(document, tuple):  # the form of the drafts: base values beside a list "e"
         entries = [inner for key, inner in document if key == "e"]
@@ -37,8 +37,8 @@ def senml_records(document: object) -> list[dict[str, Any]]:
     return records if is_senml and any(key in one for one in records for key in (*SENML_VALUES, "s")) else []
 
 
-def read_senml(records: list[dict[str, Any]], bare: str, clock: Clock, result: Result) -> None:
-    base: dict[str, Any] = {}
+def read_senml(records: list[dict[str, object]], bare: str, clock: Clock, result: Result) -> None:
+    base: dict[str, object] = {}
     for record in records:
         base.update({key: record[key] for key in ("bn", "bt", "bu", "bv", "bs") if key in record})
         if isinstance(record.get("bv"), bool):  # the drafts' boolean value

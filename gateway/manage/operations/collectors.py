@@ -97,7 +97,7 @@ def add(
     timestamp: str = OFF, timestamp_field: str = NO_STAMP.field, timestamp_format: str = NO_STAMP.format,
     port: Annotated[int, Range(1, 65_535)] | None = None,
     queue_qos0: bool | None = None, keep_queue: bool | None = None, grow_window: bool | None = None,
-    values: bool = False, value_options: dict[str, Any] | None = None,
+    values: bool = False, value_options: dict[str, object] | None = None,
 ) -> AddedCollector:  # fmt: skip
     """Create a collector's user, ACL rules, settings and session. Return its password, once, and its configuration.
 
@@ -171,7 +171,7 @@ def set_(
     drain_rate: Annotated[int, Range(0, 1_000_000)] | None = None, timestamp: str | None = None,
     timestamp_field: str | None = None, timestamp_format: str | None = None,
     queue_qos0: bool | None = None, keep_queue: bool | None = None, grow_window: bool | None = None,
-    values: bool | None = None, value_options: dict[str, Any] | None = None,
+    values: bool | None = None, value_options: dict[str, object] | None = None,
 ) -> Saved:  # fmt: skip
     """Change what is given in a collector's declaration. Its queue and password stay.
 

@@ -20,7 +20,7 @@ from gateway.settings.entry import RowError
 from gateway.settings.file import planned, read
 from gateway.settings.groups.collector import is_sparkplug
 from gateway.settings.groups.uplink import UplinkRow, parsed, with_queue_qos0
-from gateway.settings.rows import with_keys, with_rows, without_rows
+from gateway.settings.rows import Row, with_keys, with_rows, without_rows
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 from gateway.status.sparkplug import ReplayRow
 from gateway.status.uplinks import ListedUplink
@@ -75,7 +75,10 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     except RowError as error:
         raise UsageError(f"uplink{error}") from None
     name, is_open = new.name, settings_gate.is_open()
-    uplink, changes = (uplink, {}) if new.values is None else _with_decoded_rules(gateway, uplink)
+    changes: dict[str, object] = {}
+    if new.values is not None and new.rules:
+        rules, changes = _decoded_rules(gateway, uplink["rules"])
+        uplink = uplink | {"rules": rules}
     text = planned(path, changes) if changes else read(path)
     saved = save(gateway, with_rows(path, text, {"uplink": [with_queue_qos0(uplink, is_open)]}))
     if not is_open and "queue_qos0" not in uplink:
@@ -293,14 +296,14 @@ def _trial(row: UplinkRow, number: int, client_id: str, shared: bool, topics: li
     return {"address": str(remote), "works": True, "steps": steps, "failed": None, "error": None}
 
 
-def _with_decoded_rules(gateway: Gateway, uplink: dict[str, Any]) -> tuple[dict[str, Any], dict[str, object]]:
+def _decoded_rules(gateway: Gateway, given: Sequence[Row]) -> tuple[list[Row], dict[str, object]]:
     """Replace the Sparkplug filters of outgoing rules. Also return the settings that decoding needs."""
-    rules: list[dict[str, Any]] = []
+    rules: list[Row] = []
     changes: dict[str, object] = {}
-    for rule in uplink.get("rules", []):
+    for rule in given:
         if rule.get("direction") == "out" and not rule.get("local_prefix") and is_sparkplug(rule["filter"]):
             (decoded,), changes = decoded_topics(gateway, [rule["filter"]])
-            rule = rule | {"filter": decoded}
+            rule = {**rule, "filter": decoded}
         if rule not in rules:
             rules.append(rule)
-    return uplink | ({"rules": rules} if rules else {}), changes
+    return rules, changes

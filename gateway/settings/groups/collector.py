@@ -52,7 +52,7 @@ class CollectorRule(NamedTuple):
         """Return the ``DELIVERY_KEYS`` that are on."""
         return frozenset(key for key in DELIVERY_KEYS if getattr(self, key))
 
-    def options(self) -> dict[str, Any]:
+    def options(self) -> dict[str, object]:
         """Return the optional keys that are set. Without any, earlier releases can read the row."""
         return table_of(show_table(_OPTIONS, self))
 

@@ -6,13 +6,13 @@ import re
 import zoneinfo
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone, tzinfo
-from typing import Any, Final, TypeAlias, final
+from typing import Final, TypeAlias, final
 
 from gateway.core.base.value_options import DEFAULTS, Options
 from gateway.settings.kinds import Boolean, Kind, String
 from gateway.settings.row_kinds import Key, parse_table, show_table
 
-Given: TypeAlias = bool | dict[str, Any]  # the key's TOML value
+Given: TypeAlias = bool | dict[str, object]  # the key's TOML value
 
 _EPOCH: Final = datetime(1970, 1, 1)
 _OFFSET: Final = re.compile(r"([+-])([01][0-9]):([0-5][0-9])")

@@ -1,0 +1,103 @@
+"""Real Telegraf and InfluxDB store each value once, under its name and at its time, whatever the devices send."""
+
+import json
+import threading
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+import pytest
+
+from tests.support.mqtt.wire import Wire
+from tests.support.peers import influxdb, telegraf
+from tests.support.process.command import Forebay
+from tests.support.process.harness import Broker
+from tests.system.consumers.programs import PATIENCE_S, running
+from tests.system.disks import until
+
+pytestmark = pytest.mark.timeout(1500)  # Telegraf may have to be built
+
+TEXT = 'a\\"b\n,c=1 \\'
+FIELDS = ("value", "value_string", "value_bool", "payload", "payload_base64")
+
+
+@contextmanager
+def version_2(port: int) -> Iterator[int]:
+    """Stand in for InfluxDB 2, which answers 422 if any point is refused. InfluxDB 1 stores the points."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            while self.headers["Transfer-Encoding"] == "chunked":
+                size = int(self.rfile.readline(), 16)
+                body += self.rfile.read(size + 2)[:size]
+                if not size:
+                    break
+            try:
+                with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+                    f"http://127.0.0.1:{port}/write?db=plant", body
+                ):
+                    self.send_response(204)
+            except urllib.error.HTTPError:
+                self.send_response(422)
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        thread = threading.Thread(target=server.serve_forever)
+        thread.start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+def stored(forebay: Forebay, folder: Path, messages: list[tuple[str, bytes]], *options: str) -> list[dict]:
+    """Publish during an outage that ends with a crash. Return the points once Telegraf has acknowledged everything."""
+    program, missing = telegraf.binary()
+    if missing := missing or ("" if influxdb.PROGRAM else "InfluxDB is not installed"):
+        pytest.skip(missing)
+    file, database = folder / "forebay.toml", influxdb.InfluxDb(folder)
+    broker = Broker(folder / "var", arguments=["--config", str(file)])
+    file.write_text(f'data_dir = "{broker.data_dir}"\nlisten = ["127.0.0.1:{broker.port}"]\nallow_anonymous = true\n')
+    added = forebay("collector", "add", "telegraf", "h", "-t", "plant/#", "--values", *options, "-c", str(file))
+    (folder / "printed.conf").write_text(added.out)
+
+    def is_drained() -> bool:
+        return not json.loads(forebay("queue", "peek", "h", "-n", "1", "--json", "-c", str(file)).out)
+
+    with running(database.command, folder / "influxdb.log"), version_2(database.port) as port, broker:
+        (folder / "ours.conf").write_text(
+            '[agent]\nflush_interval = "200ms"\n'
+            f'[[outputs.influxdb]]\nurls = ["http://127.0.0.1:{database.port}"]\ndatabase = "plant"\n'
+            f'[[outputs.influxdb_v2]]\nurls = ["http://127.0.0.1:{port}"]\ncontent_encoding = "identity"\n'
+        )
+        with Wire.connect(broker.port, "plc", timeout=60) as plc:
+            for topic, payload in messages:
+                plc.publish_done(topic, payload)
+        broker.kill9()
+        broker.start()
+        until(lambda: database.query("CREATE DATABASE plant") is not None, "InfluxDB does not start", PATIENCE_S)
+        with running([program, "--config", "ours.conf", "--config", "printed.conf"], folder / "telegraf.log"):
+            until(is_drained, "Telegraf does not acknowledge the backlog", PATIENCE_S)
+        return database.query("SELECT * FROM h_values") or []
+
+
+def test_no_payload_is_lost_or_blocks_the_others(forebay: Forebay, tmp_path: Path) -> None:
+    documents = [
+        {"state": 2, "time": 1.5, "_field": 1e300},
+        {"state": "RUN", "a b,c=d\\": TEXT},
+        {"values": [{"id": "state", "v": True, "q": False}]},
+        *({"n": 7} for _ in range(20)),
+    ]
+    payloads = [*(json.dumps(one).encode() for one in documents), b"\x01\x02", b'{"a":', b"m f=3i"]
+    points = stored(forebay, tmp_path, [("plant/a b", one) for one in payloads])
+    found = [(one["metric"], *(one[key] for key in FIELDS if one[key] is not None)) for one in points]
+    expected = [("state", 2), ("time", 1.5), ("_field", 1e300), ("state", "RUN"), ("a b,c=d%5C", TEXT), ("state", True)]
+    expected += [("n", 7)] * 20 + [(None, "AQI="), (None, '{"a":'), ("m/f", 3)]
+    assert sorted(found, key=str) == sorted(expected, key=str)
+    assert {one["topic"] for one in points} == {"plant/a b"}
+    assert [one["value_bool"] for one in points if one["quality"] == 0] == [True]
