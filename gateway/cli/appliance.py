@@ -1,5 +1,6 @@
 """``forebay appliance``: boot and console commands for a flashed gateway."""
 
+import contextlib
 import getpass
 import subprocess
 import sys
@@ -20,7 +21,6 @@ from gateway.cli.common.terminal import confirm
 from gateway.cli.common.terminal import shown as printable
 from gateway.doctor import start_check
 from gateway.manage import control
-from gateway.manage.control import ask
 from gateway.manage.errors import NoBrokerError, NotStartedError, RefusedError
 from gateway.provisioning import emergency as emergencies
 from gateway.provisioning import ssh
@@ -141,10 +141,8 @@ def _add_user(name: str, password: str, role: str) -> None:
 
 def tell_broker(settings: Settings) -> None:
     """Reload access control in the broker, if it is running. Raises RefusedError."""
-    try:
-        ask(settings.control_socket, {"cmd": "reload_users"})
-    except NoBrokerError:
-        pass  # its next start reads what was written
+    with contextlib.suppress(NoBrokerError):  # its next start reads what was written
+        control.ask(settings.control_socket, {"cmd": "reload_users"})
 
 
 def _broker_notes() -> list[str]:

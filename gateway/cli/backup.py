@@ -12,10 +12,11 @@ from typing import Annotated, Final
 import typer
 
 from gateway.cli.common import logins
-from gateway.cli.common.options import ConfigOption, DataDirOption, settings_from
+from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.options import DataDirOption, settings_from
 from gateway.cli.common.remote import Remote, UnauthorizedError, first_reachable
 from gateway.cli.common.target import chosen_remote
-from gateway.cli.common.terminal import JsonOption, YesOption, bar, confirm, print_error, shown
+from gateway.cli.common.terminal import YesOption, bar, confirm, print_error, shown
 from gateway.cli.common.transfer import create, open_upload, require_new, with_progress
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.operations import backups as operations
@@ -33,14 +34,13 @@ _RESTORE_S: Final = 300.0  # and a second for each megabyte
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", show_default=False)]
 
 
+@command()
 def backup(
+    cli: Invocation,
     file: FileArgument,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
     verify: Annotated[
         bool, typer.Option("--verify", help="Verify an existing backup instead of creating one.")
     ] = False,
-    as_json: JsonOption = False,
 ) -> None:
     """Back up the database, settings, users and certificates to one file.
 
@@ -53,7 +53,7 @@ def backup(
     else:
         from gateway.appliance import backups  # it needs Linux
 
-        settings = settings_from(config, data_dir)
+        settings = settings_from(cli.config, cli.data_dir)
         with bar("database") as told:
             manifest = backups.create(
                 settings,
@@ -63,7 +63,7 @@ def backup(
             )
         if settings.sources.config is None:
             typer.echo("forebay: no settings file was found, so the backup has none; name it with --config", err=True)
-    if as_json:
+    if cli.as_json:
         rows = {name: {"bytes": member.bytes, "path": member.path} for name, member in manifest.members.items()}
         typer.echo(json.dumps({"file": str(file), "taken": manifest.taken, "schema": manifest.schema, "members": rows}))
         return

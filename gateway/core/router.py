@@ -198,7 +198,7 @@ class Router:
             subscribe.on_unsubscribe(core, c, s, p, now)
         elif type == DISCONNECT:
             assert isinstance(p, Disconnect)
-            if not backpressure.defers_disconnect(core, c, p):
+            if not backpressure.defers_disconnect(c, p):
                 lifecycle.on_disconnect(core, c, s, p, now)
         else:
             raise PacketError(PROTOCOL_ERROR, "a client must not send this packet")

@@ -15,7 +15,7 @@ from gateway.web.health import Health
 from gateway.web.live import live
 from gateway.web.manage_pages import ACTIONS, ManagePages
 from gateway.web.page_state import PageState
-from gateway.web.pages import Guard, PageHandlers, ReportPage
+from gateway.web.pages import Guard, PageHandlers
 
 HEADERS: Final = {
     "content-security-policy": (
@@ -39,15 +39,14 @@ def application(state: PageState) -> ASGIApp:
     pages, guard = PageHandlers(state), Guard(state)
     editing = Editing(state, pages)
     manage = ManagePages(state, pages)
-    report = ReportPage(state, pages)
     routes = [
         Route("/metrics", health.metrics),
         Route("/healthz", health.healthz),
         Route("/readyz", health.readyz),
         *Api(state).routes(),
         Route("/", guard.wrap(pages.overview)),
-        Route("/report", guard.wrap(report.show)),
-        Route("/report.csv", guard.wrap(report.download)),
+        Route("/report", guard.wrap(pages.report)),
+        Route("/report.csv", guard.wrap(pages.report_csv)),
         Route("/sessions", guard.wrap(pages.sessions)),
         Route("/session", guard.wrap(pages.session)),
         Route("/session/queue.csv", guard.wrap(manage.queue)),

@@ -36,16 +36,6 @@ Form = dict[str, str]
 Page = Callable[[Request, Visitor, Form], Awaitable[Response]]
 
 
-def _period(request: Request) -> tuple[str, str, dict[str, str]]:
-    """Return the first and last day that the request asks for, and the report's arguments. Raises HttpError."""
-    query, today = request.query_params, date(*time.localtime(read_clocks().wall_ms // 1000)[:3])
-    try:
-        begin, end = timeline.period(query.get("from", ""), query.get("to", ""), today)
-    except ValueError as error:
-        raise HttpError(422, str(error)) from None
-    return begin.isoformat(), end.isoformat(), timeline.arguments(begin, end)
-
-
 @final
 class Guard:
     """Enforces login and CSRF protection."""
@@ -184,6 +174,24 @@ class PageHandlers:
             return self._message(visitor, "Rebirth", "/sparkplug", str(error), 409)
         return RedirectResponse(f"/node?id={urllib.parse.quote(key)}&asked=1", 303)
 
+    async def report(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        values: Values = {"first": "", "last": "", "fault": "", "report": None}
+        status = 200
+        try:
+            values["first"], values["last"], period = _period(request)
+            found = await self.run(report.report, request, visitor, hours=True, **period)
+            values["report"] = timeline.report(found, read_clocks().wall_ms)
+        except HttpError as error:
+            values["fault"], status = str(error), error.status
+        frame = self.frame(visitor, "Report", "/report", zone=time.strftime("%Z"), **values)
+        return HTMLResponse(self._state.pages.page("report", frame), status)
+
+    async def report_csv(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        try:
+            return respond(Outcome(await self.run(report.csv, request, visitor, **_period(request)[2]), []))
+        except HttpError as error:
+            return PlainTextResponse(f"{error}\n", error.status)
+
     async def log(self, request: Request, visitor: Visitor, _: Form) -> Response:
         text = request.query_params.get("text", "")[:FILTER_CHARS_MAX]
         lead, above = "Recent broker log lines, newest first.", self._state.pages.fragment("log_filter", {"text": text})
@@ -232,26 +240,11 @@ def own_path(to: str) -> str:
     return to if to.startswith("/") and not to.startswith(("//", "/\\")) and to.isprintable() else "/"
 
 
-@final
-class ReportPage:
-    def __init__(self, state: PageState, pages: PageHandlers) -> None:
-        self._state = state
-        self._pages = pages
-
-    async def show(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        values: Values = {"first": "", "last": "", "fault": "", "report": None}
-        status = 200
-        try:
-            values["first"], values["last"], period = _period(request)
-            found = await self._pages.run(report.report, request, visitor, hours=True, **period)
-            values["report"] = timeline.report(found, read_clocks().wall_ms)
-        except HttpError as error:
-            values["fault"], status = str(error), error.status
-        frame = self._pages.frame(visitor, "Report", "/report", zone=time.strftime("%Z"), **values)
-        return HTMLResponse(self._state.pages.page("report", frame), status)
-
-    async def download(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        try:
-            return respond(Outcome(await self._pages.run(report.csv, request, visitor, **_period(request)[2]), []))
-        except HttpError as error:
-            return PlainTextResponse(f"{error}\n", error.status)
+def _period(request: Request) -> tuple[str, str, dict[str, str]]:
+    """Return the first and last day that the request asks for, and the report's arguments. Raises HttpError."""
+    query, today = request.query_params, date(*time.localtime(read_clocks().wall_ms // 1000)[:3])
+    try:
+        begin, end = timeline.period(query.get("from", ""), query.get("to", ""), today)
+    except ValueError as error:
+        raise HttpError(422, str(error)) from None
+    return begin.isoformat(), end.isoformat(), timeline.arguments(begin, end)

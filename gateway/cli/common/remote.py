@@ -153,13 +153,13 @@ class Remote:
 
     def _result(self, status: int, body: _Body) -> Any:
         for line in body.get("warnings", ()):
-            print_error(with_options(line, self.options))
+            print_error(addressed(line, self.options))
         if status == 200 and "result" in body:
             return body["result"]
         why = body.get("error") or f"not a Forebay gateway, or too old for this command: HTTP status {status}"
         if status == 401 and self.name:
             why += "; run forebay login again"
-        raise _ERRORS.get(status, RefusedError)(f"{self.name or self.url}: {with_options(why, self.options)}")
+        raise _ERRORS.get(status, RefusedError)(f"{self.name or self.url}: {addressed(why, self.options)}")
 
     @contextlib.contextmanager
     def _network_errors(self, prefix: str = "") -> Iterator[None]:
@@ -273,6 +273,6 @@ def _parse(body: bytes) -> _Body:
     return cast(_Body, found) if isinstance(found, dict) else {}
 
 
-def with_options(text: str, options: str) -> str:
+def addressed(text: str, options: str) -> str:
     """Insert options such as ``--gateway NAME`` into the commands that a remote gateway suggests."""
     return _COMMAND.sub(lambda _: f"forebay {options} ", text) if options else text

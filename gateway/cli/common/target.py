@@ -10,7 +10,7 @@ from typing import ParamSpec, Protocol, TypeVar, final
 from gateway.auth.tokens import ADMIN
 from gateway.cli.common.account import as_broker
 from gateway.cli.common.options import sources_from
-from gateway.cli.common.remote import Remote, with_options
+from gateway.cli.common.remote import Remote, addressed
 from gateway.cli.common.terminal import print_error
 from gateway.manage.errors import UsageError
 from gateway.manage.gateway import Caller, Gateway
@@ -56,7 +56,7 @@ def is_remote() -> bool:
 def for_target(text: str) -> str:
     """Make the forebay commands in the text address the chosen remote gateway, if any."""
     remote = _chosen.get()
-    return text if remote is None else with_options(text, remote.options)
+    return text if remote is None else addressed(text, remote.options)
 
 
 def gateway_at(

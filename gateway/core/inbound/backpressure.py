@@ -133,7 +133,7 @@ def retry(core: Core, c: Channel, s: Session, paused: Paused, now: i64) -> Packe
     return paused.goodbye
 
 
-def defers_disconnect(core: Core, c: Channel, p: Packet) -> bool:
+def defers_disconnect(c: Channel, p: Packet) -> bool:
     """Defer a DISCONNECT behind rate-limited PUBLISHes, so that they are neither lost nor accepted early. Return True
     if it was deferred.
     """

@@ -122,7 +122,7 @@ def build(core: Core, topic: bytes, name: str) -> Route:
         forget_silent(core)
     route = Route(topic, name, core.trie.generation)
     if name.startswith(DELAYED):
-        parse_delayed(route, core.limits)
+        parse_delayed(route)
     else:
         find_targets(core, route)
     if len(topic) <= CACHED_TOPIC_BYTES_MAX:
@@ -139,7 +139,7 @@ def forget_silent(core: Core) -> None:
         core.trie.generation += 1
 
 
-def parse_delayed(route: Route, limits: Limits) -> None:
+def parse_delayed(route: Route) -> None:
     """Parse a $delayed topic into a route without targets."""
     route.closed = True
     route.special = True

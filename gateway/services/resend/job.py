@@ -22,7 +22,6 @@ from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug._cache.stored_message import Origin, Record
 from sparkplug.topic import node_topic
 
-READ_BYTES: Final = 262_144
 SLICE: Final = 25  # messages in one event-loop iteration
 POLL_S: Final = 0.005
 PATIENCE_MS: Final = 10_000  # for room, a read or a commit
