@@ -12,6 +12,7 @@ class EngineLog(TypedDict, total=False):
     fallen_off: int  # messages that were deleted unread
     warnings: list[str]  # risky settings and failed cleanups
     # NATS
+    streams_lost: int  # times that the server returned without the stream
     server: str
     bytes: int
     sync: str

@@ -439,9 +439,9 @@ class Driver:
     async def _measure(self) -> None:
         self._stats = await self._engine.stats()
 
-    def fallen_off(self) -> int:
-        """Count the messages that the engine has deleted unread since the start."""
-        return int(self._stats.get("fallen_off", 0))
+    def losses(self) -> int:
+        """Return a count that rises whenever the engine may have lost unread messages."""
+        return self._stats.get("fallen_off", 0) + self._stats.get("streams_lost", 0)
 
     def view(self, now: int) -> ExternalEngine:
         """Return the engine's part of ``forebay status``."""

@@ -21,7 +21,7 @@ class EngineService(Service):
         self._name = settings.application_log_engine
         self._driver: Driver | None = None
         self._refused = ""
-        self._fallen_off = 0
+        self._losses = 0
         self._check_at = 0
         context.turn.router.engine.configure(self._name != LOCAL, settings.application_log_capture, context.turn.now())
 
@@ -41,13 +41,13 @@ class EngineService(Service):
             self._driver.run()
             if (now := self.context.turn.now()) >= self._check_at:
                 self._check_at = now + LOSS_CHECK_MS
-                self._record_losses(self._driver.fallen_off())
+                self._record_losses(self._driver.losses())
 
-    def _record_losses(self, fallen_off: int) -> None:
+    def _record_losses(self, losses: int) -> None:
         """Record a gap when the engine has deleted unread messages. It does not tell which."""
-        if fallen_off > self._fallen_off and self.context.recorder is not None:
+        if losses > self._losses and self.context.recorder is not None:
             self.context.recorder.may_have_missed(ENGINE_ID, "", ENGINE, 0)
-        self._fallen_off = fallen_off
+        self._losses = losses
 
     async def finish(self) -> None:
         if self._driver is not None:

@@ -72,6 +72,9 @@ class Consumers:
         self.rested: dict[str, tuple[str, set[int]]] = {}  # application -> epoch, out-of-order acks
         self.reserved: dict[str, int] = {}  # name prefix -> start of a consumer that could not be created yet
         self.fallen_off = 0
+        self.streams_lost = 0
+        self._offline: dict[str, Sequence[str]] = {}  # application -> filters
+        self._stranded: set[str] = set()  # offline applications whose consumer was lost with the stream
         self._idle: dict[str, tuple[object, int]] = {}  # consumer -> its state and backlog when last seen idle
         self._cursors: dict[NatsCursor, Subscription | None] = {}
 
@@ -207,12 +210,34 @@ class Consumers:
         """Build a consumer name that is unique even if two gateways pick the same number."""
         return f"{base(application)}_{number:08d}{self.identity}"
 
+    def found_stream(self, epoch: str) -> None:
+        """Note the stream's creation time. Another one means that its messages and consumers are gone."""
+        if self.epoch and epoch != self.epoch:
+            log.warning("stream %s was lost and created again: its unread messages are gone", self.stream)
+            self.streams_lost += 1
+            self.fallen_off += sum(pending for _, pending in self._idle.values())
+            self._idle = {}
+            self._stranded = set(self._offline)
+        self.epoch = epoch
+
+    def stranded(self) -> dict[str, Sequence[str]]:
+        """Return the filters of the applications that must be declared again before the next append."""
+        return {name: filters for name, filters in self._offline.items() if name in self._stranded}
+
+    def opened(self, application: str) -> None:
+        self._offline.pop(application, None)
+        self._stranded.discard(application)
+
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
+        self._offline[application] = filters
+        earliest = earliest or application in self._stranded  # the new stream has nothing that it has seen
         if filters and not await self.of(application):
             await self.make(self.numbered(application, 1), application, filters, 0, earliest)
+        self._stranded.discard(application)
 
     async def forget(self, application: str, wherever: bool) -> None:
         self.rested.pop(application, None)
+        self._offline.pop(application, None)
         found = await self.of(application)
         await self.delete([one for one in found if wherever or one.endswith(self.identity)])
 

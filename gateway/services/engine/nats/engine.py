@@ -149,6 +149,9 @@ class NatsEngine:
                 f"nats-server {self._server} is too old: expected 2.10 or newer (several filter subjects)"
             )
         await self._stream.ensure()
+        for application, filters in self._consumers.stranded().items():
+            with contextlib.suppress(EngineRefused):  # its place is reserved, and the others must not wait for it
+                await self.declare(application, filters, True)
         self._sync = await syncs(self._options.monitors)
         self._inbox = connection.new_inbox()
         await connection.subscribe(f"{self._inbox}.*.*", cb=self._on_answer, pending_bytes_limit=0)
@@ -331,6 +334,7 @@ class NatsEngine:
         cursor = NatsCursor(self._consumers, application, filters, earliest, fresh, self._record)
         async with self._stream.reserving(application):
             await cursor.resume()
+        self._consumers.opened(application)
         return cursor
 
     async def forget(self, application: str, wherever: bool) -> None:
@@ -365,6 +369,7 @@ class NatsEngine:
             "replicas_behind": behind,
             "sync": self._sync,
             "fallen_off": self._consumers.fallen_off,
+            "streams_lost": self._consumers.streams_lost,
             "warnings": list(self._stream.warnings.values()),
         }
 

@@ -60,7 +60,7 @@ class Stream:
             found = await self._api(f"STREAM.CREATE.{self._name}", **config)
         self._check(found.get("error"))
         there = found["config"]
-        self._consumers.epoch = found["created"]
+        self._consumers.found_stream(found["created"])
         for key in REQUIRED:
             if there.get(key) != config[key]:
                 raise EngineRefused(f"stream {self._name}: {key} is {there.get(key)!r}: expected {config[key]!r}")

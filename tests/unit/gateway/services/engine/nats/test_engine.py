@@ -194,3 +194,17 @@ def test_record_metadata_survives_encoding_and_decoding(one: Record) -> None:
 def test_message_with_missing_or_invalid_metadata_is_read_with_defaults() -> None:
     assert described("t", b"p", "q=x;e=soon;p=###;z") == Record("t", b"p", 0, False, b"", 0)
     assert described("t", b"p", "") == Record("t", b"p", 1, False, b"", 0)
+
+
+async def test_offline_application_gets_new_records_after_the_stream_is_lost(server: NatsServer) -> None:
+    with server:
+        async with connected(server) as engine:
+            await engine.declare("a", ["plant/#"], False)
+            await engine.append(1, [record(1)], lambda _: None)
+            await engine._consumers.api("STREAM.DELETE.LOG")
+            await engine.connect()
+            await engine.append(2, [record(2)], lambda _: None)
+            assert (await engine.stats())["streams_lost"] == 1
+            cursor = await engine.open("a", ["plant/#"], False, False)
+            assert [entry.record for entry in await cursor.read(10, WAIT_S)] == [record(2)]
+            await cursor.close()
