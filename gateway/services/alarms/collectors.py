@@ -17,11 +17,17 @@ class CollectorSession(TypedDict):
     queue_bytes: int  # counted only with a limit
 
 
+def summary(s: Session) -> CollectorSession:
+    most = s.limits.max_bytes
+    size = queued_bytes(s) if most else 0
+    return {"client_id": s.client_id, "connected": s.client is not None, "max_bytes": most, "queue_bytes": size}
+
+
 def sessions_by_collector(
     collectors: Sequence[tuple[str, str]], sessions: Iterable[Session]
-) -> dict[str, list[CollectorSession]]:
-    """Summarize the sessions of each collector, given as its user name and client id pattern."""
-    found: dict[str, list[CollectorSession]] = {name: [] for name, _ in collectors}
+) -> dict[str, list[Session]]:
+    """Find the sessions of each collector, given as its user name and client id pattern."""
+    found: dict[str, list[Session]] = {name: [] for name, _ in collectors}
     if not collectors:
         return found
     # A session is compared only with the patterns whose literal start and end it has.
@@ -39,15 +45,7 @@ def sessions_by_collector(
                 if matches(client_id, pattern):
                     names.add(name)
         for name in names:
-            size = queued_bytes(s) if s.limits.max_bytes else 0
-            found[name].append(
-                {
-                    "client_id": client_id,
-                    "connected": s.client is not None,
-                    "max_bytes": s.limits.max_bytes,
-                    "queue_bytes": size,
-                }
-            )
+            found[name].append(s)
     return found
 
 

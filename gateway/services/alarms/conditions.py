@@ -21,6 +21,10 @@ from gateway.util.units import size, span
 BUFFER: Final = "buffer_filling"
 DROPS: Final = "messages_dropped"
 COLLECTOR: Final = "collector_offline"
+STALLED: Final = "collector_stalled"
+BEHIND: Final = "collector_behind"
+WAITING: Final = "messages_waiting"
+NOT_QUEUED: Final = "messages_not_queued"
 UPLINK: Final = "uplink_offline"
 TAKEOVER: Final = "uplink_taken_over"
 ORPHAN: Final = "queue_orphaned"
@@ -36,6 +40,10 @@ RECOVERED: Final = {
     BUFFER: "the buffer of {subject} has room again",
     DROPS: "no more messages are being dropped",
     COLLECTOR: "the collector {subject} is no longer offline",
+    STALLED: "the collector {subject} acknowledges messages again",
+    BEHIND: "the backlog of {subject} no longer grows",
+    WAITING: "no more messages wait for a subscription of the collector {subject}",
+    NOT_QUEUED: "no more messages for {subject} are being lost",
     UPLINK: "the uplink {subject} is no longer offline",
     TAKEOVER: "the uplink {subject} is no longer taken over",
     ORPHAN: "the backlog of the former uplink {subject} was moved or dropped",
@@ -43,7 +51,8 @@ RECOVERED: Final = {
     PACING: "commits are no longer paced",
     CERTIFICATE: "the certificate {subject} no longer expires soon",
 }
-QUIET_MS: Final = {DROPS: 300_000, DISK: 60_000}  # before a recovery, since these come in bursts
+# The time without the condition before a recovery.
+QUIET_MS: Final = {DROPS: 300_000, NOT_QUEUED: 300_000, DISK: 60_000, BEHIND: 60_000}  # these come in bursts
 _RANGE: Final = re.compile(r"; the gaps are between (\S+Z) and (\S+Z) ")
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
 
@@ -70,6 +79,7 @@ class Observed(NamedTuple):
     status: Status
     collectors: Mapping[str, Sequence[CollectorSession]]  # the sessions of each declared one
     dropped: tuple[int, int] | None = None  # the arrival times, in UTC ms, of the messages dropped since the last check
+    delivery: tuple[tuple[Key, str], ...] = ()  # the alarms that ``DeliveryWatch`` has found
 
 
 @final
@@ -89,14 +99,14 @@ class Conditions:
     def update(self, seen: Observed, settings: AlarmSettings, now: int) -> list[tuple[Key, bool, str]]:
         """Return each change: the alarm, whether it is active, and a readable text."""
         true = dict([*self._buffers(seen, settings), *self._faults(seen), *self._offline(seen, settings, now)])
-        true |= dict(self._uplinks(seen.status, settings))
+        true |= dict([*self._uplinks(seen.status, settings), *seen.delivery])
         changes = [(key, True, text) for key, text in true.items() if key not in self.active]
         self.active |= true
         self._true_at |= dict.fromkeys(true, now)
         for key in [key for key in self.active if key not in true]:
             if now - self._true_at[key] >= QUIET_MS.get(key.alarm, 0):
                 del self.active[key], self._true_at[key]
-                text = RECOVERED[key.alarm].format(subject=key.subject)
+                text = RECOVERED[key.alarm].format(subject=key.subject or "undeclared subscribers")
                 if key.alarm == DROPS:  # the first notice could name only the first drops
                     text, self._range = text + self._range_text(), None
                 changes.append((key, False, text))

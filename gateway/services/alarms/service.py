@@ -10,8 +10,9 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast, final
 
-from gateway.services.alarms.collectors import sessions_by_collector
+from gateway.services.alarms.collectors import sessions_by_collector, summary
 from gateway.services.alarms.conditions import RECOVERED, Conditions, Key, Notice, Observed
+from gateway.services.alarms.delivery import DeliveryWatch
 from gateway.services.base import Context, Request, Service
 from gateway.settings.table import Settings
 from gateway.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
@@ -42,6 +43,7 @@ class Alarms(Service):
         self._path = settings.data_dir / FILE
         active, dropped, self._pending = _read(self._path, log)
         self._conditions = Conditions(active, dropped, turn.now())
+        self._delivery = DeliveryWatch(turn.router.core.ledger.drops, turn.router.all_sessions())
         self._error = ""  # why the last webhook call failed
         self._undelivered = 0  # notices dropped from a full queue
         self._changed, self._due = asyncio.Event(), asyncio.Event()
@@ -103,9 +105,12 @@ class Alarms(Service):
         if self._conditions.dropped is None:
             self._changed.set()
         declared = [(rule.name, rule.client_id) for rule in settings.collector]
-        collectors = sessions_by_collector(declared, self._turn.router.all_sessions())
+        sessions = self._turn.router.all_sessions()
+        own = sessions_by_collector(declared, sessions)
+        collectors = {name: [summary(s) for s in found] for name, found in own.items()}
+        delivery = tuple(self._delivery.check(settings, sessions, own, self._conditions.active, now).items())
         recorder = self.context.recorder
-        seen = Observed(self.context.broker_status(), collectors, recorder and recorder.take_dropped_range())
+        seen = Observed(self.context.broker_status(), collectors, recorder and recorder.take_dropped_range(), delivery)
         for key, active, text in self._conditions.update(seen, settings, now):
             self._tell(key, "alarm" if active else "recovered", text)
 
