@@ -7,6 +7,7 @@ from typing import Final
 
 from gateway.core.base.topics import check_filter, matches, split_share
 from gateway.core.base.uplink_config import SESSION_PREFIX
+from gateway.core.client.window import WINDOW_MAX
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -25,10 +26,13 @@ from gateway.doctor.finding import (
 from gateway.doctor.products import CLEAN, CLIENT_ID, EXPIRY, KEEP_ALIVE, QOS, TOPICS, WINDOW
 from gateway.doctor.snapshot_index import REFUSED, Case, replayed, setting_span, span
 from gateway.mqtt.reasons import QUOTA_EXCEEDED
+from gateway.settings.groups.collector import WIDEST_WINDOWS, set_command
 from gateway.status.diagnostics import Client, Session
 
 TAKEOVERS: Final = 3
 TIMEOUTS: Final = 3
+BATCH_MS: Final = 150  # a delay of acknowledgements that matters once a backlog has built up
+WINDOWS_BEHIND: Final = 20
 UNLIMITED_S: Final = 0xFFFFFFFF
 
 
@@ -59,6 +63,7 @@ def check(case: Case) -> Iterator[Finding]:
 
 def _session(case: Case, session: Session, client: Client | None) -> Iterator[Finding]:
     yield from _subscriptions(case, session, client)
+    yield from _defaults(case, session)
     if not session.persistent and case.speaks_sparkplug(session.client_id):
         return
     plain = [name for name in session.subscriptions if not split_share(name)[0]]
@@ -75,9 +80,21 @@ def _session(case: Case, session: Session, client: Client | None) -> Iterator[Fi
         yield from _catching_up(case, session)
 
 
+def _defaults(case: Case, session: Session) -> Iterator[Finding]:
+    """Offer the defaults of a new declaration to one that has none of them."""
+    rule = case.rule(session.client_id)
+    if session.queues_qos0 is False and (rule is None or (rule.topics and not rule.delivery())):
+        if command := case.better_defaults(session.client_id):
+            yield Finding(
+                "declaration_outdated", NOTE, f"{session.client_id} lacks the defaults of a new declaration",
+                "QoS 0 messages are not queued for it" + ", and its queue depends on its subscriptions" * bool(rule),
+                command, GATEWAY, "this gateway", collector=session.client_id,
+            )  # fmt: skip
+
+
 def _qos0(case: Case, session: Session, filters: list[str]) -> Iterator[Finding]:
     low = [name for name in filters if session.subscriptions[name] == 0 and not name.startswith("$")]
-    if low and not case.gateway.upgrade_qos and not (case.gateway.store_qos0 and session.persistent):
+    if low and not case.queues_qos0(session.client_id, 0) and not (case.gateway.store_qos0 and session.persistent):
         yield Finding(
             "subscription_qos0", ERROR,
             f"{session.client_id} subscribes to {_some(low)} at QoS 0",
@@ -154,11 +171,13 @@ def _persistent(case: Case, session: Session, client: Client | None) -> Iterator
             _remove(session.client_id), GATEWAY, machine, collector=session.client_id,
         )  # fmt: skip
         return
+    if session.keeps_queue:
+        return  # neither a clean start, another client id nor its expiry interval ends the session
     if client is not None and client.clean and client.is_v5:
         yield Finding(
             "collector_clean_start", ERROR,
             f"{session.client_id} connects with clean start = 1",
-            "its session is discarded on reconnect, regardless of its expiry; no gateway setting can prevent that",
+            "its session is discarded on reconnect, regardless of its expiry, unless it is a collector with keep_queue",
             "clean start = 0", COLLECTOR, machine, collector=session.client_id, loses=(COLLECTOR_AWAY,),
         )  # fmt: skip
         return
@@ -234,7 +253,8 @@ def _subscriptions(case: Case, session: Session, client: Client | None) -> Itera
             "subscription_stale", WARNING,
             f"{session.client_id} is still subscribed to {_some(stale)}, but no longer requests it",
             "a persistent session keeps a filter until it unsubscribes, so matching messages are still delivered",
-            f"{_remove(session.client_id)} while it is stopped", GATEWAY, machine,
+            "let it unsubscribe from them" if session.queued else f"{_remove(session.client_id)} while it is stopped",
+            GATEWAY, machine,
             collector=session.client_id,
         )  # fmt: skip
 
@@ -280,21 +300,34 @@ def _acknowledgements(case: Case, session: Session) -> Iterator[Finding]:
         session.window
         and session.inflight >= session.window >= case.gateway.max_inflight
         and session.queued > session.window
-        and session.unacked_ms >= 1000
+        and session.unacked_ms >= (BATCH_MS if session.queued > WINDOWS_BEHIND * session.window else 1000)
     ):
         yield Finding(
             "window_small", WARNING,
             f"{session.client_id} has filled its inflight window of {session.window}, with {session.queued} more "
             "messages queued",
             "it acknowledges in batches that are larger than the window",
-            _wider_window(session), GATEWAY, "this gateway", collector=session.client_id,
+            *_wider_window(case, session), collector=session.client_id,
         )  # fmt: skip
 
 
-def _wider_window(session: Session) -> str:
-    if session.application:
-        return f"max_inflight = 1000 in the [[client_type]] row of {session.client_id}"
-    return "mqtt.max_inflight = 1000"
+def _wider_window(case: Case, session: Session) -> tuple[str, str, str]:
+    """Return the fix for a full window, and the role and machine on which to apply it."""
+    name, rule = session.client_id, case.rule(session.client_id)
+    wider = min(max(1000, 4 * session.window), WINDOW_MAX)
+    if rule is not None and not rule.grow_window:
+        fix = set_command(rule.name, ("grow_window", "max_inflight=0"))
+    elif wider <= session.window or (rule is not None and session.window >= WIDEST_WINDOWS.get(rule.product, wider)):
+        return "its log, and a smaller batch size or flush interval", COLLECTOR, case.machine(name)
+    elif rule is not None:
+        fix = f"{set_command(rule.name, [f'max_inflight={wider}'])}, then reconnect it"
+    elif name.startswith(SESSION_PREFIX):
+        fix = f"max_inflight = {wider} in the uplink's row"
+    elif session.application:
+        fix = f"max_inflight = {wider} in the [[client_type]] row of {name}"
+    else:
+        fix = f"mqtt.max_inflight = {wider}"
+    return fix, GATEWAY, "this gateway"
 
 
 def _group(case: Case, session: Session) -> Iterator[Finding]:
@@ -363,7 +396,17 @@ def check_declared(case: Case) -> Iterator[Finding]:
             missing = [name for name in rule.topics if not _covered(split_share(name)[1], held)]
             client = case.clients.get(session.client_id)
             refused = client is not None and any(code >= REFUSED for code in client.asked.values())
-            if missing and (session.subscriptions or not (refused or case.is_direct_host(session.client_id))):
+            if session.keeps_queue:
+                if session.unsubscribed:
+                    yield Finding(
+                        "subscription_missing", ERROR,
+                        f"{session.unsubscribed} messages wait for a subscription of {session.client_id}",
+                        f"they stay queued until it subscribes to {_some(missing or list(rule.topics))}, and its ACL "
+                        "rules allow that",
+                        case.product(session.client_id).word(TOPICS), COLLECTOR, case.machine(session.client_id),
+                        collector=session.client_id,
+                    )  # fmt: skip
+            elif missing and (session.subscriptions or not (refused or case.is_direct_host(session.client_id))):
                 yield Finding(
                     "subscription_missing", ERROR, f"{session.client_id} is not subscribed to {_some(missing)}",
                     "the settings declare these topics for it, but only subscribed topics are queued",

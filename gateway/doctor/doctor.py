@@ -1,5 +1,6 @@
 """Run all checks on a snapshot and decide whether each flow is buffered."""
 
+import dataclasses
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
@@ -7,6 +8,8 @@ from gateway.doctor import arrival_time, collectors, limits, publishers, sparkpl
 from gateway.doctor.finding import (
     ALWAYS,
     COLLECTOR_AWAY,
+    DEAD_LINK,
+    GATEWAY_DOWN,
     NO,
     NOTE,
     ONLY_WHILE,
@@ -64,8 +67,11 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
             "device_ttl": expiry_s is not None,  # likewise
         }
         touching = [f for f in known.between(publisher, collector) if not unaffected.get(f.code)]
+        queued = case.queues_qos0(collector, subscribed)
+        if queued:  # what other collectors lose does not concern this one
+            touching = [_in_transit(f) if f.code == "publish_qos0" else f for f in touching]
         troubles = [f for f in touching if f.severity != NOTE or f.loses]
-        raised = (sparkplug and case.gateway.bridge) or case.gateway.upgrade_qos
+        raised = (sparkplug and case.gateway.bridge) or queued
         lowest = min(published)
         qos = max(lowest, subscribed) if case.gateway.upgrade_qos else min(max(lowest, int(raised)), subscribed)
         buffered, because = _verdict(troubles)
@@ -75,6 +81,10 @@ def _flows(case: Case, findings: list[Finding]) -> Iterator[Flow]:
             qos, buffered, because, tuple(dict.fromkeys(loss for f in troubles for loss in f.loses)),
             tuple(dict.fromkeys(f.code for f in touching)),
         )  # fmt: skip
+
+
+def _in_transit(finding: Finding) -> Finding:
+    return dataclasses.replace(finding, loses=(GATEWAY_DOWN, DEAD_LINK), only_while="the publisher is connected")
 
 
 @final

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from gateway.core.base.commands import is_command
-from gateway.core.base.uplink_config import MAPPING_ID
 from gateway.doctor.finding import (
     ALWAYS,
     AWAY_TOO_LONG,
@@ -36,8 +35,11 @@ def check(case: Case) -> Iterator[Finding]:
             by_publisher.setdefault(route.publisher, []).append((route, targets))
     for client in case.publishers():
         routes = by_publisher[client.client_id]
-        mapped = {route.topic for route, targets in routes if targets.keys() == {MAPPING_ID}}
-        yield from _published(case, client, [route for route, _ in routes], mapped)
+        unqueued = {
+            route.topic: [name for name, qos in targets.items() if not case.queues_qos0(name, qos)]
+            for route, targets in routes
+        }
+        yield from _published(case, client, [route for route, _ in routes], unqueued)
         yield from _offline_buffering(case, client, [route for route, _ in routes])
         yield from _too_large(case, client, routes)
     yield from _keep_alives(case)
@@ -59,8 +61,8 @@ def _denied(case: Case) -> Iterator[Finding]:
         )  # fmt: skip
 
 
-def _published(case: Case, client: Client, routes: list[Route], mapped: set[str]) -> Iterator[Finding]:
-    """``mapped`` has the topics whose only receiver is a mapping."""
+def _published(case: Case, client: Client, routes: list[Route], unqueued: dict[str, list[str]]) -> Iterator[Finding]:
+    """``unqueued`` has the collectors of each topic for which QoS 0 is not queued at QoS 1."""
     product, machine = case.product(client.client_id), case.machine(client.client_id)
     gateway, common = case.gateway, {"publisher": client.client_id}
     routes = [route for route in routes if not is_command(route.topic.encode())]  # they must not be buffered
@@ -75,8 +77,8 @@ def _published(case: Case, client: Client, routes: list[Route], mapped: set[str]
             loses=(COLLECTOR_AWAY, GATEWAY_KILLED, GATEWAY_DOWN, DEAD_LINK), **common,
         )  # fmt: skip
     low = [route for route in low if route not in spoken]
-    only_mapped = all(route.topic in mapped for route in low)  # a mapping stores QoS 0
-    if low and gateway.upgrade_qos:
+    losing = list(dict.fromkeys(name for route in low for name in unqueued[route.topic]))
+    if low and not losing:
         yield Finding(
             "publish_qos0", WARNING, f"{client.client_id} publishes {_topics(low)} at QoS 0, upgraded on arrival",
             "messages in transit when the link fails are not retransmitted",
@@ -85,11 +87,13 @@ def _published(case: Case, client: Client, routes: list[Route], mapped: set[str]
         )  # fmt: skip
     elif low:
         loses = (GATEWAY_DOWN, DEAD_LINK)
-        stored = gateway.store_qos0 or only_mapped
+        stored = gateway.store_qos0
+        cures = [case.better_defaults(name) for name in losing]
+        cure = "; ".join(dict.fromkeys(cures)) if all(cures) else "forebay config set mqtt.upgrade_qos=true"
+        fault = "QoS 0 is queued, but not retransmitted" if stored else "QoS 0 is neither retransmitted nor stored"
         yield Finding(
             "publish_qos0", ERROR, f"{client.client_id} publishes {_topics(low)} at QoS 0",
-            "messages in transit when the link fails are not retransmitted" if only_mapped
-            else "QoS 0 is neither retransmitted nor stored, regardless of the subscription's QoS",
+            f"{fault}, regardless of the subscription's QoS; to deliver it at QoS 1 from this gateway: {cure}",
             product.word(QOS), PUBLISHER, machine, topic=_topics(low),
             loses=loses if stored else (COLLECTOR_AWAY, GATEWAY_KILLED, *loses), **common,
         )  # fmt: skip

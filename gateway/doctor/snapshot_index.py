@@ -11,7 +11,7 @@ from gateway.core.base.topics import split_share
 from gateway.core.base.uplink_config import MAPPING_ID, SESSION_PREFIX, STREAM_PREFIX
 from gateway.doctor.products import Product, is_generated, product_of, stem
 from gateway.doctor.snapshot import Ask, Snapshot
-from gateway.settings.groups.collector import CollectorRule
+from gateway.settings.groups.collector import CollectorRule, default_delivery, is_sparkplug, set_command
 from gateway.status.diagnostics import Client, Route, Session
 from sparkplug.topic import COMMANDS, StateTopic, TopicError, parse
 
@@ -145,13 +145,35 @@ class Case:
         client = self.clients.get(session.client_id)
         for other in self._in_use.get(frozenset(session.subscriptions), [])[:SUCCESSORS_MAX]:
             successor = self.clients.get(other.client_id)
-            if (
-                client is None
-                or successor is None
-                or (client.host == successor.host and successor.since_ms <= client.since_ms)
-            ):
+            if successor is None or other.client_id.startswith("$"):  # an uplink or a service
+                continue
+            if client is None:  # it has not connected since the gateway started, so only its id tells
+                root = stem(session.client_id)
+                if is_generated(session.client_id) or (root and root == stem(other.client_id)):
+                    return True
+            elif client.host == successor.host and successor.since_ms <= client.since_ms:
                 return True
         return False
+
+    def queues_qos0(self, name: str, qos: int) -> bool:
+        """Tell whether QoS 0 messages are queued at QoS 1 for a collector that subscribes at this QoS."""
+        if name == MAPPING_ID or self.gateway.upgrade_qos:
+            return True
+        session = self.sessions.get(name)
+        members = [self.sessions.get(one) for one in session.members] if session else []
+        return any(one and one.queues_qos0 for one in (session, *members)) and (qos > 0 or not name.startswith("$"))
+
+    def better_defaults(self, name: str) -> str:
+        """Return the command that gives a collector or uplink the defaults of a new one, or "" if it has them."""
+        rule, session = self.rule(name), self.sessions.get(name)
+        if rule is not None:
+            is_host = bool(self.direct_hosts) and any(map(is_sparkplug, rule.topics))
+            lacking = default_delivery(rule.product, rule.topics, is_host) - rule.delivery()
+            return set_command(rule.name, lacking) if lacking else ""
+        is_uplink = any(name == SESSION_PREFIX + row["name"] for row in self.snapshot.uplinks)
+        if is_uplink and session and not session.queues_qos0 and any(session.subscriptions.values()):
+            return f"forebay uplink set {name.removeprefix(SESSION_PREFIX)} --queue-qos0"
+        return ""
 
     def _ended(self) -> Iterator[Session]:
         """Yield offline subscribers whose sessions ended on disconnect."""

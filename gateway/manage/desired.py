@@ -6,6 +6,7 @@ The file has the keys of forebay.toml, and ``access.rules`` and ``access.roles``
 
 import dataclasses
 import re
+import shlex
 import tomllib
 from collections.abc import Iterator
 from typing import Any, Final, TypedDict, final
@@ -193,7 +194,7 @@ class Plan:
             raise RefusedError("access.roles: no admin with a password would be left; nothing was changed")
 
     def warnings(self) -> Iterator[str]:
-        """Describe the access that the changes grant without naming it."""
+        """Describe the access that the changes grant without naming it, and the collectors that cannot log in."""
         access = self._access
         roles = {user: role for user, role in (access.roles | self.roles).items() if role}
         old = Acl(self._old.acl, access.rules, access.roles)
@@ -203,6 +204,11 @@ class Plan:
                 yield f"{user} is left without a role or rule, and may then publish and read everything"
         for user in sorted(access.removed & roles.keys()):
             yield f"{user} was removed from this gateway; with a role, its certificate is accepted again"
+        users = Passwords(self._old.passwords).names()
+        collectors: Any = self._new.get("collector", ())
+        for name in [rule.name for rule in collectors if rule.name not in users]:
+            add = shlex.join(["forebay", "user", "add", name])
+            yield f"the collector {name} cannot log in with a password, because this gateway has no such user: {add}"
 
     def write_access(self) -> None:
         if self.roles or self.rules is not None:

@@ -9,6 +9,7 @@ from typing import Final, NotRequired, TypedDict
 
 from gateway.appliance import facts, settings_gate
 from gateway.doctor import start_check
+from gateway.manage.backlog_guard import deletions
 from gateway.manage.errors import ForbiddenError, NoBrokerError, NotStartedError, RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.overrides import OVERRIDDEN, overridden
@@ -25,6 +26,7 @@ from gateway.system.clock import read_clocks
 
 UPLOADS: Final = "certs"  # in the data folder
 _DATA_PARTITION: Final = Path("/data")  # of a flashed gateway: /var and /etc/forebay are mounted from it
+_DELETIONS_SHOWN: Final = 5
 _USER_SETTINGS: Final = ("data_dir", "password_file", "realm")  # they decide who is a user or an admin
 
 
@@ -44,14 +46,15 @@ class Saved(Reloaded):
 
 
 def save(
-    gateway: Gateway, text: str, dry_run: bool = False, also: Callable[[], None] = lambda: None, reload: bool = True
-) -> Saved:
+    gateway: Gateway, text: str, dry_run: bool = False, also: Callable[[], None] = lambda: None, reload: bool = True,
+    discard: bool = False,
+) -> Saved:  # fmt: skip
     """Validate, write and apply new content for the settings file. Raises SettingsError and RefusedError.
 
     The caller must hold ``settings_lock`` from before it reads the file, as every audited operation does.
 
     ``also`` writes another file as the last step; if it fails, the settings change is undone. Without ``reload``, the
-    caller must restart the broker.
+    caller must restart the broker. ``discard`` allows limits that delete queued messages.
     """
     path = gateway.settings_file
     with settings_lock(path):
@@ -64,6 +67,7 @@ def save(
         is_remote = old is not None and bool(gateway.caller.address and (gateway.caller.user or gateway.caller.token))
         sources, running = _running(gateway)
         _require_startable(gateway, text, is_remote, sources, running)
+        _require_backlog_kept(gateway, text, sources, discard)
         if old is not None and (fixed := _without_effect(path, before, text, sources)):
             gateway.warn(f"{', '.join(fixed)}: {OVERRIDDEN}, which takes precedence over the file")
             result["overridden"] = fixed
@@ -104,6 +108,16 @@ def save_or_warn(gateway: Gateway, text: str) -> Saved:
     if saved["fault"]:
         gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
     return saved
+
+
+def _require_backlog_kept(gateway: Gateway, text: str, sources: Sources, discard: bool) -> None:
+    path, old = gateway.settings_file, _valid(sources)
+    if old is None or not (lost := deletions(gateway, old, check(path, text, sources))):
+        return
+    said = "; ".join(lost[:_DELETIONS_SHOWN]) + "; and more" * (len(lost) > _DELETIONS_SHOWN)
+    if not discard:
+        raise RefusedError(f"{said}. Nothing was changed; forebay config set or apply allows this with --discard")
+    gateway.warn(said)
 
 
 def _reload(gateway: Gateway) -> Reloaded:

@@ -75,6 +75,9 @@ class Session:
     max_age_s: int | None = None
     drain_rate: int = 0  # messages/s; 0 = unlimited
     drops: Mapping[str, int] = field(default_factory=dict)
+    queues_qos0: bool | None = None  # because of its declaration; None = not reported
+    keeps_queue: bool = False
+    unsubscribed: int = 0  # messages that wait for a subscription
 
 
 @final

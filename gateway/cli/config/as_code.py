@@ -105,6 +105,7 @@ def apply(
     yes: YesOption = False,
     dry_run: edit.DryRunOption = False,
     wait: rollout.WaitOption = 60,
+    discard: edit.DiscardOption = False,
 ) -> None:
     """Show how the gateway differs from FILE, ask, and apply all of it or nothing.
 
@@ -115,7 +116,7 @@ def apply(
 
     def send(member: Member, dry_run: bool, digest: str = "") -> Applied:
         upload = io.BytesIO(contents[member.name])
-        return member.target.call(desired_state.apply, upload, member.fill(str(file)), prune, dry_run, digest)
+        return member.target.call(desired_state.apply, upload, member.fill(str(file)), prune, dry_run, digest, discard)
 
     def change(member: Member) -> Applied:
         plan, gateway, before = plans[member.name], member.target, None

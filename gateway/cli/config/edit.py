@@ -22,6 +22,7 @@ from gateway.settings.kinds import Kind
 from gateway.settings.table import as_toml
 
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the changes without saving them.")]
+DiscardOption = Annotated[bool, typer.Option("--discard", help="Allow a limit that deletes queued messages.")]
 
 
 def get(
@@ -53,6 +54,7 @@ def set_(
     config: ConfigOption = None,
     dry_run: DryRunOption = False,
     as_json: JsonOption = False,
+    discard: DiscardOption = False,
 ) -> None:
     """Change settings in the file and apply them to the running gateway where possible.
 
@@ -65,7 +67,7 @@ def set_(
         if not equals:
             raise UsageError(f'"{text}": expected KEY=VALUE')
         changes[name] = _from_text(entry_of(name).kind, value.strip())
-    _report(gateway_at(config, None).call(operations.change, changes, dry_run), dry_run, as_json)
+    _report(gateway_at(config, None).call(operations.change, changes, dry_run, discard), dry_run, as_json)
 
 
 def _from_text(kind: Kind, text: str) -> object:
@@ -89,9 +91,10 @@ def unset(
     config: ConfigOption = None,
     dry_run: DryRunOption = False,
     as_json: JsonOption = False,
+    discard: DiscardOption = False,
 ) -> None:
     """Reset settings to their defaults by removing them from the file."""
-    _report(gateway_at(config, None).call(operations.change, dict.fromkeys(names), dry_run), dry_run, as_json)
+    _report(gateway_at(config, None).call(operations.change, dict.fromkeys(names), dry_run, discard), dry_run, as_json)
 
 
 def show_history(config: ConfigOption = None, as_json: JsonOption = False) -> None:
@@ -105,9 +108,10 @@ def rollback(
     config: ConfigOption = None,
     dry_run: DryRunOption = False,
     as_json: JsonOption = False,
+    discard: DiscardOption = False,
 ) -> None:
     """Restore an earlier version of the settings file. The current version is added to the history."""
-    _report(gateway_at(config, None).call(operations.rollback, to, dry_run), dry_run, as_json)
+    _report(gateway_at(config, None).call(operations.rollback, to, dry_run, discard), dry_run, as_json)
 
 
 def dismiss(config: ConfigOption = None, as_json: JsonOption = False) -> None:

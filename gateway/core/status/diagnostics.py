@@ -115,6 +115,9 @@ def session_row(core: Core, s: Session, now: i64) -> diagnostics.Session:
         max_age_s=row.get("max_age_s"),
         drain_rate=s.limits.drain_rate,
         drops=core.ledger.drops(s.sid),
+        queues_qos0=s.policy.upgrades(""),
+        keeps_queue=s.policy.keeps_queue,
+        unsubscribed=s.policy.unsubscribed_messages(now),
     )
 
 

@@ -41,10 +41,10 @@ def running(gateway: Gateway) -> dict[str, str]:
 
 
 @operation("POST", "/settings", OPERATOR, control="config")
-def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> Saved:
+def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False, discard: bool = False) -> Saved:
     """Change settings in the file and apply them. Keys are dotted names; null restores the default.
 
-    A secret that is given as `***` stays as it is.
+    A secret that is given as `***` stays as it is. `discard` allows a limit that deletes queued messages.
     """
     if not isinstance(set, dict) or not set:
         raise RefusedError("expected settings to change")
@@ -57,7 +57,7 @@ def change(gateway: Gateway, set: dict[str, Any], dry_run: bool = False) -> Save
     values = set | {name: masked.unmasked(gateway, name, set[name], missing) for name in masks}
     if missing:
         raise UsageError(masked.complaint(missing))
-    return save(gateway, file.planned(path, values), dry_run)
+    return save(gateway, file.planned(path, values), dry_run, discard=discard)
 
 
 @operation("GET", "/settings/check", READ_ONLY)
@@ -95,7 +95,7 @@ def history(gateway: Gateway) -> list[str]:
 
 
 @operation("POST", "/settings/rollback", OPERATOR)
-def rollback(gateway: Gateway, to: str = "", dry_run: bool = False) -> Saved:
+def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: bool = False) -> Saved:
     """Restore an earlier version of the settings file, by default the newest."""
     path = gateway.settings_file
     versions = {found.stem: found for found in file.history(path)}
@@ -104,7 +104,7 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False) -> Saved:
     name = to or list(versions)[-1]
     if name not in versions:
         raise UsageError(f"{name}: not in the history of {path}; forebay config history lists it")
-    return save(gateway, file.read_version(path, versions[name]), dry_run)
+    return save(gateway, file.read_version(path, versions[name]), dry_run, discard=discard)
 
 
 @operation("POST", "/settings/reload", OPERATOR, control="reload")

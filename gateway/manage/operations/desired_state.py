@@ -19,7 +19,7 @@ class Applied(Saved):
     differences: dict[str, Difference]
     digest: str
     remote_clients: list[list[str]]  # the address and client id of each uplink connection
-    grants: list[str]  # warnings of access that the changes grant
+    grants: list[str]  # warnings of access that the changes grant, or that a collector lacks
 
 
 @operation("GET", "/settings/export", ADMIN)
@@ -39,11 +39,13 @@ def compare(gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool 
 
 @operation("PUT", "/settings/apply", ADMIN, upload_bytes_max=BYTES_MAX)
 def apply(
-    gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool = False, dry_run: bool = False, digest: str = ""
-) -> Applied:
+    gateway: Gateway, upload: BinaryIO, name: str = "file", prune: bool = False, dry_run: bool = False,
+    digest: str = "", discard: bool = False,
+) -> Applied:  # fmt: skip
     """Apply a TOML file, all of it or nothing. `prune` also resets the other settings, except secrets.
 
     With the `digest` from a dry run, the change is refused if the differences are no longer the same.
+    `discard` allows a limit that deletes queued messages.
     """
     plan, path = Plan(gateway, sources.parse(upload.read(), name), name, prune), gateway.settings_file
     plan.check()
@@ -55,7 +57,8 @@ def apply(
         "remote_clients": plan.remote_clients(), "grants": list(plan.warnings()),
     }  # fmt: skip
     if plan.settings:
-        return {**result, **save(gateway, file.planned(path, plan.settings), dry_run, also=plan.write_access)}
+        text = file.planned(path, plan.settings)
+        return {**result, **save(gateway, text, dry_run, also=plan.write_access, discard=discard)}
     if not dry_run:
         plan.write_access()
     return result

@@ -12,7 +12,7 @@ from gateway.services.report.archive import PREFIX
 from gateway.services.report.state import Previous, Queued
 from gateway.services.report.summary import NO_END, Declared, Query, Stored, UnknownDestinationError, summarize
 from gateway.settings.groups.collector import is_sparkplug
-from gateway.settings.table import Settings
+from gateway.settings.table import Settings, SettingsError
 from gateway.status.report import INEXACT_TOTALS, Report
 from gateway.store.admin.report_reader import read_rows
 from gateway.store.db.connection import DATABASE, StoreError
@@ -37,7 +37,10 @@ def report(
         raise UsageError(str(error)) from None
     if first > last:
         raise UsageError(f"the period ends ({utc_text(last)}) before it begins ({utc_text(first)})")
-    settings = gateway.active
+    try:
+        settings = gateway.settings  # the web process may have started before a collector was declared
+    except SettingsError:
+        settings = gateway.active
     query = Query(first, last, destination, source, strict, hours, settings.primary_host_id, _declared(settings))
     try:
         return summarize(stored, query)

@@ -1,0 +1,79 @@
+"""No setting deletes a backlog by surprise, and doctor's commands for an old declaration cure their findings."""
+
+import json
+import random
+import shlex
+
+import pytest
+
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+
+SETTINGS = """
+collector = [{ name = "historian", topics = ["line/#"] }]
+client_type = [{ username = "historian", type = "application" }]
+
+[[uplink]]
+name = "cloud"
+addresses = ["mqtt://127.0.0.1:9"]
+rules = [{ direction = "out", filter = "line/#", qos = 1 }]
+"""
+
+
+@pytest.fixture
+def site(tmp_path, forebay):
+    file = tmp_path / "forebay.toml"
+    file.write_text(f'data_dir = "{tmp_path}/data"\n{SETTINGS}')
+    (tmp_path / "password").write_text("correct horse\n")
+
+    def run(*words):
+        return forebay(*words, "-c", str(file))
+
+    assert run("user", "add", "historian", "--password-file", str(tmp_path / "password")).code == 0
+    with Broker(tmp_path / "data", arguments=["--config", str(file)]) as broker:
+        yield broker, run, file
+
+
+def test_limit_below_the_backlog_needs_discard(site, tmp_path):
+    broker, run, file = site
+    with Wire.connect(broker.port, "plc") as plc:
+        for _ in range(30):
+            plc.expect(mqtt.PUBACK, pid=plc.publish("line/a", random.randbytes(100_000), 1))
+    before, wanted = file.read_text(), tmp_path / "wanted.toml"
+    wanted.write_text(SETTINGS + 'max_bytes = "1MiB"\n')
+    for words, said in (
+        (["set", "store.max_bytes=2MiB"], "store.max_bytes = 2"),
+        (["set", "application_log.max_bytes=1MiB"], "the 30 messages queued for historian"),
+        (["apply", str(wanted), "--yes"], "the 30 messages queued for $uplink/cloud"),
+    ):
+        refused = run("config", *words)
+        assert (refused.code, said in refused.err, "--discard" in refused.err) == (1, True, True), refused.err
+    assert file.read_text() == before
+    assert run("config", "set", "store.max_bytes=64MiB", "application_log.max_bytes=32MiB").code == 0
+    allowed = run("config", "set", "application_log.max_bytes=1MiB", "--discard")
+    assert (allowed.code, "deletes" in allowed.err) == (0, True)
+
+    wanted.write_text('collector = [{ name = "historian" }, { name = "copied", topics = ["a"] }]\n')
+    planned = run("config", "apply", str(wanted), "--dry-run").out
+    assert "collector copied cannot log in" in planned
+    assert "historian cannot" not in planned
+
+
+def test_commands_that_doctor_names_cure_their_findings(site):
+    broker, run, _ = site
+
+    def findings(code):
+        return [one for one in json.loads(run("doctor", "--json").out)["findings"] if one["code"] == code]
+
+    with Wire.connect(broker.port, "plc") as plc:
+        plc.publish("line/a", b"1", 0)
+        plc.ping()
+        (qos0,) = findings("publish_qos0")
+        fixes = [one["setting"] for one in findings("declaration_outdated")]
+        assert (qos0["severity"], len(fixes)) == ("error", 2)
+        for fix in fixes:
+            assert fix in qos0["why"]
+            assert run(*shlex.split(fix)[1:]).code == 0
+        assert findings("declaration_outdated") == []
+        assert [one["severity"] for one in findings("publish_qos0")] == ["warning"]
