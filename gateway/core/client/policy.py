@@ -68,7 +68,7 @@ class ClientPolicy(Policy):
         rule = rule_of(core.limits, s.client_id, s.user or None)
         fixed = UNSET if rule is None else rule.max_inflight
         if collector is not None and collector.grow_window and fixed in (UNSET, collector.default_window):
-            self._window = self._window or GrowingWindow(core, s, collector.widest_window or WINDOW_MAX)
+            self._window = self._window or GrowingWindow(core, s, collector.widest_window or WINDOW_MAX, fixed != UNSET)
         else:
             self._window = None
         if s.sid in core.by_sid:

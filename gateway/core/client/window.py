@@ -16,11 +16,13 @@ WINDOW_MAX: Final = 20_000
 MESSAGE_BYTES: Final = 1024  # assumed RAM of an inflight message; send.py narrows the window for larger ones
 PAUSE_MS: Final = 50  # without an acknowledgement, which ends a batch
 SILENCE_MS: Final = 1000
+FIRST_BATCH_MS: Final = 12_000  # a product with a wide default window flushes by a timer, usually every 10 s
 
 
 @final
 class GrowingWindow:
-    def __init__(self, core: Core, s: Session, widest: i64) -> None:
+    def __init__(self, core: Core, s: Session, widest: i64, starts_wide: bool) -> None:
+        self._starts_wide = starts_wide  # until the first acknowledgement
         self._widest = widest
         self._core = core
         self._session = s
@@ -38,6 +40,7 @@ class GrowingWindow:
         if now - self._acknowledged_at >= PAUSE_MS:
             self._batch = max(c.window // 2, 2) if self._holds_back(c) else 0
         self._acknowledged_at = now
+        self._starts_wide = False
         if self._batch:
             self._batch -= 1
             if self._batch == 0:
@@ -45,7 +48,8 @@ class GrowingWindow:
 
     def check(self, c: Channel, now: i64) -> None:
         """Widen the window of a collector that may be waiting for a full batch. Runs once a second."""
-        if now - self._acknowledged_at >= SILENCE_MS and self._holds_back(c) and not c.congested and not c.unsent:
+        silence_ms: i64 = FIRST_BATCH_MS if self._starts_wide else SILENCE_MS
+        if now - self._acknowledged_at >= silence_ms and self._holds_back(c) and not c.congested and not c.unsent:
             self._widen(c)
 
     def _holds_back(self, c: Channel) -> bool:
