@@ -3,9 +3,11 @@
 import asyncio
 import contextlib
 import json
+import shlex
 import signal
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Final, final
 
@@ -16,7 +18,7 @@ from gateway.cli.common.mqtt_options import BrokerOptions, expiry_seconds, run_c
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import print_error
 from gateway.cli.common.value_options import options_of, with_value_options
-from gateway.client import Client, Subscription
+from gateway.client import Client, Delivery, Subscription
 from gateway.collect.collector import WANTS_ARRIVAL_TIME, ClientIdFile, Collector
 from gateway.collect.files import file_at
 from gateway.collect.output import FileError
@@ -59,7 +61,7 @@ def collect(
     """Save messages to a file until Ctrl-C, acknowledging each once it is on disk.
 
     Uses a persistent session, so the broker queues messages while this command is not running. The client id is stored
-    in FILE.id.
+    in FILE.id. QoS 0 messages are queued only for a declared collector; the first one prints the command for that.
     """
     expiry_s = expiry_seconds(expiry)
     if len(wanted_id.encode()) > 128 or not wanted_id.isprintable() or wanted_id != wanted_id.strip():
@@ -80,8 +82,8 @@ def collect(
         session_check = _SessionCheck(expiry_s, is_known=not identity.is_new)
         client = new_client(
             client_id=client_id, clean=False, expiry_s=expiry_s, receive_maximum=2 * batch, keepalive_s=_KEEPALIVE_S,
-            deliver=collector.deliver, on_connected=session_check, user_properties=[WANTS_ARRIVAL_TIME],
-            on_lost=lambda why: print_error(f"{why}; trying again"),
+            deliver=_advising(collector.deliver, client_id, filters), on_connected=session_check,
+            user_properties=[WANTS_ARRIVAL_TIME], on_lost=lambda why: print_error(f"{why}; trying again"),
         )  # fmt: skip
         collector.attach(client)
         session_check.client = client
@@ -102,6 +104,25 @@ def collect(
     finally:
         file.close()
         identity.release()
+
+
+def _advising(deliver: Callable[[Delivery], None], client_id: str, filters: list[str]) -> Callable[[Delivery], None]:
+    """Wrap ``deliver`` to say, at the first live QoS 0 data, how to have it queued."""
+    told = False
+
+    def advise(one: Delivery) -> None:
+        nonlocal told
+        if not told and not one.qos and not one.retain and not one.topic.startswith(("$", "spBv1.0/")):
+            told = True
+            topics = [f"--topic={name}" for name in filters]
+            add = shlex.join(["forebay", "collector", "add", "other", "collect", f"--client-id={client_id}", *topics])
+            print_error(
+                "QoS 0 messages are lost while this command is not running. To queue them, run this on the gateway, "
+                f"and collect with --user collect and its password: {add}"
+            )
+        deliver(one)
+
+    return advise
 
 
 async def _collect(
