@@ -59,8 +59,15 @@ def queued_load(published: Load, before: Reading, after: Reading, flows: Iterabl
     intakes = _intakes(before, after, decoder)
     names = {decoder, *(one.name for same in intakes for one in same)}
     routes = [flow for flow in flows if not intakes or any(to["client_id"] in names for to in flow["targets"])]
-    batched = grown("counters", "received_qos0") >= MOSTLY * received and any(flow["sparkplug"] for flow in routes)
-    load = dataclasses.replace(published, sparkplug=published.sparkplug or batched)
+    qos0 = grown("counters", "received_qos0") >= MOSTLY * received
+    batched = qos0 and any(flow["sparkplug"] for flow in routes)
+    plain = (
+        qos0
+        and not batched
+        and not decoded
+        and sum(one.messages for same in intakes for one in same) >= MOSTLY * received
+    )
+    load = dataclasses.replace(published, sparkplug=published.sparkplug or batched, qos0=published.qos0 or plain)
     if decoded:  # the decoder reads from disk, so these commits are never skipped
         together = decoded / max(1, grown("decoded", "decoded", "refused"))
         load = dataclasses.replace(load, prompt=False, burst=max(load.burst, together if batched else 1))

@@ -16,6 +16,9 @@ PAGE: Final = 4096
 FRAME: Final = PAGE + 24  # a page in the write-ahead log
 RECORD_HEAD: Final = 120  # of a journal record beside its row
 FLUSH_SHARE: Final = 200  # of each commit in the pages that every flush rewrites
+JOURNAL_PAGES: Final = 1024  # a flush follows when they are full,
+PENDING_BYTES: Final = 1 << 20  # or after so many bytes of rows
+UNACKNOWLEDGED_S: Final = 5  # of traffic at a flush, with a collector that acknowledges every 10 s
 LEAF: Final = PAGE - 8
 OVERFLOW: Final = PAGE - 4
 LOCAL_MAX: Final = PAGE - 35  # of a row without overflow
@@ -76,6 +79,7 @@ class Load:
     drain: float = 5_000  # messages/s that a collector takes
     compression: float = 1  # ratio for a batch of messages; 1 = they do not compress
     sparkplug: bool = False  # published at QoS 0, so that commits are batched
+    qos0: bool = False  # plain QoS 0, whose commits are batched for longer on some boards
     btrfs: bool = False  # the data folder is on btrfs, not on ext4 or XFS
 
 
@@ -114,6 +118,7 @@ class Costs:
     commits: float
     used: float
     written: float
+    written_online: float  # with collectors that acknowledge late: most rows are deleted before their flush
 
 
 def typical_compression(payload: float) -> float:
@@ -123,35 +128,42 @@ def typical_compression(payload: float) -> float:
 
 def measured_compression(load: Load, board: Board, stored: float) -> float:
     """Return the compression ratio at which the model's rows take ``stored`` bytes per message."""
-    together = load.rate / costs(load, board.commit_ms).commits
+    together = load.rate / costs(load, board).commits
     packed = (together * stored - ROW - TARGET * load.collectors) / (1 + PARITY if together >= 2 else 1) - PACKED_FIXED
     if packed <= 0:  # the broker's commits were larger than the model's
         return min(COMPRESSION_MAX, max(1.0, record_bytes(load) / stored))
     return min(COMPRESSION_MAX, max(1.0, together * record_bytes(load) / packed))
 
 
-def costs(load: Load, interval_ms: float) -> Costs:
-    interval_ms = QOS0_DELAY_MS if load.sparkplug else interval_ms
+def costs(load: Load, board: Board, paced: bool = False) -> Costs:
+    interval_ms = max(board.commit_ms, board.paced_interval_ms) if paced else board.commit_ms
+    if load.sparkplug or load.qos0:
+        interval_ms = QOS0_DELAY_MS if load.sparkplug else board.plain_qos0_delay_ms or QOS0_DELAY_MS
     commits = load.rate / max(load.burst, load.rate * interval_ms / 1000, 1.0)
     row = row_bytes(load, load.rate / commits)
     written = written_bytes(row) + drained_bytes(row) + BTRFS_COMMIT * load.btrfs
-    return Costs(commits, commits * disk_bytes(load, load.rate / commits), commits * written)
+    journal = PAGE * journal_pages(row) + FLUSH_SHARE + BTRFS_COMMIT * load.btrfs
+    flushes = commits * max(journal_pages(row) / JOURNAL_PAGES, row / PENDING_BYTES)
+    online = written if load.prompt else journal + min(1.0, flushes * UNACKNOWLEDGED_S) * (written - journal)
+    return Costs(commits, commits * disk_bytes(load, load.rate / commits), commits * written, commits * online)
 
 
 def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
     """Estimate the disk, RAM and wear of an outage. ``allowance`` is the flash write allowance at its start, in bytes;
     None = a new disk.
     """
-    fast, paced = costs(load, board.commit_ms), costs(load, max(board.commit_ms, board.paced_interval_ms))
+    fast, paced = costs(load, board), costs(load, board, paced=True)
     earned, reserve = earned_per_s(board), board.lifetime_bytes * RESERVE_SHARE
     quiet = (STAMP_PAGES * FRAME + JOURNAL + BTRFS_COMMIT * load.btrfs) / STAMP_S
-    deferred = load.prompt and not (load.sparkplug and load.collectors > 1)
+    deferred = load.prompt and not ((load.sparkplug or load.qos0) and load.collectors > 1)
     idle = quiet + ids_bytes_s(load)
 
     def lasting(away_share: float) -> float:
         """Return the long-term write rate, which commit pacing limits to the wear allowance where possible."""
-        share = away_share if deferred else 1.0
-        least, most = (share * (one.written + quiet) + (1 - share) * idle for one in (paced, fast))
+        least, most = (
+            away_share * (one.written + quiet) + (1 - away_share) * (idle if deferred else one.written_online + quiet)
+            for one in (paced, fast)
+        )
         return min(most, max(least, earned + (reserve * 1000 / LIFE_MS if away_share else 0)))
 
     online = lasting(0)
@@ -232,11 +244,14 @@ def pages_of(row: float) -> tuple[float, int]:
     return PAGE / max(1, LEAF // cell), pages
 
 
+def journal_pages(row: float) -> float:
+    return sum(math.ceil((row * factor + RECORD_HEAD) / PAGE) for factor in SPREAD) / len(SPREAD)
+
+
 def written_bytes(row: float) -> float:
     """Return the bytes written for a commit with a row of this size."""
     leaf, pages = pages_of(row)
-    record = sum(math.ceil((row * factor + RECORD_HEAD) / PAGE) for factor in SPREAD) / len(SPREAD)
-    return PAGE * record + (leaf + pages * PAGE) * (1 + FRAME / PAGE) + FLUSH_SHARE
+    return PAGE * journal_pages(row) + (leaf + pages * PAGE) * (1 + FRAME / PAGE) + FLUSH_SHARE
 
 
 def drained_bytes(row: float) -> float:

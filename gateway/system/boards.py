@@ -69,6 +69,12 @@ class Board:
         return interval
 
     @property
+    def plain_qos0_delay_ms(self) -> int | None:
+        """The default time for which plain QoS 0 messages are batched, if the board has its own."""
+        delay = self.settings["store"].get("plain_qos0_delay_ms")
+        return delay if isinstance(delay, int) else None
+
+    @property
     def lifetime_bytes(self) -> float:
         """The number of bytes that can be written to the storage before it wears out."""
         return self.endurance_bytes / self.amplification

@@ -66,6 +66,9 @@ def size_command(
     sparkplug: Annotated[
         bool, typer.Option("--sparkplug", help="The messages are Sparkplug at QoS 0, whose commits are batched.")
     ] = False,
+    qos0: Annotated[
+        bool, typer.Option("--qos0", help="The messages are plain QoS 0, queued for a declared collector or uplink.")
+    ] = False,
     compression: Annotated[
         float | None,
         typer.Option(
@@ -123,7 +126,7 @@ def size_command(
     load = Load(
         rate=rate, payload=payload, topic=topic, burst=burst, collectors=sessions, connections=connections,
         outage_s=seconds_of("--outage", outage), away_days=away, prompt=not batching, drain=drain,
-        sparkplug=sparkplug, btrfs=host.get("file_system") == "btrfs" if btrfs is None else btrfs,
+        sparkplug=sparkplug, qos0=qos0, btrfs=host.get("file_system") == "btrfs" if btrfs is None else btrfs,
     )  # fmt: skip
     origin = "given" if compression else "assumed; set it with --compression"
     if measure:

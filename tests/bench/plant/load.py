@@ -12,6 +12,7 @@ from tests.support.mqtt import wire_format as mqtt
 
 UNPACED_FRAMES: Final = 20_000  # prepared for a load without a rate, and then repeated
 PATIENCE_S: Final = 60.0
+COLLECTOR: Final = "collector"  # its client id, user name and password
 
 
 class Shape(NamedTuple):
@@ -22,6 +23,16 @@ class Shape(NamedTuple):
     retain: bool = False
     tls: bool = False
     away: bool = False  # the collector subscribes and disconnects
+    qos0: bool = False  # for JSON
+    batch_s: float = 0  # if set, the collector is declared, and acknowledges at this interval
+
+    @property
+    def qos(self) -> int:
+        return 0 if self.sparkplug or self.qos0 else 1
+
+    @property
+    def filter(self) -> str:
+        return "spBv1.0/#" if self.sparkplug else "site/#"
 
 
 def connect(port: int, packet: bytes, tls: bool = False) -> socket.socket:
@@ -62,8 +73,10 @@ class Load:
         self._scheduled = 0
         self._unread = b""
         self._poll = select.epoll()
-        self._collector = connect(port, mqtt.connect("collector", 4, False, 0), shape.tls)
-        self._collector.sendall(mqtt.subscribe([("spBv1.0/#" if shape.sparkplug else "site/#", 1)], 1))
+        self._acks, self._acks_at = bytearray(), time.monotonic() + shape.batch_s
+        login = {"username": COLLECTOR, "password": COLLECTOR.encode()} if shape.batch_s else {}
+        self._collector = connect(port, mqtt.connect(COLLECTOR, 4, False, 0, **login), shape.tls)
+        self._collector.sendall(mqtt.subscribe([(shape.filter, 1)], 1))
         if self._collector.recv(5)[-1:] != b"\x01":
             raise RuntimeError("the subscription was refused")
         if shape.away:
@@ -92,8 +105,7 @@ class Load:
             else:
                 topic = f"site/hall{number % 4}/filling/line{number % 10}/plc{number}/pump{at % shape.topics}"
                 body = sensors.json(utc_ms)
-            qos = 0 if shape.sparkplug else 1
-            device.frames.append(mqtt.publish(topic, body, qos, shape.retain, False, at % 65_535 + 1, 4))
+            device.frames.append(mqtt.publish(topic, body, shape.qos, shape.retain, False, at % 65_535 + 1, 4))
             total += len(body)
         return total
 
@@ -140,10 +152,13 @@ class Load:
         if device.sent < device.due and not device.waits:
             device.sock.sendall(device.frames[device.sent % len(device.frames)])
             device.sent += 1
-            device.waits = not self.shape.sparkplug
+            device.waits = self.shape.qos > 0
             self.sent += 1
 
     def _receive(self, wait_s: float) -> None:
+        if self._acks and time.monotonic() >= self._acks_at:
+            self._collector.sendall(self._acks)
+            self._acks, self._acks_at = bytearray(), time.monotonic() + self.shape.batch_s
         for fd, _ in self._poll.poll(wait_s):
             device = self._by_fd.get(fd)
             data = (self._collector if device is None else device.sock).recv(65_536)
@@ -166,7 +181,8 @@ class Load:
                 break
             if data[at] & 6:
                 packet_id = body + 2 + int.from_bytes(data[body : body + 2])
-                self._collector.sendall(b"\x40\x02" + data[packet_id : packet_id + 2])
+                send = self._acks.extend if self.shape.batch_s else self._collector.sendall
+                send(b"\x40\x02" + data[packet_id : packet_id + 2])
             self.received += 1
             at = end
         self._unread = data[at:]

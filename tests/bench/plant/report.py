@@ -7,6 +7,8 @@ from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
 
+from gateway.system.boards import board
+from gateway.system.commit_pacer import earned_per_s
 from tests.bench.measuring import Figures
 from tests.bench.plant.rows import BROKERS, INTERVAL, NATS, PI, ROWS, SPENT
 from tests.bench.targets import paired
@@ -14,7 +16,7 @@ from tests.bench.workloads import FOREBAY, MOSQUITTO
 
 UNITS: Final = {
     "rate": "messages/s", "cpu_us": "CPU µs per message", "written": "bytes written per message",
-    "stored": "bytes stored per message", "day_gb": "GB written per day",
+    "stored": "bytes stored per message", "day_gb": "GB written per day", "predicted": "predicted over measured writes",
 }  # fmt: skip
 MARKED: Final = re.compile(r"(?<=<!-- bench -->\n).*?(?=<!-- /bench -->)", re.DOTALL)
 
@@ -46,6 +48,11 @@ def _limit(row: str, key: str, bound: float, *brokers: str) -> Target:
     return Target(f"{row}: {UNITS[key]}", lambda f: max(value(f, row, one, key) for one in brokers), bound)
 
 
+def _prediction(row: str) -> Target:
+    text = f"{row}: error of `forebay size`, %"
+    return Target(text, lambda f: 100 * abs(value(f, row, PI, "predicted") - 1), 25, binding=False)
+
+
 def _versus(row: str, key: str, other: str, bound: float | None) -> Target:
     text = f"{row}: {'rate' if key == 'rate' else 'CPU'} over {other}"
     return Target(text, lambda f: ratio(f, row, key, FOREBAY, other), bound, key == "rate", False)
@@ -54,6 +61,9 @@ def _versus(row: str, key: str, other: str, bound: float | None) -> Target:
 TARGETS: Final = (
     _limit("spb", "written", 100, FOREBAY, PI),
     _limit("spb-slow", "day_gb", 0.5, PI),
+    _limit("qos0-batch", "day_gb", earned_per_s(board(PI)) * 86_400 / 1e9, PI),  # the wear allowance
+    _prediction("qos0-batch"),
+    _prediction("spb-batch"),
     _limit("spb-away", "stored", 350, FOREBAY, PI),
     _limit("spb-away", "written", 1259, FOREBAY, PI),
     _limit("retained", "written", 600, SPENT),

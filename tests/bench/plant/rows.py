@@ -1,5 +1,6 @@
 """The cases (rows) and brokers of the plant benchmark, and the function that runs one case."""
 
+import dataclasses
 import subprocess
 import tempfile
 import time
@@ -7,8 +8,13 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from gateway.auth.passwords import Passwords
+from gateway.commission import sizing
+from gateway.commission.queued_load import ENTRY_BYTES
+from gateway.manage.control import ask
+from gateway.system.boards import board
 from tests.bench.measuring import Figures, cores, pinned
-from tests.bench.plant.load import Load, Shape
+from tests.bench.plant.load import COLLECTOR, Load, Shape
 from tests.bench.workloads import FOREBAY, MOSQUITTO
 from tests.support.peers.engines import NatsServer
 from tests.support.process.harness import Broker, Mosquitto, Server, free_port
@@ -43,6 +49,8 @@ ROWS: Final = (
     Row("spb", _SPARKPLUG, (FOREBAY, PI, MOSQUITTO), ("written", "cpu_us"), 8, 3),
     Row("spb-slow", Shape(20, 10, sparkplug=True), (PI,), ("day_gb",), 62, warm_s=4),
     Row("spb-away", _SPARKPLUG._replace(away=True), (FOREBAY, PI, MOSQUITTO), ("stored", "written", "cpu_us"), 20),
+    Row("qos0-batch", Shape(10, 100, 20, qos0=True, batch_s=10), (PI,), ("day_gb", "predicted"), 62, warm_s=30),
+    Row("spb-batch", Shape(10, 100, sparkplug=True, batch_s=10), (PI,), ("day_gb", "predicted"), 62, warm_s=30),
     Row("retained", Shape(100, 1000, 20, retain=True), (SPENT, MOSQUITTO), ("written", "cpu_us"), 30, warm_s=3),
     Row("retained-1", Shape(1, topics=2000, retain=True), (FOREBAY,), ("written",), 5),
     Row("retained-100", Shape(100, 100, 20, retain=True), (INTERVAL,), ("day_gb",), 60, warm_s=3),
@@ -60,9 +68,9 @@ def certificate(folder: Path) -> tuple[Path, Path]:
     return cert, key
 
 
-def server(name: str, folder: Path, tls: bool) -> tuple[Server, int]:
+def server(name: str, folder: Path, shape: Shape) -> tuple[Server, int]:
     """Return a broker that is not started yet, and its port for the load."""
-    port = free_port()
+    port, tls = free_port(), shape.tls
     cert, key = certificate(folder) if tls else (None, None)
     if name == NATS:
         return NatsServer(folder / "data", lines=f'mqtt {{ listen: "127.0.0.1:{port}" }}'), port
@@ -70,7 +78,24 @@ def server(name: str, folder: Path, tls: bool) -> tuple[Server, int]:
         lines = {"persistence": True, "queue_qos0_messages": True, "max_inflight_messages": 32, "log_type": "error"}
         return Mosquitto(folder / "data", lines | ({"certfile": cert, "keyfile": key} if tls else {}), port=port), port
     secure = {"listeners.tls": f"127.0.0.1:{port}", "tls.cert": cert, "tls.key": key} if tls else {}
-    return Broker(folder / "data", _BOARDS[name] | secure, port=None if tls else port), port
+    declared = declare(folder / "data", shape) if shape.batch_s else {}
+    return Broker(folder / "data", _BOARDS[name] | secure | declared, port=None if tls else port), port
+
+
+def declare(data: Path, shape: Shape) -> dict[str, str]:
+    """Create the collector's user, and return the settings of a new declaration."""
+    data.mkdir()
+    Passwords(data / "passwd").add(COLLECTOR, COLLECTOR.encode())
+    keys = "queue_qos0 = true, keep_queue = true, grow_window = true"
+    return {"collector": f'[{{ name = "{COLLECTOR}", topics = ["{shape.filter}"], {keys} }}]'}
+
+
+def predicted_bytes_s(broker: Server, shape: Shape, payload: float) -> float:
+    """Return the writes that ``forebay size --batching`` predicts, with the compression that the store reports."""
+    share = ask(broker.data_dir / "control.sock", {"cmd": "status"})["store"]["stored_share"] or 1
+    load = sizing.Load(rate=shape.rate, payload=payload, prompt=False, sparkplug=shape.sparkplug, qos0=shape.qos0)
+    compression = sizing.measured_compression(load, board(PI), share * (payload + load.topic + ENTRY_BYTES))
+    return sizing.size(dataclasses.replace(load, compression=compression), board(PI)).written_s_online
 
 
 def usage(pid: int) -> tuple[float, int]:
@@ -97,7 +122,7 @@ def connected(port: int, broker: Server, shape: Shape, seconds: float) -> Load:
 def measure(row: Row, name: str, seconds: float, directory: Path) -> Figures:
     """Run a row once against a fresh broker; the figures are per message."""
     with tempfile.TemporaryDirectory(dir=directory) as folder:
-        broker, port = server(name, Path(folder), row.shape.tls)
+        broker, port = server(name, Path(folder), row.shape)
         with pinned(cores()[0]):
             broker.start()
         warm_s = min(row.warm_s, 2 * seconds)
@@ -108,6 +133,7 @@ def measure(row: Row, name: str, seconds: float, directory: Path) -> Figures:
             load.run(seconds)
             passed, (cpu_end_s, written_end) = time.monotonic() - began, usage(broker.pid)
             load.confirm()
+            predicted = predicted_bytes_s(broker, row.shape, load.payload_bytes) if row.shape.batch_s else 0
             load.close()
             broker.sigterm()
         count = load.sent - warm
@@ -116,6 +142,7 @@ def measure(row: Row, name: str, seconds: float, directory: Path) -> Figures:
             "cpu_us": (cpu_end_s - cpu_s) / count * 1e6,
             "written": (written_end - written) / count,
             "day_gb": (written_end - written) / passed * 86_400 / 1e9,
+            "predicted": predicted * passed / max(written_end - written, 1),
             "stored": stored_bytes(broker.data_dir) / load.sent,
             "payload": load.payload_bytes,
         }

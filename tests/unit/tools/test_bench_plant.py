@@ -17,7 +17,15 @@ try:
 except ImportError:
     from backports import zstd
 
-RUN = {"rate": 100.0, "cpu_us": 50.0, "written": 90.0, "day_gb": 0.1, "stored": 300.0, "payload": 1259.0}
+RUN = {
+    "rate": 100.0,
+    "cpu_us": 50.0,
+    "written": 90.0,
+    "day_gb": 0.1,
+    "stored": 300.0,
+    "payload": 1259.0,
+    "predicted": 1.1,
+}
 
 
 def test_generated_sensor_data_compresses_like_recorded_data() -> None:

@@ -24,6 +24,7 @@ from gateway.core.base.limits import Limits
 from gateway.core.log import segments
 from gateway.settings.table import TABLE
 from gateway.system.boards import board
+from gateway.system.commit_pacer import earned_per_s
 
 LOAD = Load(rate=100, payload=100)
 BOARD = board("x86")
@@ -68,7 +69,7 @@ def test_larger_commits_write_less_per_message() -> None:
 def test_collector_that_acknowledges_promptly_causes_almost_no_writes() -> None:
     prompt, late = size(LOAD, BOARD), size(dataclasses.replace(LOAD, prompt=False), BOARD)
     assert prompt.written_s_online < 3000
-    assert late.written_s_online == pytest.approx(late.written_s_away)
+    assert 10 * prompt.written_s_online < late.written_s_online < late.written_s_away, "most rows stay in the journal"
     assert prompt.years > 10 * late.years
 
 
@@ -95,7 +96,16 @@ def test_commits_are_rate_limited_once_the_flash_write_allowance_is_spent() -> N
 
 def test_sd_card_lasts_ten_years_with_bursts_but_not_with_a_steady_load() -> None:
     assert size(Load(rate=50, payload=200, away_days=20), board("pi-4")).years == pytest.approx(10, rel=0.02)
-    assert size(Load(rate=50, payload=200, prompt=False), board("pi-4")).years < 2
+    assert size(Load(rate=50, payload=200, prompt=False), board("pi-4")).years < 3
+
+
+def test_plain_qos0_with_a_late_collector_stays_within_the_wear_allowance() -> None:
+    pi, load = board("pi-4"), Load(rate=100, payload=130, compression=3, prompt=False, qos0=True)
+    assert (
+        size(load, pi).written_s_online
+        < earned_per_s(pi)
+        < size(dataclasses.replace(load, qos0=False), pi).written_s_online
+    )
 
 
 def test_model_matches_the_sparkplug_measurements() -> None:
