@@ -5,8 +5,9 @@ import json
 import pytest
 
 from gateway.core.base.limits import Collector
-from gateway.core.base.stamp import NO_STAMP, PAYLOAD, PROPERTY, REQUEST, Stamp
+from gateway.core.base.stamp import NO_STAMP, PAYLOAD, PROPERTY, REQUEST, Stamp, with_values
 from gateway.core.base.uplink_config import BOTH, OUT, Rule
+from gateway.core.base.value_options import DEFAULTS
 from gateway.core.log.checksums import intact_records, record_checksums
 from gateway.core.model import message
 from gateway.core.model.message import Message
@@ -325,6 +326,20 @@ def test_a_requeued_dead_letter_keeps_its_time():
     assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
     b.advance(5000)
     assert json.loads(remote.take().payload) == {"value": 1, "timestamp": at}
+
+
+def test_an_uplink_sends_values_or_else_the_original():
+    b = site()
+    forwarding(b, with_values(NO_STAMP, DEFAULTS))
+    core_of(b).uplinks.of(core_of(b).sessions["$uplink/up"]).max_payload = 200
+    at = put(b, b"21.5")
+    put(b, b"[1,2,3]")
+    remote = uplink_rig.dial(b)
+    remote.accept()
+    (metric,) = json.loads(remote.take().payload)["metrics"]
+    assert (metric["name"], metric["value"], metric["timestamp"]) == ("t", 21.5, at)
+    assert remote.take().payload == b"[1,2,3]"
+    assert core_of(b).ledger.values_unconverted == 1
 
 
 def test_an_uplink_sends_a_message_whose_time_exceeds_max_payload():
