@@ -245,7 +245,8 @@ class Observer:
     def upgraded(self, node: Node) -> None:
         """Record that a node has had time to apply an upgrade of its QoS."""
         facts = self.refresh(node).facts
-        facts.mark()
+        if not facts.data_qos():  # data at QoS 0 may have been on its way; a proof of success must stay
+            facts.mark()
         facts.upgrade_written = facts.data_counts()
         self.changed.add(node.key)
 

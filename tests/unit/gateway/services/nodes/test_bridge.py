@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY, NODES_MAX
-from gateway.services.nodes.bridge import COUNTERS_MS, LOOKING_MS, Bridge, BridgeError
+from gateway.services.nodes.bridge import COUNTERS_MS, LOOKING_MS, SWITCH_MS, Bridge, BridgeError
+from gateway.services.nodes.facts import NodeFacts
 from gateway.settings.table import Settings
 from tests.support.core.core_rig import connect, core_of
 from tests.support.sparkplug.memory_plant import TOPIC, Plant, T, late
@@ -125,6 +126,25 @@ def test_invalid_stored_node_row_gives_a_warning() -> None:
     plant.restart()
     (note,) = plant.bridge.notes
     assert "g/e" in note
+
+
+@pytest.mark.parametrize(
+    ("at_once", "later", "expected"), [([1], [], 1), ([0, 1], [1], 1), ([0], [], 0), ([1], [0], 0)]
+)
+def test_qos_after_an_upgrade_does_not_depend_on_when_data_arrives(at_once, later, expected) -> None:
+    plant = Bridged()
+    plant.edge.subscribe(TOPIC.format("NCMD"), qos=0)
+    plant.say("NBIRTH", nbirth(0, 0, T, metric("QoS", 0)))
+    plant.say("NDATA", data(1))
+    plant.pass_on()
+    plant.bridge.write("g/e", "QoS", "Int64", 1, plant.broker.now)
+    plant.broker.pump()
+    plant.edge.take_all()
+    for seq, qos in enumerate([*at_once, *later], 2):
+        plant.say("NDATA", data(seq), qos)
+        if seq == len(at_once) + 1:
+            plant.pass_on(SWITCH_MS / 1000 + 1)
+    assert NodeFacts.from_dict(next(plant.bridge.nodes())).data_qos() == expected
 
 
 def test_manual_rebirth_request_is_sent_to_the_node_and_counted() -> None:
