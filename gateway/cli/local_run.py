@@ -1,6 +1,7 @@
 """``forebay run --local``, which ``make run`` uses: a gateway for this machine with a settings file and the web UI."""
 
 import dataclasses
+import errno
 import os
 import shlex
 import shutil
@@ -12,8 +13,10 @@ import typer
 
 from gateway.cli.common.discovery import LOCAL_FILE
 from gateway.doctor.start_check import admins
+from gateway.manage.errors import RefusedError
 from gateway.settings.ports import Port, ports_of
 from gateway.settings.table import Settings, Sources, load
+from gateway.store.db.lock import is_served
 
 _LOOPBACK: Final = "127.0.0.1"
 _WEB_PORT: Final = 8080
@@ -23,7 +26,7 @@ _PORTS_TRIED: Final = 20
 def prepare(sources: Sources) -> Sources:
     """Return the sources with a settings file and a usable web listener, and print how to go on.
 
-    An existing file is never changed. Raises SettingsError and OSError.
+    An existing file is never changed. Raises RefusedError, SettingsError and OSError.
     """
     if sources.config is None:
         if not LOCAL_FILE.exists():
@@ -33,6 +36,7 @@ def prepare(sources: Sources) -> Sources:
             LOCAL_FILE.write_text(text)
         sources = dataclasses.replace(sources, config=LOCAL_FILE)
     settings = load(sources)
+    _check_free(settings)
     wanted = [port for port in ports_of(settings) if port.key == "http.listen"]
     if not wanted and not settings.http_listen_tls and sources.config != LOCAL_FILE:  # there, the user has removed it
         wanted = [Port("http.listen", _LOOPBACK, _WEB_PORT)]
@@ -44,14 +48,35 @@ def prepare(sources: Sources) -> Sources:
     return sources
 
 
+def _check_free(settings: Settings) -> None:
+    """Refuse a start that would fail. A taken MQTT port is not replaced, since devices would reach its owner."""
+    if is_served(settings.data_dir):
+        raise RefusedError(f"a gateway already runs in {settings.data_dir}: see {_command(settings, 'status')}")
+    for port in ports_of(settings):
+        try:
+            if not port.is_management:
+                _probe(port)
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:  # the broker reports other errors
+                change = _command(settings, f"config set {port.key}={_usable(port, settings)}")
+                raise RefusedError(
+                    f"{port} is taken: stop the program that listens there, such as mosquitto, or run {change}"
+                ) from None
+
+
+def _probe(port: Port) -> Port:
+    """Bind the listener for a moment, and return it with the number that it got. Raises OSError."""
+    family = socket.AF_INET6 if ":" in port.host else socket.AF_INET
+    with socket.create_server((port.host, port.number), family=family) as probe:
+        return port._replace(number=probe.getsockname()[1])
+
+
 def _usable(wanted: Port, settings: Settings) -> Port:
     """Return the listener, on another port if its own is taken."""
     others = [port for port in ports_of(settings) if port.key != wanted.key]
-    family = socket.AF_INET6 if ":" in wanted.host else socket.AF_INET
     for number in (*range(wanted.number, min(wanted.number + _PORTS_TRIED, 65_536)), 0):
         try:
-            with socket.create_server((wanted.host, number), family=family) as probe:
-                found = wanted._replace(number=probe.getsockname()[1])
+            found = _probe(wanted._replace(number=number))
         except OSError:
             continue
         if not any(map(found.overlaps, others)):
@@ -64,23 +89,29 @@ def _summary(settings: Settings, taken: list[str]) -> str:
     schemes = {"http.listen": "http", "http.listen_tls": "https"}
     web = ", ".join(f"{schemes[port.key]}://{port}" for port in ports if port.is_management)
     mqtt = [str(port) if port.key == "listen" else f"{port} ({port.key})" for port in ports if not port.is_management]
-    forebay, config = _command(), settings.sources.config
-    option = "" if config == LOCAL_FILE else f" --config {shlex.quote(str(config))}"
     lines = [
         f"Web UI    {web or 'off: set http.listen'}" + (f" ({', '.join(taken)} is taken)" if taken else ""),
         f"MQTT      {', '.join(mqtt)}",
-        f"Settings  {config}, data in {settings.data_dir}",
+        f"Settings  {settings.sources.config}, data in {settings.data_dir}",
         "",
         "Next, open the web UI, or in another terminal:",
-        f"  {forebay} demo    # see data survive an outage and a crash",
+        f"  {_program()} demo    # see data survive an outage and a crash",
     ]
     if not admins(settings):
-        lines.append(f"  {forebay} user add admin --role admin{option}    # the login for adding users and collectors")
+        lines.append(
+            f"  {_command(settings, 'user add admin --role admin')}    # the login for adding users and collectors"
+        )
     return "\n".join([*lines, "Ctrl-C stops the gateway.", ""])
 
 
-def _command() -> str:
-    """Return the command as the user must type it, since the environment of a checkout is seldom activated."""
+def _command(settings: Settings, words: str) -> str:
+    """Return a command line for this gateway."""
+    config = settings.sources.config
+    return f"{_program()} {words}" + ("" if config == LOCAL_FILE else f" --config {shlex.quote(str(config))}")
+
+
+def _program() -> str:
+    """Return the program as the user must type it, since the environment of a checkout is seldom activated."""
     script = sys.argv[0]
     if os.path.basename(script) != "forebay" or shutil.which("forebay") == os.path.abspath(script):
         return "forebay"

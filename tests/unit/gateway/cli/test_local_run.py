@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import socket
 from pathlib import Path
 
 import pytest
@@ -24,13 +26,14 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[Sources]:
 
     monkeypatch.setattr(os, "execve", record)
     monkeypatch.setattr("gateway.cli.local_run._WEB_PORT", free_port())
+    monkeypatch.setenv("FOREBAY_LISTEN", "127.0.0.1:0")  # this machine may have a broker on 1883
     return found
 
 
 def test_first_run_creates_the_settings_and_later_ones_keep_edits(forebay: Forebay, started: list[Sources]) -> None:
     out = forebay("run", "--local", "--data-dir", "var").out
     ((host, port),) = load(started[0]).http_listen
-    assert host == "127.0.0.1" and f"http://{host}:{port}\n" in out and "127.0.0.1:1883" in out
+    assert host == "127.0.0.1" and f"http://{host}:{port}\n" in out and "MQTT      127.0.0.1:0" in out
     assert "forebay demo" in out and "forebay user add admin --role admin" in out
     assert not Path("var/passwd").exists()  # it would shut out clients that state a user name
 
@@ -51,6 +54,28 @@ def test_settings_in_the_working_directory_stay_in_use(forebay: Forebay, started
     settings = load(started[0])
     assert settings.store_when_full == "block" and settings.http_listen[0][0] == "127.0.0.1"
     assert not FILE.exists() and Path("forebay.toml").read_text() == 'store.when_full = "block"\n'
+
+
+def test_taken_mqtt_port_gives_a_remedy_that_works(
+    forebay: Forebay, started: list[Sources], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("FOREBAY_LISTEN")
+    FILE.parent.mkdir()
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        FILE.write_text(f'listen = ["127.0.0.1:{taken.getsockname()[1]}"]\n')
+        code, out, err = forebay("run", "--local")
+        assert (code, out, started) == (1, "", [])
+        (remedy,) = re.findall(r"is taken: .* or run forebay (.*)", err)
+        assert forebay(*remedy.split()).code == 0
+        assert forebay("run", "--local").code == 0
+
+
+def test_second_run_prints_no_addresses(
+    forebay: Forebay, started: list[Sources], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("gateway.cli.local_run.is_served", lambda folder: folder.name == "var")
+    code, out, err = forebay("run", "--local", "--data-dir", "var")
+    assert (code, out, started) == (1, "", []) and "a gateway already runs in var" in err
 
 
 def test_web_ui_that_was_turned_off_stays_off(forebay: Forebay, started: list[Sources]) -> None:
