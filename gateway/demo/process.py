@@ -6,6 +6,7 @@ import ctypes
 import functools
 import json
 import os
+import shutil
 import signal
 import socket
 import sys
@@ -17,12 +18,13 @@ from typing import Any, Final, final
 from gateway.manage import control
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.settings.entry import PREFIX
-from gateway.settings.table import TABLE, Sources, load
+from gateway.settings.table import TABLE, Settings, Sources, load
 
 HOST: Final = "127.0.0.1"
 TIMEOUT_S: Final = 60.0  # of each step; only a fault takes this long
 _POLL_S: Final = 0.05
 _STOP_S: Final = 10.0
+_FILE_BYTES: Final = 32 << 20  # for the store, its journal and its logs
 _PR_SET_PDEATHSIG: Final = 1
 _OF_SYSTEMD: Final = ("LISTEN_", "NOTIFY_SOCKET", "WATCHDOG_", "INVOCATION_ID", "JOURNAL_STREAM", "RUNTIME_DIRECTORY")
 
@@ -50,10 +52,16 @@ def environment(folder: Path) -> dict[str, str]:
 
 @final
 class DemoGateway:
-    """A gateway with default settings, apart from its port and folder."""
+    """A gateway with default settings, apart from its port and folder. Raises DemoError if that lacks room."""
 
     def __init__(self, folder: Path) -> None:
         folder = folder.absolute()
+        free, needed = shutil.disk_usage(folder).free, Settings().store_min_free_bytes + _FILE_BYTES
+        if free < needed:  # the store would evict messages, as it should
+            raise DemoError(
+                f"{folder.parent} has {free >> 20} MiB free, but the demo needs {needed >> 20} MiB: "
+                "set TMPDIR to another folder"
+            )
         self.port = free_port()
         self.config = folder / "forebay.toml"
         data = json.dumps(str(folder / "data"), ensure_ascii=False)

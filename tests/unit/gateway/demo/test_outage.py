@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -52,6 +53,17 @@ def test_signal_ends_the_gateway_and_removes_its_folder(tmp_path: Path, number: 
         demo.send_signal(number)
         assert demo.wait(60) == 128 + number
     assert not Path("/proc", gateway).exists()
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_small_temporary_folder_is_refused_before_the_store_evicts(
+    forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    small = shutil.disk_usage(tmp_path)._replace(free=64 << 20)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: small)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    code, out, err = forebay("demo")
+    assert (code, out) == (1, "") and f"{tmp_path} has 64 MiB free" in err and "TMPDIR" in err
     assert list(tmp_path.iterdir()) == []
 
 
