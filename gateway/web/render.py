@@ -9,6 +9,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from gateway import __version__
+from gateway.appliance import privileged
 
 Values = dict[str, Any]  # the context of a template
 HERE: Final = Path(__file__).parent
@@ -66,6 +67,7 @@ class Pages:
             lstrip_blocks=True,
         )  # fmt: skip
         self._templates.globals.update(host=socket.gethostname(), version=__version__, Room=Room)
+        self._templates.globals["has_root_service"] = privileged.available
         self._templates.filters["pairs"] = _pairs
 
     def fragment(self, name: str, values: Values) -> Markup:
