@@ -102,7 +102,7 @@ def remember(places: Places, given: str) -> list[str]:
     path, hosts = places.own / "hosts", []
     for word in given.replace(",", " ").split():
         if is_address(word.strip("[]")) or (is_host(word) and re.fullmatch(r"(\*\.)?[\w.-]+", word)):
-            hosts.append(word.strip("[]"))
+            hosts.append(word.strip("[]").encode("idna").decode())  # a certificate holds only ASCII
         else:
             print(f"forebay: {HOSTS_VARIABLE}: {word} is ignored: expected a host name or IP address", file=sys.stderr)
     if hosts:

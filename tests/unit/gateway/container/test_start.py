@@ -52,6 +52,10 @@ def test_word_that_is_no_host_is_reported_and_left_out(run, capsys, word):
     assert f"FOREBAY_HOSTS: {word} is ignored" in capsys.readouterr().err
 
 
+def test_international_name_is_certified_as_clients_verify_it(run):
+    assert "xn--mnchen-3ya.example" in run(1, FOREBAY_HOSTS="münchen.example") & run(2)
+
+
 def test_first_start_listens_on_both_families_and_prints_the_published_address(run, capsys):
     run(1, FOREBAY_HOSTS="ipc-4.example.com", FOREBAY_PORTS="18443:8443")
     assert "Open https://ipc-4.example.com:18443/ in a browser" in capsys.readouterr().out
