@@ -36,16 +36,16 @@ def endpoint(gateway: Gateway, host: str, tls: bool | None, port: int | None = N
     guess = socket.gethostname() if is_everywhere else bound
     own = _own_certificate(gateway) if tls else None
     if own is None:
-        return Endpoint(host or guess, port or _port_at(host or guess, inner), tls)
+        return Endpoint(host or guess, port or port_at(host or guess, inner), tls)
     authority, names = own
     host = host or (guess if guess.lower() in names or not names else names[0])
     if host.lower().strip("[]") not in names:
         gateway.warn(f"the gateway's certificate is for {', '.join(names)}, so clients reject it at {host}")
     path = "ca.crt" if gateway.caller.address else str(authority.certificate)
-    return Endpoint(host, port or _port_at(host, inner), True, path, authority.certificate.read_text())
+    return Endpoint(host, port or port_at(host, inner), True, path, authority.certificate.read_text())
 
 
-def _port_at(host: str, inner: int) -> int:
+def port_at(host: str, inner: int) -> int:
     """Return a listener's port at ``host``. Other containers reach this one by its own name, without a forwarder."""
     try:
         return inner if host == socket.gethostname() else published_port(inner)

@@ -1,5 +1,6 @@
 """Log in and out. The web process verifies the password or setup code before it runs these operations."""
 
+import contextlib
 import socket
 from typing import Final, TypedDict
 
@@ -7,6 +8,7 @@ from gateway import __version__
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, FILE, OPERATOR, READ_ONLY, Tokens
+from gateway.manage.endpoint import port_at
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -64,17 +66,18 @@ def setup(gateway: Gateway, user: str, password: str) -> Login:
 
 @operation("GET", "/login", READ_ONLY)
 def whoami(gateway: Gateway) -> Identity:
-    """Return the caller's user and role, and the gateway's name, version and first MQTT TLS port.
+    """Return the caller's user and role, and the gateway's name, version and first MQTT TLS port, as published.
 
     `unconfirmed_change` is true while a change to the management listener can still revert.
     """
-    try:
-        listeners = gateway.settings.listeners_tls
-    except SettingsError:  # an admin must be able to log in and repair the file
-        listeners = []
+    port = None
+    with contextlib.suppress(SettingsError, UsageError):  # an admin must be able to log in and repair the settings
+        if listeners := gateway.settings.listeners_tls:
+            port = listeners[0][1]
+            port = port_at(gateway.caller.host, port)
     return {
         "user": gateway.caller.user or None, "role": gateway.caller.role, "hostname": socket.gethostname(),
-        "version": __version__, "mqtt_tls_port": listeners[0][1] if listeners else None,
+        "version": __version__, "mqtt_tls_port": port,
         "unconfirmed_change": bool(listener_trial.pending(gateway.data_dir)),
     }  # fmt: skip
 
