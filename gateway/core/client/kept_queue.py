@@ -55,6 +55,9 @@ class KeptQueue:
             self._tried = set()
         self._generation = -1
         self._changed_at = self._core.checked_at
+        s = self._session
+        if s.policy.keeps_queue and s.client is not None and not s.client.connected:
+            recall_denied(self._core, s)
 
     def is_open(self, topic: bytes) -> bool:
         aside = self._session.aside
@@ -173,6 +176,25 @@ def start_afresh(core: Core, s: Session, declared: tuple[str, ...], now: i64) ->
     s.inflight.clear()
     unsettled = [d for d in sent if d.state <= SENT and d.backlog is not None and not d.backlog.ended]
     s.matched -= len(sent) - len(unsettled)  # only their packet ids were left
+    mark_unsent(core, s, unsettled)
+
+
+def recall_denied(core: Core, s: Session) -> None:
+    """Keep a new connection from getting the inflight QoS 1 messages that the ACL has come to deny."""
+    rights = s.rights
+    if rights is None:
+        return
+    own = s.backlogs()
+    sent = [d for d in s.inflight.by_id.values() if d.qos == 1 and d.state == SENT and d.backlog in own]
+    topics = {topic for topic in {d.message.topic for d in sent} if rights.withholds(topic.decode())}
+    denied = [d for d in sent if d.message.topic in topics]
+    for d in denied:
+        s.inflight.remove(d)
+    if denied:
+        mark_unsent(core, s, denied)
+
+
+def mark_unsent(core: Core, s: Session, unsettled: list[Delivery]) -> None:
     for d in unsettled:
         if not d.held:
             forget_id(d)

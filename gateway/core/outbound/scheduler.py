@@ -13,10 +13,11 @@ from gateway.core.model.policy import PASS, SET_ASIDE
 from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
+from gateway.core.outbound.permissions import withholds
 from gateway.core.outbound.send import drop, expire_inflight, retransmit_restored, send_qos0, start, write
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL
-from gateway.status.drop_reasons import EXPIRED, TOO_LARGE
+from gateway.status.drop_reasons import ACL, EXPIRED, TOO_LARGE
 
 
 def send_staged(core: Core, s: Session, packet_id: int, now: i64) -> None:
@@ -213,6 +214,8 @@ def send_head(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> bool:
         return False
     elif s.policy.keeps_queue and (verdict := s.policy.screen(b, d, now)) != PASS:
         return verdict == SET_ASIDE
+    elif b is s.aside and not s.policy.keeps_queue and withholds(s, d.message.topic.decode()):
+        drop(core, s, pop(b), ACL, now)  # it can no longer wait for a permission
     elif d.qos == 0:
         pop(b)
         if s.limits.drain is not None:

@@ -43,9 +43,11 @@ def uses_shared_session(core: Core, collector: Collector, p: Connect) -> bool:
     if (own is not None and own.durable) or not matches(client_id, collector.client_id):
         return False
     s = core.sessions.get(collector.client_id)  # it keeps this id after the failover collector is removed
-    return collector.failover != "" or (
-        not p.clean_start and s is not None and not s.incomplete and s.user == collector.user
-    )
+    if collector.failover:
+        return True
+    if s is None or s.user != collector.user:
+        return False
+    return not s.incomplete or (s.policy.keeps_queue and s.client is not None)  # otherwise this client claims it
 
 
 def session_id(core: Core, collector: Collector) -> str:

@@ -212,7 +212,7 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
     changed = False  # the CONNACK depends on a durable change
     if s is not None and s.policy.keeps_queue:
         expiry_s = least = NEVER
-        if p.clean_start or s.incomplete:
+        if p.clean_start or s.incomplete or not s.subscriptions:  # some subscribe only after Session Present 0
             start_afresh(core, s, now)
     elif s is not None and p.clean_start:
         changed = s.durable

@@ -180,12 +180,22 @@ def end_group(core: Core, g: Group, now: i64) -> None:
 
 def on_unsubscribe(core: Core, c: Channel, s: Session, p: Unsubscribe, now: i64) -> None:
     check_request(c, p.filters)
-    reasons = [0 if unsubscribe(core, s, filter, now) else NO_SUBSCRIPTION_EXISTED for filter in p.filters]
+    reasons = [
+        0 if is_kept_share(core, s, filter) or unsubscribe(core, s, filter, now) else NO_SUBSCRIPTION_EXISTED
+        for filter in p.filters
+    ]
     unsuback = encode(Unsuback(p.packet_id, reasons), c.version)
     if s.durable:
         core.send_after_commit(c, unsuback)
     else:
         core.send(c, unsuback)
+
+
+def is_kept_share(core: Core, s: Session, filter: str) -> bool:
+    """Tell whether this is a collector's declared shared subscription. It stays, as its queue would end with it."""
+    if not s.policy.keeps_queue or filter not in core.groups or filter not in s.subscriptions:
+        return False
+    return any(one.user == s.user and filter in one.filters for one in core.limits.declared)
 
 
 def unsubscribe(core: Core, s: Session, filter: str, now: i64) -> bool:
