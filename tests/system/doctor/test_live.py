@@ -76,8 +76,8 @@ def test_doctor_reports_a_permanently_full_inflight_window(crooked: Broker) -> N
 
 
 def test_doctor_reports_a_queue_with_drops(crooked: Broker) -> None:
-    (found,) = wait_found(crooked, "messages_dropped")["messages_dropped"]
-    assert (found["collector"], "5 queue_full" in found["what"]) == ("away", True)
+    found = {one["collector"]: one["what"] for one in wait_found(crooked, "messages_dropped")["messages_dropped"]}
+    assert "5 queue_full" in found["away"]
 
 
 def test_doctor_reports_a_small_application_log_limit(crooked: Broker) -> None:

@@ -18,4 +18,4 @@ def test_printed_address_and_command_follow_the_login(gateway: Managed, forebay:
     (command,) = [line.partition(": forebay ")[2] for line in out.splitlines() if "cert ca" in line]
     assert forebay(*shlex.split(command)).code == 0
     assert (tmp_path / "ca.crt").read_text() == gateway.ca.read_text()
-    assert "remove it with forebay --gateway gw collector remove scada" in forebay(*add).err
+    assert "change it with forebay --gateway gw collector set scada" in forebay(*add).err

@@ -166,6 +166,26 @@ def test_collector_that_does_not_acknowledge_is_reported() -> None:
     assert codes(scene(session={**session, "unacked_ms": 100})) == []
 
 
+@pytest.mark.parametrize(
+    ("declared", "window", "fix"),
+    [
+        (None, 1000, "mqtt.max_inflight = 4000"),
+        ({}, 1000, "forebay collector set historian --grow-window --max-inflight=0"),
+        ({"grow_window": True}, 1000, "forebay collector set historian --max-inflight=4000, then reconnect it"),
+        ({"grow_window": True}, 20_000, "its log, and a smaller batch size or flush interval"),
+    ],
+)
+def test_fix_for_a_full_window_never_repeats_the_present_one(declared, window, fix) -> None:
+    rows = () if declared is None else (CollectorRule("historian", HISTORIAN, "other", ("line/#",), **declared),)
+    session = {"window": window, "inflight": window, "queued": 50 * window, "unacked_ms": 400}
+    assert only(scene(gateway={"collectors": rows}, session=session)).setting == fix
+
+
+def test_session_that_has_not_connected_since_the_start_is_not_called_abandoned() -> None:
+    left = Session(client_id="mes", connected=False, subscriptions={"line/#": 1}, queued=7)
+    assert codes(scene(sessions={"mes": left})) == []
+
+
 def test_duplicate_client_id_is_reported_with_both_addresses() -> None:
     found = only(scene(collector={"quarrels": 3, "rival": "10.0.0.9:1"}))
     assert found.code == "duplicate_client_id"
