@@ -150,9 +150,7 @@ class Walker:
         fields = [Field(key, content, self._role(key)) for key, content in pairs]
         value: Field | None = None
         place = outer
-        if position != -1 or any(
-            field.role.kind != DATA or isinstance(field.content, tuple | list) for field in fields
-        ):
+        if position != -1 or any(field.role.kind != DATA or _is_nested(field.content) for field in fields):
             if self._table(fields, outer):
                 return
             value = _best(fields, VALUE) or self._samples(fields)
@@ -184,6 +182,13 @@ class Walker:
 
     def _member(self, field: Field, fields: list[Field], place: Place) -> None:
         key = field.key
+        if field.role.kind == DATA and len(fields) > 4 and not _is_nested(field.content) and key[:1].isalpha():
+            # The commonest case needs no place of its own.
+            name = joined(place.name, self._part(key))
+            value = value_of(name, field.content, place.time, place.quality, "", hash((place.origin, key)))
+            value.variant = place.variant
+            self._result.add(value)
+            return
         if len(key) >= 10 and key[0].isdigit() and (instant := self._clock.instant(key)) != NO_DATE:
             made = place.within("", "")
             made.time = self._clock.time_for(instant)
@@ -348,6 +353,10 @@ def _other_name(fields: list[Field], has_value: bool) -> Field | None:
 
 def _content_of(fields: list[Field], key: str) -> Any:
     return next((field.content for field in fields if field.key == key), None)
+
+
+def _is_nested(content: object) -> bool:
+    return isinstance(content, (tuple, list))
 
 
 def _is_label(content: Any) -> bool:

@@ -46,6 +46,7 @@ def values_of(payload, **given):
         ({"energy": {"total": 2}, "ts": T}, [("energy/total", 2, T)]),
         ({"header": {"stamp": {"sec": T // 1000, "nanosec": 7_000_000}}, "x": 1}, [("x", 1, T + 7)]),
         ({"v": 230, "i": 5, "t": 21}, [("v", 230, ARRIVED), ("i", 5, ARRIVED), ("t", 21, ARRIVED)]),
+        ({"ts": T, **dict.fromkeys("abcde", 1.5)}, [(name, 1.5, T) for name in "abcde"]),
         ({"time": 12.5}, [("time", 12.5, ARRIVED)]),
         ({"value": 1, "timestamp": T}, [("top", 1, T)]),
         ({"d": {"level": [61], "xy": [1, 2]}}, [("level", 61, ARRIVED), ("xy/0", 1, ARRIVED), ("xy/1", 2, ARRIVED)]),
