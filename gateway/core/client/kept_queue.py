@@ -43,6 +43,7 @@ class KeptQueue:
         self._acl: tuple[list[str], list[str]] | None = None  # the permissions for which ``_tried`` holds
         self._tried: set[str] = set()  # filters that match none of the messages that were set aside
         self._pass_end: i64 = s.aside_until  # 0 = no pass is under way
+        self._passed_to: i64 = NONE  # the end of the last pass; an unsent message below it was inflight and came back
         self._pass_filters: set[str] | None = set() if s.aside_until else None  # fixed at the pass's first copy
         self._copying: list[tuple[Delivery, Message]] = []  # originals, with their uncommitted copies
 
@@ -83,10 +84,11 @@ class KeptQueue:
         core = self._core
         s = self._session
         if self._pass_end and not has_messages(core, s.aside, self._pass_end):
+            self._passed_to = self._pass_end
             self._pass_end = 0
             self._pass_filters = None
             self._store_pass()
-        if not self._pass_end and not self._filters() <= self._tried:
+        if not self._pass_end and (not self._filters() <= self._tried or has_messages(core, s.aside, self._passed_to)):
             self._pass_end = core.log.next_seq
             self._tried = self._filters()
         return self._pass_end or NONE

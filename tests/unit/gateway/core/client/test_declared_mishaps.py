@@ -89,3 +89,17 @@ def test_turning_the_rule_off_does_not_release_what_the_acl_denies():
     plant.declare(OLD)
     plant.drain(client, 2)
     assert (plant.got, plant.row()["drops"]) == ({"line/b": [3]}, {"acl": 2})
+
+
+def test_messages_that_were_set_aside_and_then_inflight_are_sent_first_after_a_clean_start():
+    plant = Plant()
+    plant.publish("line/b", count=2)
+    client = plant.connect()
+    plant.subscribe(client, "line/a")
+    plant.drain(client, 5)
+    plant.subscribe(client, "line/#")  # what it gets now is lost with the connection
+    plant.publish("line/b")
+    client = plant.connect(clean=True)
+    plant.subscribe(client, "line/#")
+    plant.drain(client)
+    assert (plant.got, plant.row()["queue_messages"]) == (plant.sent, 0)
