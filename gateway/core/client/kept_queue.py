@@ -40,6 +40,7 @@ class KeptQueue:
         self._targets: dict[bytes, Target | None] = {}  # by topic; None = its messages wait
         self._generation: int = -1
         self._changed_at: i64 = 0
+        self._blocked = False  # the first message has no subscription, and waits for the grace period to end
         self._acl: tuple[list[str], list[str]] | None = None  # the permissions for which ``_tried`` holds
         self._tried: set[str] = set()  # filters that match none of the messages that were set aside
         self._pass_end: i64 = s.aside_until  # 0 = no pass is under way
@@ -55,7 +56,8 @@ class KeptQueue:
             self._acl = acl
             self._tried = set()
         self._generation = -1
-        self._changed_at = self._core.checked_at
+        if not self._blocked:  # or a client with short connections would never get past that message
+            self._changed_at = self._core.checked_at
         s = self._session
         if s.policy.keeps_queue and s.client is not None and not s.client.connected:
             recall_denied(self._core, s)
@@ -67,6 +69,8 @@ class KeptQueue:
     def screen(self, b: Backlog, d: Delivery, now: i64) -> i64:
         core = self._core
         s = self._session
+        was_blocked = self._blocked
+        self._blocked = False
         t = self._target(d.message.topic)
         fixed = self._pass_filters if b is s.aside else None
         if t is not None and (fixed is None or any(matches(one, d.message.topic.decode()) for one in fixed)):
@@ -75,6 +79,7 @@ class KeptQueue:
                 d.qos = min(d.qos, max(t.qos, 1))
             return PASS
         if not self._filters() or now - self._changed_at < GRACE_MS or no_room(core):
+            self._blocked = was_blocked or len(self._filters()) > 0
             return WAIT  # the tick tries again
         self._set_aside(b, d, now)
         return SET_ASIDE

@@ -103,3 +103,16 @@ def test_messages_that_were_set_aside_and_then_inflight_are_sent_first_after_a_c
     plant.subscribe(client, "line/#")
     plant.drain(client)
     assert (plant.got, plant.row()["queue_messages"]) == (plant.sent, 0)
+
+
+def test_client_with_connections_shorter_than_the_grace_period_gets_its_messages():
+    plant = Plant()
+    plant.publish("line/b")
+    plant.publish("line/a")
+    for _ in range(2):
+        client = plant.connect(persistent=False)
+        plant.subscribe(client, "line/a")
+        plant.drain(client)
+        client.disconnect()
+        plant.b.advance(5000)
+    assert (plant.got, plant.waiting()) == ({"line/a": [2]}, 1)
