@@ -62,7 +62,9 @@ def read_senml(records: list[dict[str, object]], bare: str, clock: Clock, result
 
 
 def _number(given: object) -> float:
-    return float(given) if isinstance(given, int | float) and abs(given) < 1e300 else 0.0
+    if isinstance(given, int):  # compiled code cannot compare a huge integer with a float
+        return float(given) if abs(given) < 1 << 990 else 0.0
+    return given if isinstance(given, float) and abs(given) < 1e300 else 0.0
 
 
 def read_lines(text: str, clock: Clock, result: Result) -> bool:

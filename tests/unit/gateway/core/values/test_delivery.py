@@ -11,8 +11,6 @@ from gateway.core.values import forms
 from gateway.core.values.reader import read
 from tests.support.core.core_rig import broker, connect, core_of
 
-pytestmark = pytest.mark.both_builds
-
 T = 1_767_225_600_000
 TAGS = json.dumps({"values": [{"id": "Temp", "v": 181.5, "q": False, "t": T - 5}, {"id": "On", "v": True, "t": 9}]})
 

@@ -71,6 +71,7 @@ def values_of(payload, **given):
          [("cpu/host=a/idle", 1, T)]),
         ([{"bn": "tank:", "bt": T / 1000, "n": "a", "v": 1}, {"n": "b", "t": 2, "vb": True}],
          [("tank:a", 1, T), ("tank:b", True, T + 2000)]),
+        ([{"bn": "x", "bt": 10**400, "v": 1}], [("x", 1, ARRIVED)]),
         ([{"bn": "x", "t": -5, "v": 1}], [("x", 1, ARRIVED - 5000)]),
         (f'm,z=2,a=b\\ c f=1.5,n=2i,s="x\\"y" {T}000000\nm ok=t\n',
          [("m/a=b c/z=2/f", 1.5, T), ("m/a=b c/z=2/n", 2, T), ("m/a=b c/z=2/s", 'x"y', T), ("m/ok", True, ARRIVED)]),
