@@ -155,3 +155,9 @@ class MappingStatus(MappingCounts):
     dead_letters: int
     nodes_online: int
     mappings: list[MappingUse]
+
+
+class NodeMessages(TypedDict):
+    fresh: bool  # the first call, or messages are missing: ``said`` has the node's current births only
+    number: int  # the ``after`` of the next call
+    said: list[list[str]]  # the type, device and base64 payload of each message

@@ -14,14 +14,12 @@ class CommitTimes:
 
     def __init__(self) -> None:
         self.counts = [0] * (len(BOUNDS_MS) + 1)
-        self.last_ms = 0.0
         self.max_ms = 0.0
         self.sum_ms = 0.0
 
     def add(self, ms: float) -> None:
         self.counts[bisect_left(BOUNDS_MS, ms)] += 1
         self.sum_ms += ms
-        self.last_ms = ms
         self.max_ms = max(self.max_ms, ms)
 
     def percentile(self, percent: int) -> float:
@@ -52,7 +50,6 @@ class StoreStats:
         self.commits = 0
         self.failed_commits = 0
         self.last_error = ""  # why the last commit or checkpoint failed; empty once one went well
-        self.last_commit_ms = 0.0
         self.max_commit_ms = 0.0
         self.p50_commit_ms = 0.0
         self.p99_commit_ms = 0.0

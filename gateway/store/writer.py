@@ -94,7 +94,6 @@ class Writer:
         stats.commits = self._commits.count
         stats.failed_commits = self._commits.failed
         stats.last_error = self._commits.last_error or self._db.upkeep_error
-        stats.last_commit_ms = self._commits.times.last_ms
         stats.max_commit_ms = self._commits.times.max_ms
         stats.p50_commit_ms = self._commits.times.percentile(50)
         stats.p99_commit_ms = self._commits.times.percentile(99)

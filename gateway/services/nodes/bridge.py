@@ -2,7 +2,7 @@
 
 import base64
 from collections.abc import Iterable, Iterator
-from typing import Final, TypedDict, final
+from typing import Final, final
 
 from gateway.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
 from gateway.core.sparkplug.port import BridgePort
@@ -14,7 +14,7 @@ from gateway.services.nodes.rebirths import RebirthScheduler, can_rebirth
 from gateway.services.report.recorder import Recorder
 from gateway.services.report.records import Step
 from gateway.settings.table import Settings
-from gateway.status.sparkplug import NodeRow, NodeTotals
+from gateway.status.sparkplug import NodeMessages, NodeRow, NodeTotals
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode, encode
@@ -23,12 +23,6 @@ COUNTERS_MS: Final = 30_000  # interval at which the nodes' counters are stored
 LOOKING_MS: Final = 30_000  # how long a node's messages are kept after a request for its values
 SWITCH_MS: Final = 1000  # time that a device gets to apply a new QoS
 ROUND_MAX: Final = 200  # nodes whose counters one tick may store
-
-
-class NodeMessages(TypedDict):
-    fresh: bool  # the first call, or messages are missing: ``said`` has the node's current births only
-    number: int  # the ``after`` of the next call
-    said: list[list[str]]  # the type, device and base64 payload of each message
 
 
 class BridgeError(Exception):

@@ -6,6 +6,7 @@ import json
 from typing import Any, Final, TypedDict, final
 
 from gateway.services.nodes.metric_names import Names
+from gateway.status.sparkplug import NodeMessages
 from gateway.web.render import Values
 from gateway.web.views.times import clock_of
 from sparkplug._codec.json_values import PlainPayload, label, plain
@@ -14,14 +15,6 @@ from sparkplug.topic import TopicError
 
 METRICS_MAX: Final = 500  # shown of one node
 CHARS_MAX: Final = 120  # of one value
-
-
-class Answer(TypedDict):
-    """A response to the ``sparkplug_values`` command."""
-
-    number: int
-    fresh: bool  # it begins with the births
-    said: list[tuple[str, str, str]]  # message type, device and payload in base64
 
 
 class _Metric(TypedDict):
@@ -43,7 +36,7 @@ class NodeValues:
         self._values: dict[tuple[str, str], _Metric] = {}
         self._changes = 0
 
-    def take(self, answer: Answer) -> None:
+    def take(self, answer: NodeMessages) -> None:
         """Apply births, then data messages in order."""
         if answer["fresh"]:
             self._names = Names()

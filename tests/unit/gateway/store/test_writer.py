@@ -168,7 +168,6 @@ def test_commit_updates_the_store_statistics(opened: Open) -> None:
     assert one.commit(full_batch()) is None
     stats = one.store.stats()
     assert stats.commits == 1
-    assert 0 < stats.last_commit_ms <= stats.max_commit_ms
     assert 0 < stats.p50_commit_ms <= stats.p99_commit_ms <= stats.max_commit_ms
     assert stats.free_bytes > 0
     assert stats.used_bytes >= 4096
