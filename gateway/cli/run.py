@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import sys
 from typing import Annotated, Final
 
@@ -49,6 +50,9 @@ def run(
     # the broker runs for months: exec it without the modules for the CLI and database creation (16 MB)
     told = json.dumps([str(sources.config) if sources.config else None, sources.sets, sources.options])
     path = [] if os.getcwd() in sys.path else ["-P"]  # find the package where this process found it
-    os.execve(
-        sys.executable, [sys.executable, *path, "-m", "gateway.server.broker", told], {**GIVES_BACK, **os.environ}
-    )
+    line = [sys.executable, *path, "-m", "gateway.server.broker", told]
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])  # Ctrl-C waits until the broker can handle it
+    try:
+        os.execve(sys.executable, line, {**GIVES_BACK, **os.environ})
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)

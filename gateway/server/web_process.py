@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import os
 import signal
 import sys
 from asyncio.subprocess import PIPE, Process
@@ -74,7 +75,9 @@ class ChildProcess:
         while True:
             began = loop.time()
             try:
-                self._process = await asyncio.create_subprocess_exec(*self._command, stdin=PIPE)
+                # Ctrl-C is for the broker, so the child leaves its process group before Python starts. uvloop lacks
+                # process_group, and in a session of its own Linux would give the child a full share of a core.
+                self._process = await asyncio.create_subprocess_exec(*self._command, stdin=PIPE, preexec_fn=os.setpgrp)
                 status = await self._process.wait()
                 why = f"exited with status {status}"
                 if status == -signal.SIGKILL:

@@ -54,8 +54,6 @@ def run(settings: Settings, companion: bool = False) -> int:
     """
     os.umask(0o077)
     if companion:
-        # Ctrl-C is for the broker, which ends this. In a session of its own Linux would give it a full share of a core.
-        os.setpgid(0, 0)
         os.nice(NICENESS)
         process.use_batch_scheduling()
     log = Log(sys.stderr, settings.log_level, settings.log_format)

@@ -3,7 +3,10 @@
 import json
 import os
 import re
+import signal
 import socket
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -83,3 +86,24 @@ def test_web_ui_that_was_turned_off_stays_off(forebay: Forebay, started: list[So
     FILE.write_text("http.listen = []\n")
     assert "Web UI    off" in forebay("run", "--local").out
     assert not load(started[0]).http_listen
+
+
+def test_ctrl_c_while_the_broker_is_loading_ends_it_quietly(forebay: Forebay, monkeypatch: pytest.MonkeyPatch) -> None:
+    ends = []
+
+    def interrupt(_: str, line: list[str], env: dict[str, str]) -> None:
+        env = {**env, "PYTHONPATH": os.pathsep.join(sys.path)}
+        with subprocess.Popen(line, env=env, stderr=subprocess.PIPE, text=True) as broker:
+            broker.send_signal(signal.SIGINT)
+            try:
+                ends.append((broker.communicate(timeout=60)[1], broker.returncode))
+            finally:
+                broker.kill()
+
+    monkeypatch.setattr(os, "execve", interrupt)
+    usual = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
+    try:
+        forebay("run", "--data-dir", "var", "--listen", "127.0.0.1:0")
+    finally:
+        signal.signal(signal.SIGINT, usual)
+    assert ends == [("", 128 + signal.SIGINT)]

@@ -1,5 +1,6 @@
 """The broker's child processes."""
 
+import asyncio
 import io
 import os
 import signal
@@ -11,6 +12,7 @@ import pytest
 from gateway.server import web_process
 from gateway.server.web_process import ChildProcess, StatusPage
 from gateway.settings.table import Sources, load
+from gateway.system.process import loop_factory
 from gateway.util.log import Log
 from tests.support.process.status_page import until
 
@@ -34,6 +36,21 @@ async def test_child_process_runs_until_stopped() -> None:
     await one.stop()
     assert one.pid is None
     assert not alive(pid)
+
+
+@pytest.mark.parametrize("loop", [loop_factory(), asyncio.new_event_loop], ids=["usual", "standard"])
+def test_ctrl_c_does_not_reach_a_child_that_is_starting(loop) -> None:
+    async def check() -> None:
+        one = ChildProcess("helper", ["cat"], Log(io.StringIO()))
+        one.start()
+        try:
+            await until(lambda: one.pid, "no process")
+            assert (os.getpgid(one.pid), os.getsid(one.pid)) == (one.pid, os.getsid(0))
+        finally:
+            await one.stop()
+
+    with asyncio.Runner(loop_factory=loop) as runner:
+        runner.run(check())
 
 
 async def test_killed_child_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
