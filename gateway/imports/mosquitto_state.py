@@ -5,11 +5,10 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final, final
 
-from gateway.core.base.acl import reads_at_least
+from gateway.core.base.acl import DEFAULT_REALM, UNKNOWN_REALM, reads_at_least
 from gateway.core.base.commands import is_command
 from gateway.core.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.core.base.limits import NEVER, Limits, users_of
-from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.core.import_port import ImportPort, Recipient
 from gateway.core.kinds import KINDS

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from gateway.collect.value_table import HEADER, Entry, ValueTable
 from gateway.manage.message_rows import QueuedRow
-from gateway.store.admin.stored_births import stored_births
+from gateway.store.admin.report_reader import stored_births
 
 
 def csv_lines(rows: Iterable[QueuedRow], database: Path, table: ValueTable) -> Iterator[bytes]:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, cast, final
 
-from gateway.core.base.realm import DEFAULT_REALM
+from gateway.core.base.acl import DEFAULT_REALM
 from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Connection, Turn
 from gateway.net.control_path import ShortPath

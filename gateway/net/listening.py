@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 
-from gateway.core.base.realm import DEFAULT_REALM
+from gateway.core.base.acl import DEFAULT_REALM
 from gateway.core.base.token_bucket import Bucket
 from gateway.net.connection import Turn
 from gateway.net.listeners import MTLS, TCP, TLS, UNIX, WS, WSS, Listener, address_text, bind, bind_unix

@@ -6,9 +6,9 @@ from typing import final
 
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import HEALTH_ID, Access
+from gateway.core.base.acl import Realm
 from gateway.core.base.identity import Users
 from gateway.core.base.limits import Limits
-from gateway.core.base.realm import Realm
 from gateway.net.admission import Logins
 from gateway.settings.realm_kinds import RealmRow
 from gateway.settings.table import Settings

@@ -1,18 +1,11 @@
 """The control commands for one session and its queue. They raise CommandError."""
 
-from typing import Any, TypedDict
+from typing import Any
 
 from gateway.core.queue_edit import NO_QUEUE, PRESENT
 from gateway.net.control import CommandError
 from gateway.services.base import Context, Request
-from gateway.status.sessions import SessionRow
-
-
-class EditProgress(TypedDict):
-    done: bool
-    messages: int
-    expired: int
-    error: str | None
+from gateway.status.sessions import EditProgress, SessionRow
 
 
 def client_id_of(request: Request) -> str:

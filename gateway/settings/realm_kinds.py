@@ -8,8 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, final
 
-from gateway.core.base.acl import Rule
-from gateway.core.base.realm import UNKNOWN_REALM
+from gateway.core.base.acl import UNKNOWN_REALM, Rule
 from gateway.settings.entry import RowError
 from gateway.settings.kinds import Address, Addresses, Boolean, Choice, FilePath, Kind, quoted
 from gateway.settings.row_kinds import Rows, Unset, keys_of, parse_table, row_key

@@ -58,3 +58,10 @@ def subscriptions_of(row: SessionRow) -> list[SubscriptionRow]:
     """Return the listed subscriptions; a brief row lists none."""
     subscriptions = row["subscriptions"]
     return [] if isinstance(subscriptions, int) else subscriptions
+
+
+class EditProgress(TypedDict):
+    done: bool
+    messages: int
+    expired: NotRequired[int]  # an earlier release omits it
+    error: str | None

@@ -10,7 +10,7 @@ from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption
 from gateway.cli.common.target import Target, gateway_at
-from gateway.cli.common.terminal import JsonOption, json_text, say, shown, stdout, table
+from gateway.cli.common.terminal import JsonOption, json_text, shown, stdout, table
 from gateway.cli.uplink.add import add, set_uplink
 from gateway.cli.uplink.dead_letters import list_dead_letters, replay
 from gateway.manage.errors import RefusedError
@@ -160,30 +160,27 @@ def resume(cli: Invocation, name: NameArgument) -> None:
     cli.say(f"{name}: resumed", name=name, paused=False)
 
 
-@app.command()
+@command(app)
 def drain(
+    cli: Invocation,
     name: NameArgument,
-    config: ConfigOption = None,
-    data_dir: DataDirOption = None,
     timeout: Annotated[float, typer.Option(help="Timeout in seconds; 0 = none.")] = 0,
-    as_json: JsonOption = False,
 ) -> None:
     """Wait until the uplink's queue is empty. Exit code 1 on timeout."""
-    gateway = gateway_at(config, data_dir)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False)
     end = time.monotonic() + timeout
     with console.status("") as line:
-        while left := _left(row := _row(gateway, name)):
+        while left := _left(row := _row(cli.gateway, name)):
             if row["state"] == "orphaned":
                 raise RefusedError(row["error"] or "")
             line.update(_progress(row, left))
             if timeout and time.monotonic() >= end:
                 raise RefusedError(f"{name}: {left} messages still queued after {timeout:g} s ({row['state']})")
             time.sleep(_POLL_S)
-    for other in gateway.call(uplinks.list_):
+    for other in cli.call(uplinks.list_):
         if other["state"] == "orphaned":
             console.print(shown(other["error"] or ""))
-    say(as_json, f"{name}: empty", name=name, waiting=0)
+    cli.say(f"{name}: empty", name=name, waiting=0)
 
 
 def _row(gateway: Target, name: str) -> ListedUplink:

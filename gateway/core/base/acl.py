@@ -8,6 +8,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.core.base.commands import COMMANDS, STATES
 from gateway.core.base.decoded_topics import sources_of
+from gateway.core.base.identity import Users
 from gateway.core.base.name_patterns import is_plain, matches
 from gateway.core.base.topics import matches as filter_matches
 from gateway.core.base.topics import overlap
@@ -18,6 +19,10 @@ WRITE: Final = 2  # publish, wills included
 DELAYED: Final = "$delayed/"  # followed by the seconds and the target topic
 CERTIFICATES: Final = "$sparkplug/certificates/"  # followed by the birth's topic
 CACHED_FILTERS_MAX: Final = 256
+# Realm ids are stored. All others are derived from the realm's name.
+DEFAULT_REALM: Final = 0
+UNKNOWN_REALM: Final = 1  # marks an imported session whose login was not recorded
+REALM_COUNTER: Final = "session.realm"  # the counter row that stores a session's realm
 
 
 class Rule(NamedTuple):
@@ -287,3 +292,21 @@ def covers(outer: str, inner: str) -> bool:
             return False
         i += 1
     return i == count
+
+
+@final
+class Realm:
+    """A set of listeners with their own users and rules. ``acl`` includes the roles of the gateway's users; None =
+    unrestricted.
+
+    With ``foreign_users``, names do not come from the gateway's password file. They get ``foreign_acl`` instead, so
+    that nobody inherits the role of a gateway user with the same name. With ``trusts_names``, user names are accepted
+    without verification.
+    """
+
+    def __init__(self, users: Users, acl: Acl | None) -> None:
+        self.users = users
+        self.acl = acl
+        self.foreign_users: bool = False
+        self.foreign_acl: Acl | None = None
+        self.trusts_names: bool = False

@@ -5,9 +5,8 @@ The initial values are also the defaults of the settings that fill them.
 
 from typing import Final, NamedTuple, final
 
-from gateway.core.base.acl import Acl
+from gateway.core.base.acl import Acl, Realm
 from gateway.core.base.identity import Users
-from gateway.core.base.realm import Realm
 from gateway.core.base.stamp import NO_STAMP, Stamp
 
 GATEWAY_ID: Final = "\0"  # stands for the id of this gateway in ``uplink_status_topics``

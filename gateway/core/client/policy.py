@@ -14,7 +14,7 @@ from gateway.core.client import engine_reader, kept_queue
 from gateway.core.client.engine_reader import EngineReader
 from gateway.core.client.kept_queue import KeptQueue
 from gateway.core.client.window import WINDOW_MAX, GrowingWindow
-from gateway.core.inbound.loops import drops_loop
+from gateway.core.inbound.admission import drops_loop
 from gateway.core.log import history, retention
 from gateway.core.model.backlog import Backlog, Delivery, placeholder
 from gateway.core.model.broker_state import Core

@@ -1,8 +1,9 @@
-"""Admit a PUBLISH, or pause, refuse or delay it: flow control, closed topics, and a full or failing store."""
+"""Admit a PUBLISH, or pause, refuse or delay it: flow control, routing loops, closed topics, and a failing store."""
 
 from mypy_extensions import i64
 
 from gateway.core.base.limits import PUSH_BACK
+from gateway.core.base.loop_prevention import is_from
 from gateway.core.inbound import delayed
 from gateway.core.inbound.publisher_acks import acknowledge, count_received, is_retransmission, repeat_pubrec
 from gateway.core.log import drops
@@ -16,7 +17,7 @@ from gateway.core.outbound.memory_queue import queue_full
 from gateway.mqtt.errors import PacketError
 from gateway.mqtt.packets import V5, Publish
 from gateway.mqtt.reasons import NOT_AUTHORIZED, QUOTA_EXCEEDED, RECEIVE_MAXIMUM_EXCEEDED
-from gateway.status.drop_reasons import ACL, DELAYED, DISK, RETAINED_FULL, TOO_LARGE
+from gateway.status.drop_reasons import ACL, DELAYED, DISK, LOOP, RETAINED_FULL, TOO_LARGE
 
 
 def admit(core: Core, c: Channel, s: Session, route: Route, p: Publish, now: i64) -> bool:
@@ -179,3 +180,24 @@ def reserved_topic(core: Core, c: Channel, s: Session, route: Route, p: Publish,
         acknowledge(core, c, s, p, False, reason)
     else:  # MQTT 3.1.1 has no failing acknowledgement
         acknowledge(core, c, s, p, drops.is_unrecorded(core), 0)
+
+
+def drops_loop(core: Core, s: Session, p: Publish) -> bool:
+    """Count and acknowledge a PUBLISH that has this gateway's origin property; return False for any other."""
+    if not len(core.origin.mark) or not is_from(p.props, core.origin.mark):
+        return False
+    if discard(core, s, p):
+        core.ledger.drop(0, LOOP, 1)
+    return True
+
+
+def discard(core: Core, s: Session, p: Publish) -> bool:
+    """Acknowledge a PUBLISH without routing it. Return False for a retransmission, which was counted before."""
+    c = s.client
+    assert c is not None
+    if p.qos == 2 and p.packet_id in s.awaiting:
+        repeat_pubrec(core, c, s, p.packet_id)
+        return False
+    if p.qos:
+        acknowledge(core, c, s, p, False, 0)
+    return True

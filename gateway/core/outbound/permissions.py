@@ -1,10 +1,9 @@
 """A session's user, its permissions under the ACL, and its client type."""
 
-from gateway.core.base.acl import Rights
+from gateway.core.base.acl import DEFAULT_REALM, REALM_COUNTER, Rights
 from gateway.core.base.identity import CERTIFICATE, UNVERIFIED
 from gateway.core.base.limits import ClientRule, Limits, users_of
 from gateway.core.base.name_patterns import matches
-from gateway.core.base.realm import DEFAULT_REALM, REALM_COUNTER
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
 

@@ -1,9 +1,8 @@
 """Authorize a CONNECT, the use of an existing session, and a publication that happens later."""
 
-from gateway.core.base.acl import Rights, overlaps_denial, reads_at_least
+from gateway.core.base.acl import DEFAULT_REALM, UNKNOWN_REALM, Rights, overlaps_denial, reads_at_least
 from gateway.core.base.identity import CERTIFICATE, UNRECORDED, UNVERIFIED, Identity, quoted
 from gateway.core.base.limits import GATEWAY_ID, users_of
-from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Session
 from gateway.core.outbound.permissions import rights_for

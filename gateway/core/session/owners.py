@@ -2,9 +2,9 @@
 
 from mypy_extensions import i64
 
+from gateway.core.base.acl import DEFAULT_REALM, UNKNOWN_REALM
 from gateway.core.base.identity import PASSWORD, UNVERIFIED, quoted
 from gateway.core.base.limits import users_of
-from gateway.core.base.realm import DEFAULT_REALM, UNKNOWN_REALM
 from gateway.core.model.broker_state import Core
 from gateway.core.outbound.permissions import set_realm, set_user
 from gateway.core.session.lifecycle import disconnect

@@ -9,7 +9,7 @@ from zlib import crc32
 
 from mypy_extensions import i64
 
-from gateway.core.base.realm import REALM_COUNTER
+from gateway.core.base.acl import REALM_COUNTER
 from gateway.core.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, Snapshot
 from gateway.core.log import awaiting_content
 from gateway.core.log.durable_queue import by_sid, end

@@ -42,7 +42,7 @@ def revoked_rows(core: Core) -> Iterator[tuple[str, str]]:
 
 def client_rows(core: Core, now: i64) -> Iterator[diagnostics.Client]:
     for seen in list(core.seen.values()):
-        yield client_row(core, seen, now)
+        yield client_row(seen, now)
 
 
 def session_rows(core: Core, now: i64) -> Iterator[diagnostics.Session]:
@@ -56,7 +56,7 @@ def session_rows(core: Core, now: i64) -> Iterator[diagnostics.Session]:
             yield group_row(core, g, now)
 
 
-def client_row(core: Core, seen: ClientHistory, now: i64) -> diagnostics.Client:
+def client_row(seen: ClientHistory, now: i64) -> diagnostics.Client:
     since: i64 = now - max(seen.came_at, seen.left_at)
     return diagnostics.Client(
         client_id=seen.client_id,

@@ -5,7 +5,7 @@ from mypy_extensions import i64
 from gateway.core.base.commands import is_command
 from gateway.core.base.identity import quoted
 from gateway.core.base.topics import matches
-from gateway.core.inbound.loops import discard, drops_loop
+from gateway.core.inbound.admission import discard, drops_loop
 from gateway.core.inbound.publisher_acks import count_received
 from gateway.core.log import drops
 from gateway.core.model.broker_state import Core

@@ -4,7 +4,7 @@ import json
 import time
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import Annotated, Final, NotRequired, TypedDict, cast
+from typing import Annotated, Final, cast
 
 from gateway.auth.tokens import ADMIN, OPERATOR
 from gateway.manage.errors import RefusedError, UsageError
@@ -16,17 +16,11 @@ from gateway.mqtt.packets import PUBLISH
 from gateway.mqtt.properties import decode_properties
 from gateway.settings.entry import RowError
 from gateway.settings.groups.values import VALUES
+from gateway.status.sessions import EditProgress
 from gateway.store.admin.queue_reader import waiting
 
 EDIT_TIMEOUT_S: Final = 600
 _POLL_S: Final = 0.05
-
-
-class EditState(TypedDict):
-    done: bool
-    messages: int
-    expired: NotRequired[int]
-    error: str | None
 
 
 @operation("GET", "/queue", ADMIN, audited=True, slow=True)
@@ -82,7 +76,7 @@ def _edited(gateway: Gateway, command: str, client_id: str, positions: list[int]
     return finish_edit(gateway, client_id, gateway.ask(command, client_id=client_id, positions=positions))
 
 
-def finish_edit(gateway: Gateway, client_id: str, state: EditState) -> int:
+def finish_edit(gateway: Gateway, client_id: str, state: EditProgress) -> int:
     """Given a queue edit's current state, wait until it finishes, and return the number of messages."""
     deadline = time.monotonic() + EDIT_TIMEOUT_S
     while not state["done"]:

@@ -15,7 +15,6 @@ from gateway.manage.operation import operation
 from gateway.manage.operations.collectors import decoded_topics
 from gateway.manage.operations.queues import finish_edit
 from gateway.manage.settings_edit import Saved, save, save_or_warn
-from gateway.services.uplink.orphans import ORPHANED
 from gateway.settings.entry import RowError
 from gateway.settings.file import planned, read
 from gateway.settings.groups.collector import is_sparkplug
@@ -90,7 +89,7 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
         state = "applies at the next start"
     elif saved["fault"]:
         state = f"the running broker could not apply it: {saved['fault']}"
-    elif any(row["name"] == name and row["state"] != ORPHANED for row in gateway.ask("uplinks")):
+    elif any(row["name"] == name and row["state"] != "orphaned" for row in gateway.ask("uplinks")):
         state = "applied"
     else:
         state = "the running broker reads other settings"
@@ -141,7 +140,7 @@ def rename(gateway: Gateway, name: str, to: str) -> RenamedUplink:
         return {"name": to, "from": name, "moved": _move(gateway, orphan, to)}
     old = uplink_named(gateway.settings.uplink, name)
     if to in rows:
-        raise RefusedError(rows[to]["error"] if rows[to]["state"] == ORPHANED else f"the uplink {to} exists already")
+        raise RefusedError(rows[to]["error"] if rows[to]["state"] == "orphaned" else f"the uplink {to} exists already")
     if name not in rows:
         raise RefusedError(f"the running broker has no uplink {name}: reload its settings first")
     _refuse_stopped_replay(gateway, name, f"drop them with forebay sessions remove '{REPLAY_PREFIX}{name}'")
@@ -183,7 +182,7 @@ def _running(gateway: Gateway, name: str) -> ListedUplink | None:
 def _orphan(gateway: Gateway, name: str) -> ListedUplink | None:
     """Return the status row of the backlog left by a removed uplink with this name."""
     row = _running(gateway, name)
-    return row if row and row["state"] == ORPHANED else None
+    return row if row and row["state"] == "orphaned" else None
 
 
 def _remove_sessions(gateway: Gateway, name: str) -> None:

@@ -4,15 +4,15 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any, Final, final
 
+from gateway.core.uplink.port import UplinkPort
 from gateway.net.control import CommandError
 from gateway.services.base import Context, Request, Service
-from gateway.services.uplink import orphans
 from gateway.services.uplink.core_config import uplink_of
 from gateway.services.uplink.saved_state import SavedState
 from gateway.services.uplink.supervisor import Site, Supervisor
 from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.table import Settings
-from gateway.status.uplinks import UplinkStatus
+from gateway.status.uplinks import OrphanSession, UplinkStatus, without_client
 from gateway.util.masking import mask_urls_in
 
 HOPS_MAX: Final = 8  # gateways that a message may come through
@@ -88,7 +88,7 @@ class Uplinks(Service):
     def status(self) -> list[UplinkStatus]:
         """Return the rows of ``forebay uplink list``."""
         now = self._turn.now()
-        return [one.view(now) for one in self._uplinks.values()] + orphans.rows(self._turn.router.uplinks, now)
+        return [one.view(now) for one in self._uplinks.values()] + orphan_rows(self._turn.router.uplinks, now)
 
     def command(self, name: str, request: Request) -> Any:
         uplink, to = request.get("name"), str(request.get("to"))
@@ -128,3 +128,27 @@ class Uplinks(Service):
         if supervisor is None:
             raise CommandError(f"no uplink {name}: expected one of {', '.join(self._uplinks)}")
         return supervisor
+
+
+def orphan_rows(port: UplinkPort, now: int) -> list[UplinkStatus]:
+    return [_orphan_row(name, session) for name, session in port.orphans(now).items()]
+
+
+def _orphan_row(name: str, session: OrphanSession) -> UplinkStatus:
+    move = f"run forebay uplink rename {name} NEW"
+    if session["orphaned_history"]:
+        move = f"add the uplink {name} again with its [uplink.sparkplug] table"
+    error = (
+        f"{session['orphaned_messages']} messages wait for the uplink {name}, which is no longer configured: "
+        f"{move}, or forebay uplink remove {name} --discard"
+    )
+    return {
+        "name": name, "state": "orphaned", "since_s": session["oldest_ms"] // 1000, "address": None, "addresses": [],
+        "error": error, "last_error": None, "warnings": [], "remote_session_expiry_s": None, "remote_client_id": "",
+        "denied": {}, "rate_s": 0, "remote": None, "session_present": None, "pause_ms": 0, "blocked": None,
+        "rejecting": False, "suspects": 0, "throttled_rate": None, "refused": {}, "too_large": 0, "dead_topic": None,
+        "dead_session": None, "dead_letters": 0, "possible_duplicates": 0, "no_progress_s": None,
+        "has_progressed": False, "takeovers": None,
+        **without_client(session),
+        "orphaned_messages": session["orphaned_messages"], "orphaned_history": session["orphaned_history"],
+    }  # fmt: skip

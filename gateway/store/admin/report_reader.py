@@ -1,10 +1,12 @@
-"""Read the rows of the completeness report from the store of a stopped gateway."""
+"""Read rows of the table ``bridge`` without the gateway: those of the completeness report, and Sparkplug births."""
 
 import sqlite3
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from gateway.core.base.store_batch import Snapshot
+from gateway.core.model.record_format import Corrupt, Reader
+from gateway.core.sparkplug.births import KEY
 from gateway.store.db.connection import StoreError, connect_read_only, one_line
 from gateway.store.db.damage.read_errors import reading, retrying
 from gateway.store.db.journal import JournalContent, read_position
@@ -44,3 +46,16 @@ def _read(db: sqlite3.Connection, journal: JournalContent, prefix: str) -> Snaps
     replay.pending.overlay(found)
     found.bridge = [(key, data) for key, data in found.bridge if key.startswith(prefix)]
     return found
+
+
+def stored_births(database: Path) -> list[tuple[int, str, bytes, int]]:
+    """Return the log offset, topic, payload and arrival time of each intact birth, oldest first. Raises StoreError."""
+    births = []
+    for key, data in read_rows(database, KEY).bridge:
+        offset, _, topic = key.removeprefix(KEY).partition(" ")
+        if offset.isdecimal():
+            with suppress(Corrupt):
+                reader = Reader(data)
+                received = reader.u64()
+                births.append((int(offset), topic, data[reader.at :], received))
+    return sorted(births, key=lambda birth: (birth[0], birth[1].count("/")))  # nodes sort before their devices
