@@ -9,8 +9,7 @@ from mypy_extensions import i64
 from gateway.core.model.backlog import RELEASED, SENT
 from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Channel, Session
-from gateway.core.outbound.expiry import is_late_command
-from gateway.core.outbound.send import write
+from gateway.core.outbound.send import is_late_command, write
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL, V5
 

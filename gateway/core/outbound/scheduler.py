@@ -11,10 +11,18 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.connection import APPLICATION, DEVICE
 from gateway.core.model.policy import PASS, SET_ASIDE
 from gateway.core.model.session import Channel, Session
-from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
 from gateway.core.outbound.permissions import withholds
-from gateway.core.outbound.send import drop, expire_inflight, retransmit_restored, send_qos0, start, write
+from gateway.core.outbound.send import (
+    drop,
+    expire_inflight,
+    has_expired,
+    is_late_command,
+    retransmit_restored,
+    send_qos0,
+    start,
+    write,
+)
 from gateway.mqtt.encode import encode_ack
 from gateway.mqtt.packets import PUBREL
 from gateway.status.drop_reasons import ACL, EXPIRED, TOO_LARGE

@@ -4,6 +4,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.base.commands import is_command
 from gateway.core.base.loop_prevention import add_hop
 from gateway.core.base.stamp import LINE_VALUES
 from gateway.core.log import drops, outcomes
@@ -16,7 +17,6 @@ from gateway.core.model.commit import IDS, STAGED_SEND
 from gateway.core.model.message import PROVISIONAL, Message
 from gateway.core.model.session import Channel, Session, Target
 from gateway.core.outbound import stamping
-from gateway.core.outbound.expiry import is_late_command
 from gateway.core.outbound.flush_policy import coalesce
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.outgoing import SHARED_MIN
@@ -320,3 +320,25 @@ def retransmit_restored(core: Core, s: Session, c: Channel, d: Delivery, now: i6
         limit_inflight(core, s, c, d.message.size)
     else:
         drop(core, s, d, TOO_LARGE, now)
+
+
+def has_expired(core: Core, d: Delivery, now: i64) -> bool:
+    """Tell whether a message has expired; call it only for messages with a deadline. A command also expires if it is
+    from before the session, or of unknown age.
+    """
+    m = d.message
+    if m.deadline < now:
+        return True
+    b = d.backlog
+    if b is None or m.segment is None:  # it was not read from the log
+        return False
+    history = b.history
+    return (m.seq < core.log.era_start or (history is not None and m.seq < history.end)) and is_command(m.topic)
+
+
+def is_late_command(core: Core, d: Delivery, now: i64) -> bool:
+    """Tell whether an inflight message is an expired command, which must not be retransmitted. Other messages are
+    retransmitted even after their deadline.
+    """
+    m = d.message
+    return m.deadline != 0 and core.limits.command_expiry_ms != 0 and is_command(m.topic) and has_expired(core, d, now)

@@ -15,10 +15,9 @@ from gateway.core.model.backlog import SENT, Backlog, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import Message
 from gateway.core.model.session import Channel, Group, Session, Target
-from gateway.core.outbound.expiry import has_expired
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.send import drop, send_qos0, start
+from gateway.core.outbound.send import drop, has_expired, send_qos0, start
 from gateway.core.outbound.shared_strategies import next_pair, pick
 from gateway.status.drop_reasons import EXPIRED, QOS0_OFFLINE, QUEUE_FULL, SHARED_QOS2
 

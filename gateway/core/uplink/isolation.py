@@ -18,9 +18,8 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.session import Channel, Session
 from gateway.core.model.uplink.peer import Remote
 from gateway.core.model.uplink.progress import CLOSED, PERMANENT, SILENT, TEMPORARY, THROTTLED, Progress, Suspect
-from gateway.core.outbound.expiry import has_expired, is_late_command
 from gateway.core.outbound.scheduler import pump
-from gateway.core.outbound.send import drop, expire_inflight, start, write
+from gateway.core.outbound.send import drop, expire_inflight, has_expired, is_late_command, start, write
 from gateway.core.uplink import adaptive_rate
 from gateway.core.uplink.verdict import (
     CHEAP_PROBES,
