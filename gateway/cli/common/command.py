@@ -56,8 +56,8 @@ def with_options(group: Callable[..., R]) -> Callable[[Callable[Concatenate[R, P
         common = inspect.signature(group).parameters
 
         @functools.wraps(function)
-        def run(**given: object) -> None:
-            function(group(**{name: given.pop(name) for name in common}), **given)
+        def run(*others: object, **given: object) -> None:
+            function(group(**{name: given.pop(name) for name in common}), *others, **given)
 
         _, *own = inspect.signature(function).parameters.values()
         parameters = sorted([*own, *common.values()], key=lambda one: one.kind)

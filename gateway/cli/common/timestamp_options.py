@@ -1,6 +1,6 @@
 """The options with which ``collector add`` and ``uplink add`` pass on the arrival time."""
 
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import typer
 
@@ -8,36 +8,32 @@ from gateway.cli.common.options import UsageError
 from gateway.core.base.stamp import ISO8601, NO_STAMP, PAYLOAD, PROPERTY, UNIX_MS
 from gateway.settings.groups.timestamps import FIELD, keys_of
 
-Timestamp = Annotated[bool, typer.Option("--timestamp", help="Add each message's arrival time to its payload.")]
-TimestampProperty = Annotated[
-    bool,
-    typer.Option("--timestamp-property", help="Send the arrival time as the MQTT 5 user property forebay-received."),
-]
-TimestampField = Annotated[
-    str, typer.Option("--timestamp-field", metavar="NAME", help="Name of the payload field; the default is timestamp.")
-]
-TimestampFormat = Annotated[
-    str,
-    typer.Option(
-        "--timestamp-format", metavar="FORMAT", help=f"Format of that field: {UNIX_MS} (default) or {ISO8601}."
-    ),
-]
+_PROPERTY_HELP = "Send the arrival time as the MQTT 5 user property forebay-received."
+_FIELD_HELP = "Name of the payload field; the default is timestamp."
+_FORMAT_HELP = f"Format of that field: {UNIX_MS} (default) or {ISO8601}."
 
 
-def timestamp_keys(timestamp: bool, as_property: bool, field: str, format: str) -> dict[str, str]:
-    """Return the settings keys for these options. A field or a format implies ``--timestamp``."""
-    if as_property:
-        if field or format:
-            raise UsageError(
-                "--timestamp-field and --timestamp-format apply to the payload, not to --timestamp-property"
-            )
-        return keys_of(NO_STAMP._replace(place=PROPERTY))
-    if not (timestamp or field or format):
-        return {}
-    if format not in ("", UNIX_MS, ISO8601):
-        raise UsageError(f"--timestamp-format {format}: expected {UNIX_MS} or {ISO8601}")
-    try:
-        FIELD.parse(field or NO_STAMP.field)
-    except ValueError:
-        raise UsageError(f"--timestamp-field {field}: expected {FIELD.allowed}") from None
-    return keys_of(NO_STAMP._replace(place=PAYLOAD, field=field or NO_STAMP.field, format=format or UNIX_MS))
+class TimestampOptions(NamedTuple):
+    on: Annotated[bool, typer.Option("--timestamp", help="Add each message's arrival time to its payload.")] = False
+    as_property: Annotated[bool, typer.Option("--timestamp-property", help=_PROPERTY_HELP)] = False
+    field: Annotated[str, typer.Option("--timestamp-field", metavar="NAME", help=_FIELD_HELP)] = ""
+    format: Annotated[str, typer.Option("--timestamp-format", metavar="FORMAT", help=_FORMAT_HELP)] = ""
+
+    def settings(self) -> dict[str, str]:
+        """Return the settings keys for these options. A field or a format implies ``--timestamp``."""
+        on, as_property, field, format = self
+        if as_property:
+            if field or format:
+                raise UsageError(
+                    "--timestamp-field and --timestamp-format apply to the payload, not to --timestamp-property"
+                )
+            return keys_of(NO_STAMP._replace(place=PROPERTY))
+        if not (on or field or format):
+            return {}
+        if format not in ("", UNIX_MS, ISO8601):
+            raise UsageError(f"--timestamp-format {format}: expected {UNIX_MS} or {ISO8601}")
+        try:
+            FIELD.parse(field or NO_STAMP.field)
+        except ValueError:
+            raise UsageError(f"--timestamp-field {field}: expected {FIELD.allowed}") from None
+        return keys_of(NO_STAMP._replace(place=PAYLOAD, field=field or NO_STAMP.field, format=format or UNIX_MS))

@@ -9,18 +9,12 @@ from typing import Annotated
 
 import typer
 
-from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.delivery_options import GrowWindow, KeepQueue, QueueQos0
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import for_target, is_remote
 from gateway.cli.common.terminal import answer, print_error, stdout, table
-from gateway.cli.common.timestamp_options import (
-    Timestamp,
-    TimestampField,
-    TimestampFormat,
-    TimestampProperty,
-    timestamp_keys,
-)
+from gateway.cli.common.timestamp_options import TimestampOptions
 from gateway.cli.common.value_options import with_value_options
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.commission.collector_config import CA_COMMAND
@@ -54,7 +48,9 @@ DrainRate = Annotated[
 
 @command(app)
 @with_value_options(_VALUES_HELP)
+@with_options(TimestampOptions)
 def add(
+    stamp: TimestampOptions,
     cli: Invocation,
     product: Annotated[Product, typer.Argument(help="Collector software.")],
     name: Annotated[str, typer.Argument(help="Collector name, used as the user name and default client id.")],
@@ -82,10 +78,6 @@ def add(
         int | None, typer.Option(min=1, max=65_535, help="Maximum unacknowledged messages for this collector.")
     ] = None,
     drain_rate: DrainRate = None,
-    timestamp: Timestamp = False,
-    timestamp_property: TimestampProperty = False,
-    timestamp_field: TimestampField = "",
-    timestamp_format: TimestampFormat = "",
     outage: OutageOption = "8h",
     queue_qos0: QueueQos0 = None,
     keep_queue: KeepQueue = None,
@@ -94,7 +86,7 @@ def add(
 ) -> None:
     """Start queueing for a collector, and print its configuration. Its password is shown once."""
     outage_s = seconds_of("--outage", outage)
-    times = timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format)
+    times = stamp.settings()
     undated = product == "telegraf" and values is None and not (times or payload) and not all(map(is_sparkplug, topics))
     if undated and not cli.as_json and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty():
         reply = answer("Deliver named values that keep their times through an outage (--values)? [Y/n]", "--values")
@@ -120,7 +112,9 @@ def add(
 
 @command(app, "set")
 @with_value_options(_VALUES_HELP)
+@with_options(TimestampOptions)
 def set_collector(
+    stamp: TimestampOptions,
     cli: Invocation,
     name: str,
     topics: Annotated[
@@ -133,23 +127,19 @@ def set_collector(
         int | None, typer.Option(min=0, max=65_535, help="Maximum unacknowledged messages; 0 = the default.")
     ] = None,
     drain_rate: DrainRate = None,
-    timestamp: Timestamp = False,
     no_timestamp: Annotated[bool, typer.Option("--no-timestamp", help="Send no arrival time.")] = False,
-    timestamp_property: TimestampProperty = False,
-    timestamp_field: TimestampField = "",
-    timestamp_format: TimestampFormat = "",
     queue_qos0: QueueQos0 = None,
     keep_queue: KeepQueue = None,
     grow_window: GrowWindow = None,
     values: Given | None = None,
 ) -> None:
     """Change a collector's declaration. Its queue and password stay."""
-    place = timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format).get("timestamp")
+    place = stamp.settings().get("timestamp")
     if place and no_timestamp:
         raise UsageError("--no-timestamp: expected no other timestamp option")
     saved = cli.call(
         collectors.set_, name, topics or None, failover_client_id, max_inflight, drain_rate,
-        OFF if no_timestamp else place, timestamp_field or None, timestamp_format or None, queue_qos0, keep_queue,
+        OFF if no_timestamp else place, stamp.field or None, stamp.format or None, queue_qos0, keep_queue,
         grow_window, None if values is None else bool(values), _value_options(values),
     )  # fmt: skip
     cli.say(f"{name}: changed; {for_target(f'forebay collector show {name}')} prints its configuration", **saved)

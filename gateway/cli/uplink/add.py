@@ -8,19 +8,13 @@ from typing import Annotated, Any
 
 import typer
 
-from gateway.cli.common.command import Invocation, command
+from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.delivery_options import QueueQos0
 from gateway.cli.common.mqtt_options import password_of
 from gateway.cli.common.options import PasswordFileOption, UsageError
 from gateway.cli.common.target import Target
 from gateway.cli.common.terminal import shown
-from gateway.cli.common.timestamp_options import (
-    Timestamp,
-    TimestampField,
-    TimestampFormat,
-    TimestampProperty,
-    timestamp_keys,
-)
+from gateway.cli.common.timestamp_options import TimestampOptions
 from gateway.cli.common.transfer import open_upload
 from gateway.cli.common.value_options import with_value_options
 from gateway.manage.errors import NoBrokerError, RefusedError
@@ -41,7 +35,9 @@ def _pem_option(name: str, help: str) -> Any:
 
 @command()
 @with_value_options("Send named, dated values as JSON, in place of the payloads.")
+@with_options(TimestampOptions)
 def add(
+    stamp: TimestampOptions,
     cli: Invocation,
     name: Annotated[str, typer.Argument(help="Name of the uplink.", show_default=False)],
     addresses: Annotated[
@@ -78,16 +74,12 @@ def add(
         list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Set another uplink key; may be repeated.")
     ] = None,
     *,
-    timestamp: Timestamp = False,
-    timestamp_property: TimestampProperty = False,
-    timestamp_field: TimestampField = "",
-    timestamp_format: TimestampFormat = "",
     queue_qos0: QueueQos0 = None,
     values: Given | None = None,
 ) -> None:
     """Add an uplink to the settings file and apply it to the running broker."""
     flags = {"preset": preset, "client_id": client_id, "proxy": proxy}
-    flags |= timestamp_keys(timestamp, timestamp_property, timestamp_field, timestamp_format)
+    flags |= stamp.settings()
     others = {key: value for key, value in flags.items() if value} | _others(sets or [])
     if values:
         if "timestamp" in others:
