@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.auth.policy import ADMIN as ADMIN
-from gateway.util.files import locked, replace
+from gateway.util.files import FileVersion, file_version, locked, replace
 
 FILE: Final = "tokens"  # in the data folder
 READ_ONLY: Final = "read-only"
@@ -55,7 +55,7 @@ class Tokens:
         self.path = path
         self.damage: list[str] = []
         self._hashes: dict[Holder, str] = {}
-        self._read_at: tuple[int, int] | None = None
+        self._read_at: FileVersion = None
         self.reload()
 
     def reload(self) -> None:
@@ -77,11 +77,7 @@ class Tokens:
 
     def refresh(self) -> None:
         """Reload the file if it changed. If it is unreadable, reject all tokens."""
-        try:
-            stat = self.path.stat()
-            at = stat.st_mtime_ns, stat.st_ino
-        except OSError:
-            at = None
+        at = file_version(self.path)
         if at == self._read_at:
             return
         self._read_at = at

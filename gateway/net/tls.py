@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple, cast
 
 from gateway.net.tls_files import TlsError as TlsError
 from gateway.net.tls_files import load_identity, load_trust
+from gateway.util.files import file_version
 
 NAME_CHARS_MAX: Final = 1024
 
@@ -29,14 +30,8 @@ class Files(NamedTuple):
 
     def stamp(self) -> Stamp:
         """Return a value that changes when a file is modified or replaced."""
-        found: list[tuple[int, int, int] | None] = []
-        for path in (self.cert, self.key, self.client_ca, self.crl):
-            try:
-                status = None if path is None else path.stat()
-            except OSError:
-                status = None
-            found.append(None if status is None else (status.st_ino, status.st_size, status.st_mtime_ns))
-        return tuple(found)
+        paths = self.cert, self.key, self.client_ca, self.crl
+        return tuple(None if path is None else file_version(path) for path in paths)
 
     def context(self, required: bool = False) -> ssl.SSLContext:
         """Build a server context; ``required`` demands client certificates. Raises TlsError."""

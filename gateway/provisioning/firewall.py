@@ -20,7 +20,7 @@ from gateway.provisioning.host import damaged_networks, read_host
 from gateway.provisioning.network import MANAGEMENT, MQTT, NTP, SSH, Network
 from gateway.settings.table import Settings, SettingsError, Sources, load
 from gateway.system.impersonate import as_owner_of
-from gateway.util.files import replace
+from gateway.util.files import file_version, replace
 
 UNIT: Final = "forebay-firewall.service"
 DEFAULT: Final = (MQTT, MANAGEMENT, SSH)
@@ -161,24 +161,18 @@ def _listening_ports(root: Path) -> set[int]:
     return ports
 
 
-def _version(path: Path) -> tuple[int, int] | None:
-    with contextlib.suppress(OSError):
-        return path.stat().st_ino, path.stat().st_ctime_ns
-    return None
-
-
 def main() -> None:
     """Reload the firewall rules until the settings stop changing, because systemd drops a trigger that arrives while
     the unit runs.
     """
     root = Path("/")
     while True:
-        seen = _version(root / _CONFIG)
+        seen = file_version(root / _CONFIG, with_permissions=True)
         try:
             refresh(root)
         except OSError as error:
             sys.exit(f"the firewall was not loaded: {error}")
-        if seen == _version(root / _CONFIG):
+        if seen == file_version(root / _CONFIG, with_permissions=True):
             os._exit(0)
 
 

@@ -27,6 +27,7 @@ from gateway.settings.ports import Port, displaced, ports_of
 from gateway.settings.table import Settings, SettingsError, Sources, as_toml, load
 from gateway.system.sd_daemon import EXIT_RESTART, Systemd
 from gateway.util.backoff import backoff
+from gateway.util.files import file_version
 from gateway.util.log import Log
 from gateway.util.masking import mask_urls
 from gateway.util.threads import in_thread
@@ -141,7 +142,7 @@ class Standby:
         checks can detect.
         """
         files = (self._settings.sources.config, self._settings.passwords, self._settings.access_file)
-        versions = [_version(path) for path in files if path is not None]
+        versions = [file_version(path, with_permissions=True) for path in files if path is not None]
         try:
             settings = load(self._settings.sources)
         except SettingsError as error:
@@ -152,12 +153,6 @@ class Standby:
 
 def _at_once(answer: Callable[[], None]) -> None:
     answer()
-
-
-def _version(path: Path) -> tuple[int, int] | None:
-    with contextlib.suppress(OSError):
-        return path.stat().st_ino, path.stat().st_ctime_ns
-    return None
 
 
 def _count_failure() -> int:

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+FileVersion = tuple[int, int, int] | None
 BINARY: Final = getattr(os, "O_BINARY", 0)  # for os.open: Windows would otherwise translate line ends
 
 
@@ -125,3 +126,12 @@ def synced(folder: Path) -> Iterator[None]:
 def _require(folder: Path) -> None:
     if sys.platform != "win32" and is_read_only(os.statvfs(folder)):
         raise OSError(errno.EROFS, os.strerror(errno.EROFS), str(folder))
+
+
+def file_version(path: Path, with_permissions: bool = False) -> FileVersion:
+    """Return a value that changes when the file is modified or replaced; None without the file."""
+    try:
+        found = path.stat()
+    except OSError:
+        return None
+    return found.st_ino, found.st_size, found.st_ctime_ns if with_permissions else found.st_mtime_ns

@@ -25,6 +25,7 @@ from gateway.auth.policy import ADMIN
 from gateway.core.base.acl import APPLICATION, OPERATOR
 from gateway.net.listeners import is_loopback
 from gateway.provisioning import setup_code
+from gateway.util.files import FileVersion, file_version
 from gateway.web.login_lockout import BusyError, LoginLockout
 
 COOKIE: Final = "forebay"
@@ -67,7 +68,7 @@ class Roles:
 
     def __init__(self, access: policy.Access) -> None:
         self._access = access
-        self._read_at: tuple[int, int] | None = None
+        self._read_at: FileVersion = None
 
     def operates(self, user: str) -> bool:
         """Tell whether the user may see the pages and use their forms."""
@@ -82,11 +83,7 @@ class Roles:
         return self._role(user) in READERS
 
     def _role(self, user: str) -> str:
-        try:
-            stat = self._access.path.stat()
-            at = stat.st_mtime_ns, stat.st_ino
-        except OSError:
-            at = None
+        at = file_version(self._access.path)
         if at != self._read_at:
             self._read_at = at
             with contextlib.suppress(policy.AccessError):
@@ -110,7 +107,7 @@ class Access:
         self._pool = ThreadPoolExecutor(1, "login")
         self._waiting = 0
         self._ended: OrderedDict[str, None] = OrderedDict()  # sessions that logged out
-        self._read_at: tuple[int, int] | None = None
+        self._read_at: FileVersion = None
 
     def visitor(self, request: Request) -> Visitor:
         """Identify the visitor by cookie, or start a new session."""
@@ -208,11 +205,7 @@ class Access:
 
     def _refresh(self) -> None:
         """Reload the password file if it changed."""
-        try:
-            stat = self._passwords.path.stat()
-            at = stat.st_mtime_ns, stat.st_ino
-        except OSError:
-            at = None
+        at = file_version(self._passwords.path)
         if at != self._read_at:
             self._read_at = at
             with contextlib.suppress(AuthError):

@@ -5,7 +5,6 @@ import contextlib
 import socket
 import ssl
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Final, final
 
 import uvicorn
@@ -15,6 +14,7 @@ from gateway.net.listeners import ACCEPT_PAUSE_S, ListenError, address_text, bin
 from gateway.net.tls import TlsError, server_context
 from gateway.net.tls_files import load_identity
 from gateway.settings.table import Settings
+from gateway.util.files import file_version
 from gateway.util.log import Log
 from gateway.web.connections import Connection, Connections, Protocol
 
@@ -128,10 +128,10 @@ class Serving:
         """Reload a renewed certificate for new handshakes. An invalid certificate is logged once."""
         cert, key = self._settings.tls_cert, self._settings.tls_key
         assert cert is not None and key is not None
-        seen = list(_stamps(cert, key))
+        seen = file_version(cert), file_version(key)
         while True:
             await asyncio.sleep(CERTIFICATE_S)
-            now = list(_stamps(cert, key))
+            now = file_version(cert), file_version(key)
             if now == seen:
                 continue
             seen = now
@@ -141,12 +141,3 @@ class Serving:
                 self._log.info(f"certificate {cert} reloaded")
             except (TlsError, OSError) as error:
                 self._log.error(f"{error}; keeping the previous certificate")
-
-
-def _stamps(*paths: Path) -> Iterator[tuple[int, int]]:
-    for path in paths:
-        try:
-            stat = path.stat()
-            yield stat.st_mtime_ns, stat.st_ino
-        except OSError:
-            yield 0, 0

@@ -18,6 +18,7 @@ from gateway.services.uplink.health import Traffic
 from gateway.settings.groups.uplink import UplinkRow
 from gateway.settings.uplink_kinds import Remote
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
+from gateway.util.files import file_version
 from gateway.util.text import first_line
 from gateway.util.threads import in_thread
 
@@ -335,23 +336,12 @@ class TlsFileWatch:
 
     def __init__(self, paths: Iterable[Path | None]) -> None:
         self._paths = [path for path in paths if path is not None]
-        self._seen = self._look()
+        self._seen = list(map(file_version, self._paths))
 
     def changed(self) -> bool:
         """Return whether a file changed since the last call. A missing file is ignored: it may be being replaced."""
-        now = self._look()
+        now = list(map(file_version, self._paths))
         if None in now or now == self._seen:
             return False
         self._seen = now
         return True
-
-    def _look(self) -> list[tuple[int, int, int] | None]:
-        found: list[tuple[int, int, int] | None] = []
-        for path in self._paths:
-            try:
-                about = path.stat()
-            except OSError:
-                found.append(None)
-            else:
-                found.append((about.st_ino, about.st_size, about.st_mtime_ns))
-        return found
