@@ -509,6 +509,10 @@ class Router:
         """List the sessions, which the caller must not change."""
         return list(self.core.sessions.values())
 
+    def drops(self, sid: int) -> dict[str, int]:
+        """Return the drop counts of a session, by reason."""
+        return self.core.ledger.drops(sid)
+
     def longest(self, most: int, now: int) -> list[SessionRow]:
         """Summarize up to ``most`` sessions and groups, longest queue first."""
         return report.longest(self.core, most, now)

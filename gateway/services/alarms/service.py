@@ -43,7 +43,7 @@ class Alarms(Service):
         self._path = settings.data_dir / FILE
         active, dropped, self._pending = _read(self._path, log)
         self._conditions = Conditions(active, dropped, turn.now())
-        self._delivery = DeliveryWatch(turn.router.core.ledger.drops, turn.router.all_sessions())
+        self._delivery = DeliveryWatch(turn.router.drops, turn.router.all_sessions())
         self._error = ""  # why the last webhook call failed
         self._undelivered = 0  # notices dropped from a full queue
         self._changed, self._due = asyncio.Event(), asyncio.Event()
