@@ -25,8 +25,8 @@ CLOCK_KEY: Final = b"forebay-clock"
 PARSED_BYTES_MAX: Final = 1_048_576  # a larger payload is not parsed
 _BOM: Final = b"\xef\xbb\xbf"
 _SPACE: Final = b" \t\r\n"
-_TEXT_BYTES: Final = bytes([byte for byte in range(256) if byte >= 32 or byte in _SPACE])
-_DAY_MS: Final = 86_400_000
+TEXT_BYTES: Final = bytes([byte for byte in range(256) if byte >= 32 or byte in _SPACE])
+DAY_MS: Final = 86_400_000
 
 
 class Stamp(NamedTuple):
@@ -68,7 +68,7 @@ def with_time(payload: bytes, stamp: Stamp, utc_ms: i64) -> bytes | None:
     if len(payload) > PARSED_BYTES_MAX:
         return None
     content = payload.rstrip(b"\0")
-    if not content or content.translate(None, _TEXT_BYTES):
+    if not content or content.translate(None, TEXT_BYTES):
         return payload
     body = content.removeprefix(_BOM).strip(_SPACE)
     maybe_binary = len(content) < len(payload)
@@ -108,7 +108,7 @@ def time_properties(props: bytes, utc_ms: i64, clock: str) -> bytes:
 
 def iso8601(utc_ms: int) -> str:
     """Format a time as in 2026-01-31T12:00:00.000Z. The core cannot import ``datetime``, which has a clock."""
-    days, ms = divmod(utc_ms, _DAY_MS)
+    days, ms = divmod(utc_ms, DAY_MS)
     cycle, day = divmod(days + 719_468, 146_097)  # 400-year cycles since 1 March of the year 0
     year = (day - day // 1460 + day // 36_524 - day // 146_096) // 365
     day -= 365 * year + year // 4 - year // 100

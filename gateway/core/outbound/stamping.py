@@ -73,7 +73,10 @@ def _as_values(core: Core, c: Channel, m: Message, options: Options, arrived: in
     if not m.payload:  # it clears a retained message
         return m.payload
     if is_sparkplug(m.topic):
-        return forms.unread_lines(topic, m.payload, "it is Sparkplug", arrived, serial) if as_lines else m.payload
+        if not as_lines:
+            return m.payload
+        _note_unconverted(core, c, m, "it is Sparkplug; collect its decoded topic")
+        return forms.unread_lines(topic, m.payload, "it is Sparkplug", arrived, serial)
     if not as_lines and prefix and topic.startswith(prefix + "/"):
         return m.payload
     result = read(topic, m.payload, arrived, synchronised, options)

@@ -32,6 +32,7 @@ class Value:
         self.datatype: str = datatype_of(value)
         self.origin = origin  # identifies its place in the payload's structure
         self.variant: int = 0  # identifies its tag's further names, such as an id beside the name
+        self.spot: int = 0  # identifies its position in the document, however it is named
 
 
 @final

@@ -4,6 +4,7 @@ import json
 import re
 from typing import Any, Final
 
+from gateway.core.base.stamp import TEXT_BYTES
 from gateway.core.base.value_options import DEFAULTS, Options
 from gateway.core.values import decoded, series
 from gateway.core.values.model import GOOD, PAYLOAD_BYTES_MAX, Result, UnreadableError, Value, joined
@@ -12,7 +13,6 @@ from gateway.core.values.structure import TOO_DEEP, Walker
 from gateway.core.values.times import Clock
 
 _DECODER: Final = json.JSONDecoder(object_pairs_hook=tuple, strict=False)
-_TEXT_BYTES: Final = bytes([byte for byte in range(256) if byte >= 32 or byte in b"\t\r\n"])
 # Strings come first in these patterns, so that nothing within one is changed.
 _STRING: Final = r'"(?:[^"\\]|\\[\s\S])*+"?'
 _SLIPS: Final = re.compile(rf"({_STRING})|(-?\b(?:nan|inf|infinity|ovf)\b)|,(?=\s*+[}}\]])", re.IGNORECASE)
@@ -34,20 +34,19 @@ def read(topic: str, payload: bytes, arrived: int, synchronised: bool = True, op
         text = text_of(payload)
         if text[0] in "{[":
             document = _parsed(text, options)
-            for in_full in (False, True):
-                result = Result()
-                _read_json(document, bare, Clock(arrived, synchronised, options, result), options, result, in_full)
-                if not _mixes_tags(result.values, arrived):
-                    break
-            else:
-                raise UnreadableError("two of its fields have the same name")
+            _read_json(document, bare, Clock(arrived, synchronised, options, result), options, result, False)
+            if shared := _shared_names(result.values, arrived):
+                full = Result()
+                _read_json(document, bare, Clock(arrived, synchronised, options, full), options, full, True)
+                result.values = _told_apart(result.values, full.values, shared, arrived)
         else:
             _read_text(text, joined("", bare), Clock(arrived, synchronised, options, result), options, result)
         if not result.values:
             raise UnreadableError("it has no values")
-        if options.time_field and not result.rejected_times and not any(one.from_device for one in result.values):
+        wants_time = options.time_field != "" and not options.arrival_time
+        if wants_time and not result.rejected_times and not any(one.from_device for one in result.values):
             result.notes["it has no such time field, so the arrival time is used"] = True
-            result.rejected_times = int(not options.arrival_time)
+            result.rejected_times = 1
     except (UnreadableError, RecursionError) as error:
         result = Result()
         result.error = str(error) if isinstance(error, UnreadableError) else TOO_DEEP
@@ -64,7 +63,7 @@ def text_of(payload: bytes) -> str:
     payload = payload.rstrip(b"\0").removeprefix(b"\xef\xbb\xbf")
     if payload.startswith((b'{"', b"[{")):
         payload = payload.partition(b"\0")[0]  # a C string may be followed by the rest of its buffer
-    if payload.translate(None, _TEXT_BYTES):
+    if payload.translate(None, TEXT_BYTES):
         raise UnreadableError("the payload is binary")
     try:
         text = payload.decode().strip()
@@ -132,8 +131,25 @@ def _read_text(text: str, bare: str, clock: Clock, options: Options, result: Res
     result.add(value_of(bare, given, 0, GOOD, ""))
 
 
-def _mixes_tags(values: list[Value], arrived: int) -> bool:
-    """Tell whether one name stands for two places in the payload, or for two tags at one time."""
+def _told_apart(short: list[Value], full: list[Value], shared: set[str], arrived: int) -> list[Value]:
+    """Give full names to the values that share a name. The others keep the names that they have in other messages."""
+    by_spot = {value.spot: value for value in full}
+    values: list[Value] = []
+    for value in short:
+        if value.name not in shared:
+            values.append(value)
+        elif value.spot in by_spot:  # otherwise it has become part of a name
+            values.append(by_spot[value.spot])
+    if not _shared_names(values, arrived):
+        return values
+    if _shared_names(full, arrived):
+        raise UnreadableError("two of its fields have the same name")
+    return full
+
+
+def _shared_names(values: list[Value], arrived: int) -> set[str]:
+    """Return the names that stand for two places in the payload, or for two tags at one time."""
+    shared: set[str] = set()
     by_name: dict[str, Value] = {}
     variants: dict[tuple[str, int], int] = {}
     for value in values:
@@ -142,8 +158,8 @@ def _mixes_tags(values: list[Value], arrived: int) -> bool:
             variants.setdefault((first.name, first.time or arrived), first.variant)
             variant = variants.setdefault((value.name, value.time or arrived), value.variant)
             if first.origin != value.origin or variant != value.variant:
-                return True
-    return False
+                shared.add(value.name)
+    return shared
 
 
 def _date(result: Result, arrived: int) -> None:

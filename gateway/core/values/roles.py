@@ -26,7 +26,8 @@ _SPELLINGS: Final = {
     ID: "tagid nodeid itemid variableid datapointid pointid propertyid sensorid channelid datasetwriterid id "
     "identifier alias ch n flag",
     DEVICE: "devicename deviceid device devname devid deveui machinename machineid machine assetname assetid asset "
-    "equipmentid equipment stationid station plcname plc slaveid slave",
+    "equipmentid equipment stationid station plcname plc slavename slaveid slave servername serverid "
+    "sourcename srcname nodename node",
     VALUE: "value val v tagvalue currentvalue presentvalue reading datavalue measuredvalue processvalue sensorvalue "
     "metricvalue pointvalue doublevalue floatvalue numericvalue integervalue intvalue booleanvalue boolvalue "
     "stringvalue textvalue body",
@@ -40,6 +41,7 @@ _SPELLINGS: Final = {
     QUALITY: "quality qualitycode qual qc q statuscode status valid isvalid good isgood success",
     UNIT: "unit units uom engunit engunits engineeringunit engineeringunits unitofmeasure unitofmeasurement u",
     TYPE: "datatype valuetype dtype type",
+    DATA: "error err errorcode errcode errormessage haserror iserror isbad",  # they tell of a failed reading
 }
 _ALSO_DATA: Final = ("t", "dt", "date", "origin", "flag")  # such as a temperature
 

@@ -5,6 +5,7 @@ from typing import Final
 
 from gateway.core.base.value_options import Options
 from gateway.core.values.model import BAD, GOOD, UNCERTAIN, UnreadableError, Value
+from gateway.core.values.roles import plain
 
 COMMA_ERROR: Final = "a number has a comma, which may be a decimal point or a separator: --decimal-comma settles that"
 NO_QUALITY: Final = -1
@@ -17,7 +18,11 @@ _WITH_COMMA: Final = re.compile(r"[+-]?(?:\d{1,40}|\d{1,3}(?:\.\d{3}){1,6}),\d{1
 _NOT_FINITE: Final = re.compile(r"[+-]?(?:nan|inf|infinity|ovf|nan\(ind\)|1\.#(?:inf|ind|qnan)0*)", re.IGNORECASE)
 _GOOD_WORDS: Final = ("good", "ok", "valid", "true")
 _UNCERTAIN_WORDS: Final = ("uncertain", "stale", "questionable", "doubtful", "unknown")
-_BAD_WORDS: Final = ("bad", "invalid", "error", "fault", "fail", "false", "nok", "not_", "not ", "timeout", "comm_")
+_BAD_WORDS: Final = (
+    "bad", "invalid", "err", "fault", "fail", "false", "nok", "not_", "not ", "notconn", "timeout", "comm_", "commerr",
+    "commfail", "offline", "disconnected", "unavailable",
+)  # fmt: skip
+_NO_ERROR: Final = ("", "0", "no", "none", "null", "false", "ok", "good", "success", "noerror")
 
 
 def value_of(name: str, given: object, time: int, quality: int, unit: str, origin: int = 0) -> Value:
@@ -39,17 +44,17 @@ def value_of(name: str, given: object, time: int, quality: int, unit: str, origi
 
 def number_in(text: str, options: Options) -> object:
     """Return the number that a text spells, or else the text. Raises UnreadableError for an undeclared comma."""
-    plain = text.strip(" \t\r\n\0")
-    if _INTEGER.fullmatch(plain):
-        return int(plain)
-    if _FLOAT.fullmatch(plain):
-        return float(plain)
-    if _NOT_FINITE.fullmatch(plain):
+    word = text.strip(" \t\r\n\0")
+    if _INTEGER.fullmatch(word):
+        return int(word)
+    if _FLOAT.fullmatch(word):
+        return float(word)
+    if _NOT_FINITE.fullmatch(word):
         return float("nan")
-    if _WITH_COMMA.fullmatch(plain):
+    if _WITH_COMMA.fullmatch(word):
         if not options.decimal_comma:
             raise UnreadableError(COMMA_ERROR)
-        return float(plain.replace(".", "").replace(",", "."))
+        return float(word.replace(".", "").replace(",", "."))
     return text
 
 
@@ -66,7 +71,7 @@ def quality_of(key: str, given: object, options: Options) -> int:
         return GOOD if given else BAD
     if isinstance(given, int):
         return _from_code(key, given)
-    word = str(given).strip().lower()
+    word = str(given).strip().lower().removesuffix(".0")
     if _INTEGER.fullmatch(word):
         return _from_code(key, int(word))
     if re.fullmatch(r"0x[0-9a-f]{1,8}", word):
@@ -74,6 +79,13 @@ def quality_of(key: str, given: object, options: Options) -> int:
     if word.startswith(_GOOD_WORDS):
         return GOOD
     return UNCERTAIN if word.startswith(_UNCERTAIN_WORDS) else BAD if word.startswith(_BAD_WORDS) else NO_QUALITY
+
+
+def is_error(given: object) -> bool:
+    """Tell whether a field such as "error" reports one. A fraction is a deviation."""
+    if isinstance(given, str):
+        return plain(given) not in _NO_ERROR
+    return isinstance(given, int) and given != 0
 
 
 def _from_code(key: str, code: int) -> int:

@@ -7,21 +7,26 @@ quality to everything within it.
 import re
 from typing import Any, Final, TypeAlias, final
 
-from gateway.core.base.value_options import Options
+from gateway.core.base.value_options import DEFAULTS, Options
 from gateway.core.values import roles
-from gateway.core.values.model import DEPTH_MAX, GOOD, UNCERTAIN, Result, UnreadableError, joined
+from gateway.core.values.model import BAD, DEPTH_MAX, GOOD, UNCERTAIN, Result, UnreadableError, Value, joined
 from gateway.core.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, TYPE, UNIT, VALUE, VALUES, Role
-from gateway.core.values.scalars import NO_QUALITY, number_in, quality_of, value_of
+from gateway.core.values.scalars import NO_QUALITY, is_error, number_in, quality_of, value_of
 from gateway.core.values.series import series_name
 from gateway.core.values.times import NO_DATE, Clock
 
 Pairs: TypeAlias = tuple[tuple[str, Any], ...]
 
+_NO_LIST: Final = -1  # the position of an object outside a list
+_UNNUMBERED: Final = -2  # that of an item whose name needs no index
 TOO_DEEP: Final = "the JSON is nested too deeply"
 _HEADERS: Final = ("header", "head", "meta", "metadata")  # objects whose time applies to the object around them
 _COLUMNS: Final = ("columns", "cols", "names", "tagnames", "tags", "keys", "dsnames", "fields", "headers")
 _NAME_ENDINGS: Final = ("Name", "_name", "Tag", "_tag", "Key", "_key", "Id", "ID", "_id")
 _ROWS: Final = ("values", "vals", "rows", "data")
+_CAPTIONS: Final = ("displayname", "browsename", "label")  # names that several tags may have
+_ELECTRICAL: Final = ("i", "a", "p", "w", "f", "pf", "hz", "kw", "kwh")  # beside these, "v" and "q" are quantities
+_QUALITIES: Final = ("quality", "qualitycode", "qual", "qc", "q", "statuscode")
 _NUMERIC: Final = re.compile(r"int|float|real|double|single|num|decimal|word|long|short|byte|analog|^[uif]\d", re.I)
 
 
@@ -36,8 +41,9 @@ class Place:
         self.quality = quality
         self.depth = depth
         self.unit: str = ""
-        self.type: str = ""  # how the tag wants a text to be read: "number", "bool" or ""
+        self.type: str = ""  # how the tag wants a text to be read: "number", "bool", "text" or ""
         self.variant: int = 0
+        self.rated: bool = False  # in its rows, a number after the value is a quality
 
     def within(self, name: str, key: object) -> "Place":
         """Return the place one level down; a ``name`` of "" adds nothing to the values' names."""
@@ -72,6 +78,7 @@ class Walker:
         self._result = result
         self._in_full = in_full
         self._chosen = roles.chosen_roles(options)
+        self._spot: int = 0  # identifies the position that is being read
 
     def read(self, document: Any) -> None:
         top = Place("", 0, 0, GOOD, 0)
@@ -82,7 +89,7 @@ class Walker:
 
     def _any(self, content: Any, place: Place) -> None:
         if isinstance(content, tuple):
-            self._object(content, place, -1)
+            self._object(content, place, _NO_LIST)
         elif isinstance(content, list):
             self._list(content, place)
         else:
@@ -93,8 +100,12 @@ class Walker:
             content = number_in(content, self._options)
         elif place.type == "bool" and str(content).lower() in ("0", "1", "true", "false"):
             content = str(content).lower() in ("1", "true")
-        value = value_of(place.name or self._bare, content, place.time, place.quality, place.unit, place.origin)
+        name = place.name or self._bare
+        self._add(value_of(name, content, place.time, place.quality, place.unit, place.origin), place)
+
+    def _add(self, value: Value, place: Place) -> None:
         value.variant = place.variant
+        value.spot = self._spot
         self._result.add(value)
 
     def _part(self, text: str) -> str:
@@ -105,8 +116,10 @@ class Walker:
     def _list(self, items: list[Any], place: Place) -> None:
         keys = {item[0][0] for item in items if isinstance(item, tuple) and len(item) == 1}
         is_keyed = len(items) == 1 or len(keys) == len(items)  # such as [{"a": 1}, {"b": 2}]
+        spot = self._spot
         for at, item in enumerate(items):
-            position = -2 if is_keyed else at
+            self._spot = hash((spot, at))
+            position = _UNNUMBERED if is_keyed else at
             if isinstance(item, tuple):
                 self._object(item, place, position)
             elif not (isinstance(item, list) and self._row(item, place)):
@@ -133,7 +146,13 @@ class Walker:
         made = place.within(self._part(rest[0]), rest[0]) if named else place.within("", "")
         if times:
             made.time = self._clock.time_for(self._clock.instant(row[times[0]]))
-        self._any(rest[int(named) :], made)
+        cells = rest[int(named) :]
+        if len(cells) == 2 and (isinstance(cells[1], str) or (place.rated and cells[1] in (0, 1, 2, 3, GOOD))):
+            quality = quality_of("qc", cells[1], self._options)
+            if quality != NO_QUALITY and (place.rated or str(cells[1])[:1].isalpha()):
+                made.quality = min(made.quality, quality)
+                cells.pop()
+        self._any(cells, made)
         return True
 
     def _role(self, key: str) -> Role:
@@ -146,26 +165,73 @@ class Walker:
         return roles.usual_role(key)
 
     def _object(self, pairs: Pairs, outer: Place, position: int) -> None:
-        """``position`` is the index in a list, -2 for an item that needs none, and -1 outside a list."""
         fields = [Field(key, content, self._role(key)) for key, content in pairs]
         value: Field | None = None
         place = outer
-        if position != -1 or any(field.role.kind != DATA or _is_nested(field.content) for field in fields):
+        spot = self._spot
+        verdict: int = GOOD  # of the fields that speak only for the value
+        is_tag = False
+        data = [field for field in fields if field.role.kind == DATA]
+        if position != _NO_LIST or len(data) < len(fields) or any(_is_nested(field.content) for field in fields):
             if self._table(fields, outer):
                 return
             value = _best(fields, VALUE) or self._samples(fields)
+            if value is not None and data and _is_voltage(value, data):
+                value = None
             if value is not None:
                 fields += self._properties(fields)
             place = self._described(fields, value, outer, position)
-            if value is not None and place.name == outer.name and _has_other_data(fields, value):
-                if len(value.key) == 1 or value.role.kind == VALUES or not place.name:
-                    value = None  # such as a voltage "v" beside a current "i"
-        own = place if value is None else self._typed(fields, place)
-        for field in fields:
+            if value is not None:
+                verdict = self._verdict(fields, data, value)
+                is_tag = place.name != outer.name or _stands_alone(fields, value, place.name != "")
+            elif self._has_failed(fields, place.name != outer.name):
+                own = self._typed(fields, place)
+                own.quality = BAD
+                self._scalar(None, own)
+        own = self._typed(fields, place) if is_tag else place
+        for at, field in enumerate(fields):
+            self._spot = hash((spot, at))
             if field is value:
-                self._any(field.content, own)
+                own = own if is_tag else place.within("", "")
+                own.quality = min(own.quality, verdict)
+                if is_tag:
+                    own.rated = field.role.key == "datapoints"
+                    self._any(field.content, own)
+                else:
+                    self._member(field, fields, own)
             elif not field.used:
                 self._member(field, fields, place)
+
+    def _verdict(self, fields: list[Field], data: list[Field], value: Field) -> int:
+        """Return what a status or an error says about a value. Those fields may also be values themselves."""
+        quality: int = GOOD
+        if self._options.quality_field:
+            return quality
+        for field in data:
+            if _reports_error(field):
+                quality = BAD
+            elif field.key == "code" and len(fields) == 2 and value.key == "data" and type(field.content) is int:
+                quality = quality_of("statuscode", field.content, DEFAULTS)  # a reply, as in HTTP
+        for field in fields:
+            if field.role.kind == QUALITY and field.role.key == "status" and not field.used:
+                found = quality_of("status", field.content, self._options)
+                if found != NO_QUALITY:
+                    quality = min(quality, found)
+                    field.used = not data
+        return quality
+
+    def _has_failed(self, fields: list[Field], is_named: bool) -> bool:
+        """Tell whether an object is a tag that has a bad quality or an error in place of its value."""
+        failed = False
+        for field in fields:
+            role = field.role
+            if _reports_error(field):
+                failed = failed or is_named
+            elif role.kind in (DATA, VALUES) or (role.kind in (NAME, ID) and not is_named):
+                return False
+            elif role.kind == QUALITY and (role.key in _QUALITIES or _is_status_code(field)):
+                failed = failed or (not _is_rate(field) and quality_of(role.key, field.content, self._options) == BAD)
+        return failed
 
     def _properties(self, fields: list[Field]) -> list[Field]:
         """Take a tag's quality and unit out of its object "properties", where each may be wrapped with its type."""
@@ -185,9 +251,7 @@ class Walker:
         if field.role.kind == DATA and len(fields) > 4 and not _is_nested(field.content) and key[:1].isalpha():
             # The commonest case needs no place of its own.
             name = joined(place.name, self._part(key))
-            value = value_of(name, field.content, place.time, place.quality, "", hash((place.origin, key)))
-            value.variant = place.variant
-            self._result.add(value)
+            self._add(value_of(name, field.content, place.time, place.quality, "", hash((place.origin, key))), place)
             return
         if len(key) >= 10 and key[0].isdigit() and (instant := self._clock.instant(key)) != NO_DATE:
             made = place.within("", "")
@@ -222,9 +286,9 @@ class Walker:
         for name in names:
             place = place.within(self._part(name) or "_", name)
         if not names:
-            place = self._positioned(outer, position if time is None else -1)
-        if value is not None or position != -1:
-            others = [field for field in fields if field.role.kind in (NAME, ID) and not field.used and names]
+            place = self._positioned(outer, position if time is None else _NO_LIST)
+        if value is not None or position != _NO_LIST:
+            others = [field for field in fields if not field.used and names and _identifies(field)]
             place.variant = hash((place.variant, *[field.content for field in others if _is_label(field.content)]))
         if time is not None:
             place.time = time
@@ -240,19 +304,24 @@ class Walker:
                 field.used = field is labels[0] or field.key == "tags"
             return series_name(str(labels[0].content), [(key, str(tag)) for key, tag in tags]).split("/")
         found = [_best(labels, DEVICE)]
-        if value is not None or position != -1:
+        if value is not None or position != _NO_LIST:
             kinds = [field for field in fields if field.role.kind == TYPE and _is_quantity(field.content)]
-            found.append(_best(labels, NAME) or _best(labels, ID))
+            name = _best(labels, NAME)
+            found.append(name)
+            if name is None or (name.role.key in _CAPTIONS and name.role.rank != 0):
+                found.append(_best(labels, ID))
             if kinds and (value is not None or not any(found)):  # such as {"type": "humidity", "value": 40}
                 found.append(kinds[0])
             if self._in_full:
-                found += [field for field in labels if field not in found]
-            if position != -1 and not any(found):
+                chosen = set(found)
+                further = [field for field in fields if field.role.kind == DATA and _identifies(field)]
+                found += [field for field in labels + further if field not in chosen]
+            if position != _NO_LIST and not any(found):
                 found = [_other_name(fields, value is not None)]
-        chosen = [field for field in found if field is not None]
-        for field in chosen:
+        names = [field for field in found if field is not None]
+        for field in names:
             field.used = True
-        return [str(field.content) for field in chosen]
+        return [str(field.content) for field in names]
 
     def _time(self, fields: list[Field], is_tag: bool) -> int | None:
         """Return the object's time, 0 for the arrival time, or None if it has no time field."""
@@ -278,18 +347,21 @@ class Walker:
         return None
 
     def _quality(self, fields: list[Field], has_value: bool, place: Place) -> None:
+        wraps = not has_value and any(field.role.kind == VALUES and _is_nested(field.content) for field in fields)
         for field in fields:
             role = field.role
             if role.kind != QUALITY:
                 continue
             quality = quality_of(role.key, field.content, self._options)
+            if role.rank != 0 and role.key == "status" and isinstance(field.content, str):
+                continue  # it may be the state of a machine
             if has_value or role.rank == 0:
+                field.used = quality != NO_QUALITY
                 if quality == NO_QUALITY and role.key != "status" and field.content is not None:
                     quality = UNCERTAIN
                     self._result.notes["a quality is unknown; --good-quality names the good one"] = True
-                field.used = quality != NO_QUALITY
-            elif role.key not in ("quality", "statuscode") or not isinstance(field.content, str):
-                continue  # beside plain fields, it may be a flow or a rate of good parts
+            elif not _judges_others(field, wraps):
+                continue
             if quality != NO_QUALITY:
                 place.quality = min(place.quality, quality)
 
@@ -331,7 +403,7 @@ class Walker:
             return False
         taken = set(lists)
         rest = [(field.key, field.content) for field in fields if field not in taken]
-        self._object((*rest, ("values", objects)), place.within("", ""), -1)
+        self._object((*rest, ("values", objects)), place.within("", ""), _NO_LIST)
         return True
 
 
@@ -346,6 +418,9 @@ def _best(fields: list[Field], kind: int) -> Field | None:
 def _other_name(fields: list[Field], has_value: bool) -> Field | None:
     """Return the field that names a list's item without having a usual spelling, if only one can."""
     texts = [field for field in fields if field.role.kind == DATA and isinstance(field.content, str) and field.content]
+    for field in fields:
+        if not texts and isinstance(field.content, tuple) and field.key.endswith(("_ids", "Ids")):
+            texts = [Field(key + "_id", one, roles.NO_ROLE) for key, one in field.content if _is_label(one)][:1]
     if len(texts) > 1 or not has_value:
         texts = [field for field in texts if field.key.endswith(_NAME_ENDINGS)]
     return texts[0] if len(texts) == 1 and len(fields) > 1 else None
@@ -383,14 +458,71 @@ def _holds_objects(content: Any) -> bool:
     return isinstance(content, tuple) or (isinstance(content, list) and all(isinstance(one, tuple) for one in content))
 
 
-def _has_other_data(fields: list[Field], value: Field) -> bool:
-    return any(field is not value and not field.used and field.role.kind == DATA for field in fields)
+def _identifies(field: Field) -> bool:
+    """Tell whether a field can tell two tags of one name apart."""
+    if field.role.kind == DATA:
+        return field.key.endswith(("Name", "_name")) and _is_label(field.content)
+    return field.role.kind in (NAME, ID, DEVICE)
+
+
+def _is_voltage(value: Field, fields: list[Field]) -> bool:
+    if len(value.key) != 1 or value.role.rank == 0:
+        return False
+    return any(field.key.lower() in _ELECTRICAL and type(field.content) in (int, float) for field in fields)
+
+
+def _stands_alone(fields: list[Field], value: Field, is_named: bool) -> bool:
+    """Tell whether a field is the value of an object without a name field, rather than one of several."""
+    if not any(field is not value and not field.used and field.role is roles.NO_ROLE for field in fields):
+        return True
+    if value.role.kind == VALUES:
+        return False
+    return (is_named and len(value.key) > 1) or any(
+        (field.role.kind == QUALITY and field.used) or (field.role.kind == UNIT and isinstance(field.content, str))
+        for field in fields
+    )
+
+
+def _reports_error(field: Field) -> bool:
+    return field.role.kind == DATA and field.role is not roles.NO_ROLE and is_error(field.content)
+
+
+def _is_status_code(field: Field) -> bool:
+    """Tell whether a field has the form of an OPC UA status code that is not good."""
+    content = field.content
+    if field.role.key not in ("status", "statuscode"):
+        return False
+    if isinstance(content, tuple):
+        return any(key in ("Code", "Symbol") for key, _ in content)
+    return type(content) is int and content >> 28 in (4, 8) and content & 0xF000 == 0
+
+
+def _is_rate(field: Field) -> bool:
+    return field.role.key == "quality" and type(field.content) in (int, float) and bool(0 < field.content <= 100)
+
+
+def _judges_others(field: Field, wraps: bool) -> bool:
+    """Tell whether a field is the quality of the fields beside it. A number may be a flow or a rate of good parts."""
+    key, content = field.role.key, field.content
+    if key in ("valid", "isvalid"):
+        return isinstance(content, bool)
+    if key not in _QUALITIES:
+        return wraps and _is_status_code(field)
+    if isinstance(content, str):
+        return content[:1].isalpha() or content.startswith("0x")
+    if key == "q" and not wraps:  # also the output of a PLC block
+        return False
+    return (
+        isinstance(content, bool) or _is_status_code(field) or (wraps and type(content) is int and not _is_rate(field))
+    )
 
 
 def _only_unit(fields: list[Field]) -> str:
     """Return the unit of an object that has a unit and one number."""
     unit = _best(fields, UNIT)
     numbers = [field for field in fields if type(field.content) in (int, float) and field.role.kind != TIME]
+    if any(field.role.kind == VALUE for field in fields):
+        return ""
     return unit.content if unit is not None and isinstance(unit.content, str) and len(numbers) == 1 else ""
 
 

@@ -3,10 +3,10 @@
 import re
 from typing import Final, final
 
+from gateway.core.base.stamp import DAY_MS
 from gateway.core.base.value_options import Options
 from gateway.core.values.model import Result
 
-DAY_MS: Final = 86_400_000
 PAST_MS: Final = 3 * 366 * DAY_MS
 FUTURE_MS: Final = DAY_MS
 # These bounds apply instead while the gateway's own clock is not synchronised.

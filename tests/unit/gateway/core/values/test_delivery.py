@@ -74,6 +74,12 @@ def test_telegraf_gets_only_line_protocol_whatever_the_size_and_content():
     assert telegraf.take().payload.count(b" value=1,") == 100
 
 
+def test_sparkplug_that_reaches_telegraf_undecoded_is_counted():
+    b = queued(LINE_VALUES, b"\x08\x01", topic="spBv1.0/g/NCMD/n")
+    assert b"payload_base64" in connect(b, "historian", 4).take().payload
+    assert core_of(b).ledger.values_unconverted == 1
+
+
 def points(payload, serial=0, topic="t"):
     return forms.as_lines(topic, read(topic, json.dumps(payload).encode(), T).values, serial).decode().splitlines()
 

@@ -152,6 +152,48 @@ def test_spellings_of_a_quality(key, given, quality):
     assert result_of({"tag": "a", "value": 1, key: given}).values[0].quality == quality
 
 
+@pytest.mark.parametrize(
+    ("payload", "name", "value", "quality"),
+    [
+        ({"tag": "a", "value": 0, "error": "timeout"}, "a", 0, BAD),
+        ({"tag": "a", "value": 0, "error": "No error"}, "a", 0, GOOD),
+        ({"tag": "a", "value": 0, "error": 0.02}, "a", 0, GOOD),
+        ({"tag": "a", "value": 0, "status": "offline"}, "a", 0, BAD),
+        ({"tag": "a", "value": 0, "quality": 192.0}, "a", 0, GOOD),
+        ({"tag": "a", "value": 0, "quality": 0.97}, "a/quality", 0.97, GOOD),
+        ({"value": 0, "error": True}, "top", 0, BAD),
+        ({"value": "1.5", "unit": "K", "seq": 4}, "top", 1.5, GOOD),
+        ({"a": {"v": 1, "q": False, "seq": 3}}, "a", 1, BAD),
+        ({"tags": [{"name": "a", "error": 2014}]}, "a", None, BAD),
+        ([{"id": "a", "q": False}], "a", None, BAD),
+        ({"a": {"StatusCode": {"Code": 0x8000_0000}}}, "a", None, BAD),
+        ({"Status": 0x8000_0000, "Payload": {"a": 1}}, "a", 1, BAD),
+        ({"Status": 0x8000_0000, "a": 1}, "a", 1, GOOD),
+        ({"quality": 0, "values": {"a": 1}}, "a", 1, BAD),
+        ({"quality": 50, "values": {"a": 1}}, "a", 1, GOOD),
+        ({"valid": False, "a": 1}, "a", 1, BAD),
+        ({"a": {"code": 503, "data": "00"}}, "a/data", "00", BAD),
+        ({"a": 1, "Status": "Fault", "Value": 3}, "a", 1, GOOD),
+        ({"a": 1, "Status": "Fault", "Value": 3}, "Status", "Fault", GOOD),
+        ({"V": 230, "I": 5, "Q": 20}, "Q", 20, GOOD),
+        ({"V": 230, "I": 5, "Q": 20}, "V", 230, GOOD),
+        ([["a", 21.5, "bad"]], "a", 21.5, BAD),
+        ({"name": "a", "datapoints": [[T, 5, 0]]}, "a", 5, BAD),
+        ({"srcName": "d", "tagName": "a", "dataValue": 1}, "d/a", 1, GOOD),
+        ({"NodeId": "i=7", "DisplayName": "a", "Value": 1}, "a/i=7", 1, GOOD),
+        ([{"zoneName": zone, "tag": "a", "v": zone, "t": T} for zone in "xy"], "a/y", "y", GOOD),
+        ([{"radio_ids": {"id": one}, "time": T, "rssi": -9} for one in "xy"], "y/rssi", -9, GOOD),
+        ({"group": "g", "values": {"group": 1, "a": 2}}, "a", 2, GOOD),
+    ],
+)
+def test_value_has_its_own_name_and_quality(payload, name, value, quality):
+    assert [(one.value, one.quality) for one in result_of(payload).values if one.name == name] == [(value, quality)]
+
+
+def test_arrival_time_needs_no_time_field():
+    assert not result_of({"a": 1}, arrival_time=True, time_field="at").notes
+
+
 def test_options_describe_an_unknown_shape():
     payload = {
         "at": {"when": T},
@@ -218,7 +260,7 @@ KEYS = [
     "device",
 ]
 KEYS += ["columns", "tags", "fields", "timestamps", "bn", "n", "bt", "s", "e", "bv", "header", str(T)]
-KEYS += ["properties", "flag", "metrics"]
+KEYS += ["properties", "flag", "metrics", "error", "status", "code", "datapoints", "aName", "a_ids", "label", "i"]
 LEAVES = [
     0,
     1,
