@@ -33,6 +33,7 @@ from sparkplug.topic import NodeId
 
 SOURCE_KEY: Final = "mapping source "  # GROUP/NODE/DEVICE follows; DEVICE is empty for the node's own metrics
 _SYNCHRONISED: Final = "synchronised"
+_SET_APART_MS_MAX: Final = 1000  # how far a value may be dated after its arrival
 _CONTROLS: Final = ("Node Control/", "Device Control/")
 
 
@@ -67,9 +68,7 @@ class Mapper:
         self.node_counts: Counter[str] = Counter()  # by mapping
         self.metric_counts: Counter[str] = Counter()
         self.rejected_times: Counter[str] = Counter()
-        self.mixing: dict[
-            str, str
-        ] = {}  # mappings that put several tags into one metric, with the field that names them
+        self.mixing: dict[str, str] = {}  # by mapping that puts several tags into one metric: their name field
         self._outlet = outlet
         self._deadlines: list[tuple[int, int, Source]] = []
         self._order = itertools.count()
@@ -135,7 +134,7 @@ class Mapper:
         faults: list[str] = []
         data: list[tuple[str, Metric]] | None = None  # samples that share a message; None until one is taken
         for samples in reading.rounds:
-            metrics, unfit = self._typed(source, target.row, samples)
+            metrics, unfit = self._typed(source, target.row, samples if requeued else _set_apart(samples, source))
             faults += unfit
             if not metrics and (unfit or not source.metrics):
                 continue
@@ -195,7 +194,7 @@ class Mapper:
             return
         requeued = record.origin is Origin.REQUEUED
         for samples in reading.rounds:
-            metrics = self._typed(source, target.row, samples)[0]
+            metrics = self._typed(source, target.row, samples if requeued else _set_apart(samples, source))[0]
             for name, metric in (_newer(metrics, source.metrics) if requeued else metrics).items():
                 if name in source.metrics and source.metrics[name].datatype is metric.datatype:
                     source.metrics[name] = metric
@@ -367,6 +366,15 @@ class Mapper:
             messages.append(node.death(utc))
         self.save(source)
         self._outlet.publish(node, messages, utc, 0)
+
+
+def _set_apart(samples: dict[str, Sample], source: Source) -> dict[str, Sample]:
+    """Date a metric's values 1 ms apart if they arrive together, because a historian keeps one value for each time."""
+    for name, sample in samples.items():
+        known = source.metrics.get(name) if sample.by_arrival and source.alive else None
+        if known is not None and 0 <= known.at - sample.at < _SET_APART_MS_MAX:
+            samples[name] = sample._replace(at=known.at + 1)
+    return samples
 
 
 def _datatype(known: Metric | None, sample: Sample, row: MappingRow) -> DataType | None:

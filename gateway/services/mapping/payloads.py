@@ -58,6 +58,7 @@ class Sample(NamedTuple):
     datatype: DataType | None
     quality: int = GOOD
     unit: str = ""
+    by_arrival: bool = False  # the reader found no time for it
 
 
 class Reading(NamedTuple):
@@ -142,8 +143,10 @@ def read(target: Target, payload: bytes, arrived: int, synchronised: bool) -> Re
             raise UnfitError(f"two of its fields have the name {name!r:.80}")
         counts[one.name] += 1
         is_blank = one.datatype == "Unknown" or (one.quality == BAD and one.value == "")
-        datatype = None if is_blank else DataType[one.datatype]
-        samples[name] = Sample(None if is_blank else one.value, one.time, datatype, one.quality, one.unit)
+        is_untyped = is_blank or (one.quality == BAD and one.datatype == "String")  # such as "???" for a number
+        datatype = None if is_untyped else DataType[one.datatype]
+        value = None if is_blank else one.value
+        samples[name] = Sample(value, one.time, datatype, one.quality, one.unit, not one.from_device)
     return Reading(rounds, result.rejected_times)
 
 

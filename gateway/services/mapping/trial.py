@@ -27,7 +27,7 @@ def try_sample(rows: list[MappingRow], topic: str, payload: bytes, utc_ms: int) 
     """
     mapper = Mapper(_Nowhere(), rows)
     mapper.utc_offset = utc_ms
-    fault = mapper.take(Record(1, topic, payload))
+    fault = mapper.take(Record(1, topic, payload, clock="synchronised"))
     row = mapper.targets.row_of(topic)
     source = next((source for node in mapper.nodes.values() for source in node.sources.values()), None)
     return {

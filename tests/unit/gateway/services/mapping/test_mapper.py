@@ -364,7 +364,28 @@ def test_first_nan_leaves_a_metric_numeric(values):
     rig = Rig(values=values)
     for offset, payload in enumerate((b"nan", b"310.5"), 1):
         assert rig.mapper.take(Record(offset, "line/a/data", payload)) == ""
-    assert [metrics for _, metrics in rig.take()[1:]] == [{"data": (None, 0)}, {"data": (310.5, 0)}]
+    assert [metrics for _, metrics in rig.take()[1:]] == [{"data": (None, 0)}, {"data": (310.5, int(values))}]
+
+
+def test_values_that_arrive_in_one_millisecond_keep_their_order_and_get_a_time_each():
+    rig = Rig(values=True)
+    for number in range(3):
+        rig.put("a", {"x": number})
+    assert [metrics["x"] for _, metrics in rig.take()[1:]] == [(0, 0), (1, 1), (2, 2)]
+    rig.restart()
+    rig.put("a", {"x": 3}, 1)
+    assert rig.take()[-1][1]["x"] == (3, 3)
+
+
+def test_placeholder_in_a_first_bad_reading_does_not_make_a_metric_text():
+    rig = Rig(values=True)
+    rig.put("a", tags(("Temp", "???", False, T), ("Speed", 1, True, T)))
+    assert rig.put("a", tags(("Temp", 21.5, True, T + 1))) == ""
+    assert rig.take()[-1][1]["Temp"] == (21.5, 1)
+
+
+def test_trial_judges_a_time_as_a_running_gateway_does():
+    assert sample(b'{"ts":"2090-01-01T00:00:00Z","x":1}', values=True)["metrics"][0]["timestamp"] == T
 
 
 @pytest.mark.parametrize("values", [True, False])
