@@ -44,7 +44,7 @@ class ClientIdFile:
         self._path = output.with_name(output.name + ".id")
         self._file = -1
         self.client_id = ""
-        self.is_new = False  # it was made up by this
+        self.is_new = False  # take() generated the id
 
     def take(self, wanted: str = "") -> str:
         """Return the stored client id.
@@ -99,7 +99,7 @@ class Collector:
         self._waiting: list[Delivery] = []
         self._came = asyncio.Event()
         self._full = asyncio.Event()
-        self._is_broken = False  # the file, and it was said
+        self._is_broken = False  # writing the file fails, and that has been reported
         self._goal = batch  # messages at which this batch closes
         self._last = 0  # of the batch before
 

@@ -28,14 +28,12 @@ def client_config(wanted: CollectorSpec, password: str) -> list[str]:
 def _time(wanted: CollectorSpec) -> list[str]:
     stamp = wanted.stamp
     if wanted.values is not None:
-        return (
-            []
-            if wanted.product == "telegraf"
-            else [
-                'Plain payloads are JSON with a list "metrics": name, value, timestamp (UTC ms), quality and unit.',
-                "A message that cannot be read as values stays as it is.",
-            ]
-        )
+        if wanted.product == "telegraf":
+            return []
+        return [
+            'Plain payloads are JSON with a list "metrics": name, value, timestamp (UTC ms), quality and unit.',
+            "A message that cannot be read as values stays as it is.",
+        ]
     if stamp.place == PROPERTY:
         return ["Connect with MQTT 5. The user property forebay-received has each message's arrival time in UTC ms."]
     if stamp.place == PAYLOAD:

@@ -1,6 +1,6 @@
 """Describe a collector (a subscriber that stores messages) to set up, with its settings rows and ACL rules."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, final
 
@@ -104,6 +104,33 @@ def is_ours(name: str, client_id: str) -> dict[str, Callable[[Mapping[str, Any]]
         "client_type": lambda row: row.get("username") == name and "client_id" not in row,
         "min_session_expiry": lambda row: row.get("client_id") == client_id,
     }
+
+
+def decoded_filters(prefix: str, topics: Sequence[str]) -> tuple[str, ...]:
+    """Replace the Sparkplug topic filters with filters for the decoded topics."""
+    filters = []
+    for topic in topics:
+        levels = topic.split("/")
+        source = [level for level in (*levels[1:2], *levels[3:5]) if level != "#"]  # group, node, device
+        filters.append("/".join([prefix, *source, "#"]) if is_sparkplug(topic) else topic)
+    return tuple(dict.fromkeys(filters))
+
+
+def decoded_rules(prefix: str, given: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Replace the Sparkplug filters in an uplink's outgoing rules."""
+    rules: list[Mapping[str, Any]] = []
+    for rule in given:
+        if sends_sparkplug(rule):
+            rule = {**rule, "filter": decoded_filters(prefix, [rule["filter"]])[0]}
+        if rule not in rules:
+            rules.append(rule)
+    return rules
+
+
+def sends_sparkplug(rule: object) -> bool:
+    if not isinstance(rule, Mapping) or rule.get("direction") != "out" or rule.get("local_prefix"):
+        return False
+    return isinstance(rule.get("filter"), str) and is_sparkplug(rule["filter"])
 
 
 def grant(access: Access, wanted: CollectorSpec, replace: bool = False) -> None:

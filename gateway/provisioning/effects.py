@@ -8,13 +8,21 @@ import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, Final, cast, final
 
 from gateway.appliance import settings_gate
 from gateway.appliance.service_install import listening
 from gateway.auth.passwords import Passwords, check_user
 from gateway.auth.policy import ADMIN, Access
-from gateway.commission.collector_presets import CollectorSpec, grant, is_ours, rows
+from gateway.commission.collector_presets import (
+    CollectorSpec,
+    decoded_filters,
+    decoded_rules,
+    grant,
+    is_ours,
+    rows,
+    sends_sparkplug,
+)
 from gateway.core.base.acl import OPERATOR, ROLES
 from gateway.doctor import start_check
 from gateway.net.listeners import is_loopback
@@ -24,7 +32,7 @@ from gateway.provisioning.host import Ports, damaged_networks, read_host, write_
 from gateway.provisioning.network import CardError, Network, Wifi, with_stored_password
 from gateway.provisioning.topology import require_ports, static_addresses
 from gateway.settings.file import check, edited, read, write
-from gateway.settings.groups.collector import DELIVERY_KEYS, chosen_delivery, default_delivery
+from gateway.settings.groups.collector import DELIVERY_KEYS, chosen_delivery, default_delivery, is_sparkplug
 from gateway.settings.groups.timestamps import stamp_of
 from gateway.settings.groups.uplink import with_queue_qos0
 from gateway.settings.groups.values import VALUES
@@ -194,23 +202,46 @@ def add_uplink(places: Places, row: Mapping[str, Any], stamp: str) -> None:
     path, stored = places.settings, stored_row(places, "uplink", row["name"])
     row = with_queue_qos0(row, settings_gate.is_open() if stored is None else stored.get("queue_qos0", False))
     earlier = {"uplink": lambda other: other.get("name") == row["name"]}
-    _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), {"uplink": [row]}), stamp)
+    rules = row.get("rules")
+    decodes = bool(row.get("values")) and isinstance(rules, list) and any(map(sends_sparkplug, rules))
+    if decodes:
+        row = {**row, "rules": decoded_rules(_decoded_prefix(places), cast(list[Any], rules))}
+    _change(
+        places,
+        lambda text: with_rows(path, without_rows(path, _decoding(text, decodes), earlier), {"uplink": [row]}),
+        stamp,
+    )
+
+
+def _decoded_prefix(places: Places) -> str:
+    return load(Sources(places.settings, folder=places.data)).decoded_prefix
+
+
+def _decoding(text: str, wanted: bool) -> str:
+    return edited(text, {"decoded.enabled": True}) if wanted else text
 
 
 def add_collector(places: Places, preset: Preset, stamp: str) -> None:
     """Add or replace a collector. Only a new one gets the new defaults of the ``DELIVERY_KEYS``."""
     path, stored = places.settings, stored_row(places, "collector", preset.name)
+    values = VALUES.parse(preset.options.get("values", False))
+    prefix = _decoded_prefix(places) if values is not None and any(map(is_sparkplug, preset.topics)) else ""
+    topics = decoded_filters(prefix, preset.topics) if prefix else preset.topics
     if stored is None and settings_gate.is_open():
-        delivery = default_delivery(preset.product, preset.topics)
+        delivery = default_delivery(preset.product, topics)
     else:
         delivery = frozenset(key for key in DELIVERY_KEYS if stored and stored.get(key))
     wanted = CollectorSpec(
-        preset.product, preset.name, preset.client_id, preset.topics, hostname(places), PORT, OUTAGE_S,
+        preset.product, preset.name, preset.client_id, topics, hostname(places), PORT, OUTAGE_S,
         failover_client_id=str(preset.options.get("failover_client_id", "")), stamp=stamp_of(preset.options),
-        delivery=chosen_delivery(delivery, preset.options), values=VALUES.parse(preset.options.get("values", False)),
+        delivery=chosen_delivery(delivery, preset.options), values=values, decoded_prefix=prefix,
     )  # fmt: skip
     earlier = is_ours(preset.name, preset.client_id)
-    _change(places, lambda text: with_rows(path, without_rows(path, text, earlier), rows(wanted)), stamp)
+    _change(
+        places,
+        lambda text: with_rows(path, without_rows(path, _decoding(text, bool(prefix)), earlier), rows(wanted)),
+        stamp,
+    )
     grant(Access(places.access), wanted, replace=True)
     if preset.password:
         Passwords(places.users).add(preset.name, preset.password.encode())

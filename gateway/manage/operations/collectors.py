@@ -8,7 +8,7 @@ from gateway.auth.passwords import AuthError, Passwords, check_user, generate
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.commission.collector_config import PAYLOADS, WITHOUT_MQTT5, WITHOUT_SPARKPLUG, client_config
-from gateway.commission.collector_presets import CollectorSpec, grant, is_ours, rows
+from gateway.commission.collector_presets import CollectorSpec, decoded_filters, grant, is_ours, rows
 from gateway.core.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.stamp import NO_STAMP, OFF, PROPERTY, Stamp
@@ -200,6 +200,12 @@ def set_(
         raise UsageError(_BOTH)
     if topics is not None:
         _check_topics(topics)
+    decoding: dict[str, object] = {}
+    wanted = topics or (list(rule.topics) if "values" in keys else [])
+    if keys.get("values", rule.values) and any(map(is_sparkplug, wanted)) and not _is_host(settings, name):
+        filters, decoding = decoded_topics(gateway, wanted)
+        topics = list(filters)
+    if topics is not None:
         keys["topics"] = topics
     limits: dict[str, object] = {} if max_inflight is None else {"max_inflight": max_inflight or None}
     if drain_rate is not None:
@@ -207,7 +213,7 @@ def set_(
     if not keys and not limits:
         raise UsageError(f"{name}: nothing to change; see forebay collector set --help")
     ours = is_ours(name, rule.client_id)
-    text = with_keys(path, read(path), "collector", ours["collector"], keys)
+    text = with_keys(path, planned(path, decoding) if decoding else read(path), "collector", ours["collector"], keys)
     if limits and not any(map(ours["client_type"], parse(text.encode(), str(path)).get("client_type", []))):
         text = with_rows(path, text, {"client_type": [{"username": name, "type": "application"}]})
     text = with_keys(path, text, "client_type", ours["client_type"], limits)
@@ -216,7 +222,7 @@ def set_(
     save(gateway, text, dry_run=True)
     access = Access(settings.access_file)
     if any(one.username == name for one in access.rules):  # a first rule would deny it everything else
-        prefix = _decoded_prefix(settings, topics)
+        prefix = _decoded_prefix(settings, topics, bool(decoding))
         grant(access, CollectorSpec(rule.product, name, rule.client_id, tuple(topics), "", 0, 0, decoded_prefix=prefix))
     if former := [one for one in rule.topics if one not in topics]:
         gateway.warn(f"{name} still gets {', '.join(former)} until it unsubscribes, or its ACL rules deny that")
@@ -325,15 +331,18 @@ def decoded_topics(gateway: Gateway, topics: list[str]) -> tuple[tuple[str, ...]
     prefix = settings.decoded_prefix
     if not any(is_sparkplug(topic) or topic.startswith(f"{prefix}/") for topic in topics):
         raise UsageError("--decoded: expected a Sparkplug topic too, such as --topic 'spBv1.0/#'")
-    filters = []
-    for topic in topics:
-        levels = topic.split("/")
-        source = [level for level in (*levels[1:2], *levels[3:5]) if level != "#"]  # group, node, device
-        filters.append("/".join([prefix, *source, "#"]) if is_sparkplug(topic) else topic)
+    return decoded_filters(prefix, topics), decoding_settings(gateway)
+
+
+def decoding_settings(gateway: Gateway) -> dict[str, object]:
+    """Return the settings that turn decoding on, and warn of their effect."""
+    settings = gateway.settings
     if settings.decoded_enabled:
-        return tuple(dict.fromkeys(filters)), {}
-    gateway.warn(f"{prefix}/# now carries decoded Sparkplug values: clients can no longer publish there")
-    return tuple(dict.fromkeys(filters)), {"decoded.enabled": True}
+        return {}
+    gateway.warn(
+        f"{settings.decoded_prefix}/# now carries decoded Sparkplug values: clients can no longer publish there"
+    )
+    return {"decoded.enabled": True}
 
 
 def _host_settings(gateway: Gateway, wanted: CollectorSpec, stand_in: bool) -> dict[str, object]:

@@ -8,18 +8,18 @@ from typing import Any, TypedDict, cast
 
 from gateway.appliance import settings_gate
 from gateway.auth.tokens import OPERATOR, READ_ONLY
+from gateway.commission.collector_presets import decoded_rules, sends_sparkplug
 from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX
 from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.operations.collectors import decoded_topics
+from gateway.manage.operations.collectors import decoding_settings
 from gateway.manage.operations.queues import finish_edit
 from gateway.manage.settings_edit import Saved, save, save_or_warn
 from gateway.settings.entry import RowError
 from gateway.settings.file import planned, read
-from gateway.settings.groups.collector import is_sparkplug
 from gateway.settings.groups.uplink import UplinkRow, parsed, with_queue_qos0
-from gateway.settings.rows import Row, with_keys, with_rows, without_rows
+from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 from gateway.status.sparkplug import ReplayRow
 from gateway.status.uplinks import ListedUplink
@@ -75,9 +75,9 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
         raise UsageError(f"uplink{error}") from None
     name, is_open = new.name, settings_gate.is_open()
     changes: dict[str, object] = {}
-    if new.values is not None and new.rules:
-        rules, changes = _decoded_rules(gateway, uplink["rules"])
-        uplink = uplink | {"rules": rules}
+    if new.values is not None and any(map(sends_sparkplug, uplink.get("rules", ()))):
+        uplink = uplink | {"rules": decoded_rules(gateway.settings.decoded_prefix, uplink["rules"])}
+        changes = decoding_settings(gateway)
     text = planned(path, changes) if changes else read(path)
     saved = save(gateway, with_rows(path, text, {"uplink": [with_queue_qos0(uplink, is_open)]}))
     if not is_open and "queue_qos0" not in uplink:
@@ -293,16 +293,3 @@ def _trial(row: UplinkRow, number: int, client_id: str, shared: bool, topics: li
     except DialError as error:
         return {"address": str(remote), "works": False, "steps": steps, "failed": error.step, "error": error.why}
     return {"address": str(remote), "works": True, "steps": steps, "failed": None, "error": None}
-
-
-def _decoded_rules(gateway: Gateway, given: Sequence[Row]) -> tuple[list[Row], dict[str, object]]:
-    """Replace the Sparkplug filters of outgoing rules. Also return the settings that decoding needs."""
-    rules: list[Row] = []
-    changes: dict[str, object] = {}
-    for rule in given:
-        if rule.get("direction") == "out" and not rule.get("local_prefix") and is_sparkplug(rule["filter"]):
-            (decoded,), changes = decoded_topics(gateway, [rule["filter"]])
-            rule = {**rule, "filter": decoded}
-        if rule not in rules:
-            rules.append(rule)
-    return rules, changes
