@@ -23,7 +23,6 @@ _DIGITS: Final = 20  # limit for an ingest id; longer text is not parsed
 _RECEIVED: Final = "forebay-received"
 _CLOCK: Final = "forebay-clock"
 _TIME_DIGITS: Final = 18  # the most that SQLite stores as an integer
-WANTS_ARRIVAL_TIME: Final = ("forebay-timestamp", "property")  # a user property of the CONNECT
 
 
 @final

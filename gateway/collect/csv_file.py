@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
-from gateway.collect.value_table import COLUMNS, HEADER, ValueTable, entry_of
+from gateway.collect.value_table import COLUMNS, HEADER, BatchValues, ValueTable, entry_of, line_of
 
 _ID: Final = COLUMNS.index("id")
 _ROW_START: Final = re.compile(rb"\r\n\d{4}-\d\d-\d\dT[\d:.]{12}Z,")
@@ -21,10 +21,8 @@ class CsvFile:
     def __init__(self, path: Path, table: ValueTable | None = None) -> None:
         self._path = path
         self._file = AppendFile(path)
-        self._table = table or ValueTable()
+        self._values = BatchValues(table or ValueTable())
         self._written: dict[str, int] = {}  # rows by ingest id
-        self._batch: Sequence[Row] = ()
-        self._lines: list[list[bytes]] = []  # of each message in the batch
 
     def open(self) -> None:
         """Open the file and remove an incomplete last row, whose message was never acknowledged."""
@@ -50,15 +48,14 @@ class CsvFile:
             raise FileError(f"{self._path}: expected UTF-8 rows with {len(COLUMNS)} columns") from None
 
     def write(self, rows: Sequence[Row]) -> int:
-        if rows is not self._batch:  # a retry must not decode again, because a birth may have changed the aliases
-            self._batch, self._lines = rows, [self._table.lines(entry_of(row)) for row in rows]
         fresh: list[bytes] = []
         counts: dict[str, int] = {}
-        for row, lines in zip(rows, self._lines, strict=True):
+        for row, values in zip(rows, self._values.of(rows), strict=True):
             known = counts.get(row.ingest, self._written.get(row.ingest, 0)) if row.ingest else 0
-            if len(lines) > known:
-                fresh.append(b"".join(lines[known:]))
-                counts[row.ingest] = len(lines)
+            if len(values) > known:
+                entry = entry_of(row)
+                fresh.append(b"".join(line_of(entry, one) for one in values[known:]))
+                counts[row.ingest] = len(values)
         self._file.append(b"".join(fresh))
         self._remember(counts)
         return len(fresh)

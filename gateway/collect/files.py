@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol, final
 
 from gateway.collect.csv_file import CsvFile
 from gateway.collect.output import REMEMBERED, TAIL_BYTES, AppendFile, FileError, Row
-from gateway.collect.value_table import Values, ValueTable, entry_of
+from gateway.collect.value_table import BatchValues, Values, ValueTable
 from gateway.util.files import synced
 
 _HEAD: Final = b'{"topic": "'  # of a line
@@ -40,21 +40,6 @@ class File(Protocol):
 
 
 @final
-class _BatchValues:
-    """The values of the current batch. A retry must not decode again, because a birth may have changed the aliases."""
-
-    def __init__(self, table: ValueTable) -> None:
-        self._table = table
-        self._batch: Sequence[Row] = ()
-        self._found: list[list[Values]] = []
-
-    def of(self, rows: Sequence[Row]) -> list[list[Values]]:
-        if rows is not self._batch:
-            self._batch, self._found = rows, [self._table.values(entry_of(row)) for row in rows]
-        return self._found
-
-
-@final
 class Database:
     """SQLite output with a table ``messages``. A message whose ingest id is already stored is skipped.
 
@@ -62,7 +47,7 @@ class Database:
     """
 
     def __init__(self, path: Path, table: ValueTable | None = None) -> None:
-        self._values = None if table is None else _BatchValues(table)
+        self._values = None if table is None else BatchValues(table)
         self._path = path
         self._database: Any = None
 
@@ -131,7 +116,7 @@ class Lines:
     """
 
     def __init__(self, path: Path, table: ValueTable | None = None) -> None:
-        self._values = None if table is None else _BatchValues(table)
+        self._values = None if table is None else BatchValues(table)
         self._path = path
         self._file = AppendFile(path)
         self._ingested: dict[str, None] = {}

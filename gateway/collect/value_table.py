@@ -2,6 +2,7 @@
 
 import base64
 import json
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, final
 
 from gateway.collect.output import Row
@@ -71,7 +72,7 @@ class ValueTable:
 
     def lines(self, entry: Entry) -> list[bytes]:
         """Return the encoded CSV rows of the next message."""
-        return [_line(entry, one) for one in self.values(entry)]
+        return [line_of(entry, one) for one in self.values(entry)]
 
     def values(self, entry: Entry) -> list[Values]:
         """Return the rows of the next message: at least one, except for a repeated birth."""
@@ -124,6 +125,21 @@ class ValueTable:
         return sorted(self._births[key] for key in keys if key in self._births)
 
 
+@final
+class BatchValues:
+    """The values of the current batch. A retry must not decode again, because a birth may have changed the aliases."""
+
+    def __init__(self, table: ValueTable) -> None:
+        self._table = table
+        self._batch: Sequence[Row] = ()
+        self._found: list[list[Values]] = []
+
+    def of(self, rows: Sequence[Row]) -> list[list[Values]]:
+        if rows is not self._batch:
+            self._batch, self._found = rows, [self._table.values(entry_of(row)) for row in rows]
+        return self._found
+
+
 def _cost(birth: Record) -> int:
     return len(birth.topic) + len(birth.payload) + _BIRTH_OVERHEAD
 
@@ -155,7 +171,7 @@ def _binary(payload: bytes) -> Values:
     return {"value": base64.b64encode(payload).decode(), "datatype": "Bytes"}
 
 
-def _line(entry: Entry, found: Values) -> bytes:
+def line_of(entry: Entry, found: Values) -> bytes:
     value = found.get("value")
     cells: list[Cell] = [
         utc_text(found.get("timestamp") or entry.time), entry.topic, found.get("name"),

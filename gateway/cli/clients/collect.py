@@ -19,10 +19,11 @@ from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import print_error
 from gateway.cli.common.value_options import options_of, with_value_options
 from gateway.client import Client, Delivery, Subscription
-from gateway.collect.collector import WANTS_ARRIVAL_TIME, ClientIdFile, Collector
+from gateway.collect.collector import ClientIdFile, Collector
 from gateway.collect.files import file_at
 from gateway.collect.output import FileError
 from gateway.collect.value_table import ValueTable
+from gateway.core.base.stamp import REQUEST
 from gateway.settings.groups.values import Given
 
 _KEEPALIVE_S: Final = 30
@@ -83,7 +84,7 @@ def collect(
         client = new_client(
             client_id=client_id, clean=False, expiry_s=expiry_s, receive_maximum=2 * batch, keepalive_s=_KEEPALIVE_S,
             deliver=_advising(collector.deliver, client_id, filters), on_connected=session_check,
-            user_properties=[WANTS_ARRIVAL_TIME], on_lost=lambda why: print_error(f"{why}; trying again"),
+            user_properties=[REQUEST], on_lost=lambda why: print_error(f"{why}; trying again"),
         )  # fmt: skip
         collector.attach(client)
         session_check.client = client

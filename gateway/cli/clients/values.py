@@ -18,9 +18,10 @@ from gateway.cli.common.mqtt_options import (
 from gateway.cli.common.terminal import JsonOption, json_text, print_error, shown, stdout, table
 from gateway.cli.common.value_options import options_of, with_value_options
 from gateway.client import Delivery, Subscription
-from gateway.collect.collector import WANTS_ARRIVAL_TIME, row_of
+from gateway.collect.collector import row_of
 from gateway.collect.output import Row
 from gateway.collect.value_table import ValueTable, entry_of
+from gateway.core.base.stamp import REQUEST
 from gateway.core.base.value_options import DEFAULTS, Options
 from gateway.core.values.forms import metric_of
 from gateway.core.values.model import BAD, GOOD, UNCERTAIN
@@ -60,7 +61,7 @@ def show_values(
 
     async def work() -> None:
         received: asyncio.Queue[Delivery] = asyncio.Queue()
-        link = new_client(user_properties=[WANTS_ARRIVAL_TIME], deliver=received.put_nowait)
+        link = new_client(user_properties=[REQUEST], deliver=received.put_nowait)
 
         async def show() -> None:
             seen = 0

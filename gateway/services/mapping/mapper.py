@@ -10,17 +10,14 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Final, Protocol, final
 
-from gateway.core.values.model import BAD
+from gateway.core.values.model import BAD, Scalar
+from gateway.services.mapping.fields import METRICS_MAX, NAME_BYTES_MAX, UnfitError
 from gateway.services.mapping.nodes import Message, Metric, Node, Source
 from gateway.services.mapping.payloads import (
-    METRICS_MAX,
-    NAME_BYTES_MAX,
     READ_METRICS_MAX,
     Sample,
     Target,
     Targets,
-    UnfitError,
-    Value,
     converted,
     is_tag_name,
     read,
@@ -387,7 +384,7 @@ def _datatype(known: Metric | None, sample: Sample, row: MappingRow) -> DataType
     return sample.datatype if is_long and known.datatype is DataType.Double else known.datatype
 
 
-def _fitted(value: Value, datatype: DataType, quality: int) -> Value:
+def _fitted(value: Scalar, datatype: DataType, quality: int) -> Scalar:
     """Convert a value. A bad one that does not fit is a placeholder, and becomes null. Raises UnfitError."""
     try:
         return converted(value, datatype)

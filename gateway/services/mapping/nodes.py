@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Final, NotRequired, TypedDict, final
 
-from gateway.core.values.model import BAD, GOOD
-from gateway.services.mapping.payloads import Value, converted
+from gateway.core.values.model import BAD, GOOD, Scalar
+from gateway.services.mapping.payloads import converted
 from gateway.settings.groups.mapping import TYPES, MappingRow
 from sparkplug._metrics.metric_table import BD_SEQ, QUALITY, REBIRTH
 from sparkplug._metrics.named_values import UNIT
@@ -27,7 +27,7 @@ class Metric:
     """A metric's last value and its time in UTC ms. The mapping named ``owner`` counts it towards its limit."""
 
     datatype: DataType
-    value: Value
+    value: Scalar
     at: int
     owner: str
     quality: int = GOOD

@@ -1,43 +1,24 @@
 """Read a plain message as the named values of a Sparkplug node or device."""
 
-import json
 import math
-import re
 from collections import Counter
 from collections.abc import Collection
-from datetime import UTC, datetime, timedelta
-from typing import Any, Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from gateway.core.base.topics import matches
 from gateway.core.values import reader
-from gateway.core.values.model import BAD, GOOD
+from gateway.core.values.model import BAD, GOOD, Scalar
 from gateway.core.values.roles import ID, NAME, usual_role
+from gateway.services.mapping.fields import NAME_BYTES_MAX, UnfitError, flatten, parsed, time_of
 from gateway.settings.groups.mapping import LEVEL, MappingRow
 from sparkplug.datatypes import DataType
 from sparkplug.topic import NodeId
 
-PAYLOAD_BYTES_MAX: Final = 131_072
-DEPTH_MAX: Final = 8
-METRICS_MAX: Final = 1000  # of one node or device, and so of one message
-READ_METRICS_MAX: Final = 20_000  # the same for a mapping with ``values``, which has the reader's other limits
-NAME_BYTES_MAX: Final = 256  # of a metric name or an id
+READ_METRICS_MAX: Final = 20_000  # METRICS_MAX for a mapping with ``values``, which has the reader's other limits
 TEXT_BYTES_MAX: Final = 4096
 _TARGETS_MAX: Final = 20_000  # cached topics
-_TIMES_MS: Final = range(946_684_800_000, 4_102_444_800_000)  # the years 2000 to 2099
 _VALUE_KEYS: Final = ("value", "val", "v", "vs", "vb", "reading")
 _BARE: Final = "\0"  # the topic for the reader, which marks the values that have no name of their own
-_NAN: Final = re.compile(r"[+-]?nan", re.IGNORECASE)
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-
-Value: TypeAlias = bool | int | float | str | None
-
-_decode: Final = json.JSONDecoder(object_pairs_hook=tuple).decode  # pairs, so that a repeated key is noticed
-
-
-class UnfitError(Exception):
-    """A message cannot be mapped. The text is the reason for its dead letter; the status shows it, so it quotes no
-    value.
-    """
 
 
 class Target(NamedTuple):
@@ -53,7 +34,7 @@ class Target(NamedTuple):
 class Sample(NamedTuple):
     """A metric's value. ``datatype`` is the type for a new metric, or None if the value does not tell."""
 
-    value: Value
+    value: Scalar
     at: int
     datatype: DataType | None
     quality: int = GOOD
@@ -152,18 +133,18 @@ def read(target: Target, payload: bytes, arrived: int, synchronised: bool) -> Re
 
 def _fields(target: Target, payload: bytes, arrived: int) -> dict[str, Sample]:
     """Name each JSON field by its path. Mappings without ``values`` do so, and their hosts rely on these names."""
-    document = _parsed(payload)
-    values: dict[str, Value] = {}
+    document = parsed(payload)
+    values: dict[str, Scalar] = {}
     if type(document) is tuple:
-        _flatten(document, target.folder, values, 1)
+        flatten(document, target.folder, values, 1)
     else:
-        _flatten(((target.bare, document),), "", values, 0)
+        flatten(((target.bare, document),), "", values, 0)
     at = arrived
     if field := target.row.time_field:
         name = next((one for one in (target.folder + field, f"{target.bare}/{field}") if one in values), None)
         if name is None:
             raise UnfitError(f"it has no time field {field!r}")
-        at = _time(field, values.pop(name))
+        at = time_of(field, values.pop(name))
     return {name: Sample(value, at, None if value is None else type_of(value)) for name, value in values.items()}
 
 
@@ -177,70 +158,7 @@ def is_tag_name(name: str, names: Collection[str]) -> bool:
     return any(prefix + one in names for key in _VALUE_KEYS for one in (key, key.capitalize()))
 
 
-def _parsed(payload: bytes) -> Any:
-    if len(payload) > PAYLOAD_BYTES_MAX:
-        raise UnfitError(f"the payload is larger than {PAYLOAD_BYTES_MAX} bytes")
-    try:
-        text = payload.rstrip(b"\0").decode().removeprefix("\ufeff").strip(" \t\r\n")  # PLCs pad their strings
-    except UnicodeDecodeError:
-        raise UnfitError("the payload is not UTF-8 text") from None
-    if not text:
-        raise UnfitError("the payload is empty")
-    try:
-        return _decode(text)
-    except RecursionError:
-        raise UnfitError(f"the JSON is nested deeper than {DEPTH_MAX} levels") from None
-    except ValueError as error:
-        if text[0] in "{[":
-            raise UnfitError(f"the payload is not valid JSON: {error}") from None
-    if not "".join(text.split()).isprintable():
-        raise UnfitError("the payload is binary")
-    return math.nan if _NAN.fullmatch(text) else text
-
-
-def _flatten(pairs: Any, folder: str, values: dict[str, Value], depth: int) -> None:
-    if depth > DEPTH_MAX:
-        raise UnfitError(f"the JSON is nested deeper than {DEPTH_MAX} levels")
-    if len(folder) > NAME_BYTES_MAX:
-        raise UnfitError(f"the name {folder!r:.80} is longer than {NAME_BYTES_MAX} bytes")
-    for key, value in pairs:
-        name, kind = f"{folder}{key}", type(value)
-        if kind is tuple or kind is list:
-            _flatten(value if kind is tuple else enumerate(value), name + "/", values, depth + 1)
-        elif name in values:
-            raise UnfitError(f"two of its fields have the name {name!r:.80}")
-        elif len(values) == METRICS_MAX:
-            raise UnfitError(f"it has more than {METRICS_MAX} values")
-        else:
-            values[name] = value
-
-
-def _time(field: str, value: Value) -> int:
-    """Read ISO 8601 with a time zone, or Unix time. Only one of s, ms, µs and ns puts a number into this century."""
-    if isinstance(value, str):
-        try:
-            value = float(value)
-        except ValueError:
-            value = _iso_time(field, str(value))
-    if isinstance(value, int | float) and 0 < value < 1e19:
-        for ms in (round(value * 1000), round(value), int(value // 1000), int(value // 1_000_000)):
-            if ms in _TIMES_MS:
-                return ms
-    raise UnfitError(f"the time field {field!r} is not a time between the years 2000 and 2099")
-
-
-def _iso_time(field: str, text: str) -> int | None:
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        raise UnfitError(f"the time field {field!r} is neither Unix time nor ISO 8601") from None
-    if moment.tzinfo is None:
-        raise UnfitError(f"the time field {field!r} has no time zone")
-    ms = (moment - _EPOCH) // timedelta(milliseconds=1)
-    return ms if ms in _TIMES_MS else None
-
-
-def type_of(value: Value) -> DataType:
+def type_of(value: Scalar) -> DataType:
     """Return the datatype for a metric whose first value this is."""
     if isinstance(value, bool):
         return DataType.Boolean
@@ -249,7 +167,7 @@ def type_of(value: Value) -> DataType:
     return DataType.Double if isinstance(value, float) else DataType.String
 
 
-def converted(value: Value, datatype: DataType) -> Value:
+def converted(value: Scalar, datatype: DataType) -> Scalar:
     """Return a value in a datatype. Raises UnfitError if that would change it."""
     kind = type(value)
     if value is None or (kind is bool and datatype is DataType.Boolean):
