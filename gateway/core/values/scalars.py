@@ -88,6 +88,12 @@ def is_error(given: object) -> bool:
     return isinstance(given, int) and given != 0
 
 
+def is_placeholder(text: str) -> bool:
+    """Tell whether a text stands where a number is missing."""
+    word = text.strip(" -?*#_\0").lower()
+    return word in ("", "n/a", "na", "null", "none", "err", "error", "bad", "invalid", "unavailable")
+
+
 def _from_code(key: str, code: int) -> int:
     if code < 0 or code >= 1 << 30:  # the two highest bits of an OPC UA status code
         return BAD if code < 0 or code >= 1 << 31 else UNCERTAIN

@@ -11,7 +11,7 @@ from gateway.core.base.value_options import DEFAULTS, Options
 from gateway.core.values import roles
 from gateway.core.values.model import BAD, DEPTH_MAX, GOOD, UNCERTAIN, Result, UnreadableError, Value, joined
 from gateway.core.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, TYPE, UNIT, VALUE, VALUES, Role
-from gateway.core.values.scalars import NO_QUALITY, is_error, number_in, quality_of, value_of
+from gateway.core.values.scalars import NO_QUALITY, is_error, is_placeholder, number_in, quality_of, value_of
 from gateway.core.values.series import series_name
 from gateway.core.values.times import NO_DATE, Clock
 
@@ -96,12 +96,15 @@ class Walker:
             self._scalar(content, place)
 
     def _scalar(self, content: Any, place: Place) -> None:
+        quality = place.quality
         if isinstance(content, str) and place.type == "number":
+            if is_placeholder(content):
+                quality = BAD
             content = number_in(content, self._options)
         elif place.type == "bool" and str(content).lower() in ("0", "1", "true", "false"):
             content = str(content).lower() in ("1", "true")
         name = place.name or self._bare
-        self._add(value_of(name, content, place.time, place.quality, place.unit, place.origin), place)
+        self._add(value_of(name, content, place.time, quality, place.unit, place.origin), place)
 
     def _add(self, value: Value, place: Place) -> None:
         value.variant = place.variant
@@ -201,6 +204,27 @@ class Walker:
                     self._member(field, fields, own)
             elif not field.used:
                 self._member(field, fields, place)
+        if data and len(data) < len(fields):
+            self._failures(fields, place)
+
+    def _failures(self, fields: list[Field], place: Place) -> None:
+        """Add a bad null for each tag that is in an object "errors" instead of the object with the values."""
+        errors: Any = None
+        values: Any = None
+        for field in fields:
+            if isinstance(field.content, tuple):
+                errors = field.content if field.key == "errors" else errors
+                values = field.content if field.role.key == "values" else values
+        if errors is None or values is None:
+            return
+        present = {key for key, _ in values}
+        spot = self._spot
+        for key, error in errors:
+            if key not in present and is_error(error):
+                self._spot = hash((spot, key))
+                made = place.within(self._part(key) or "_", "/" + key)
+                made.quality = BAD
+                self._scalar(None, made)
 
     def _verdict(self, fields: list[Field], data: list[Field], value: Field) -> int:
         """Return what a status or an error says about a value. Those fields may also be values themselves."""

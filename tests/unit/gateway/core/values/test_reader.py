@@ -165,6 +165,9 @@ def test_spellings_of_a_quality(key, given, quality):
         ({"value": "1.5", "unit": "K", "seq": 4}, "top", 1.5, GOOD),
         ({"a": {"v": 1, "q": False, "seq": 3}}, "a", 1, BAD),
         ({"tags": [{"name": "a", "error": 2014}]}, "a", None, BAD),
+        ({"values": {"b": 1}, "errors": {"a": 2014}}, "a", None, BAD),
+        ({"tag": "a", "value": "UNAVAILABLE", "unit": "mm"}, "a", "UNAVAILABLE", BAD),
+        ({"tag": "a", "value": "---", "type": "Float"}, "a", "---", BAD),
         ([{"id": "a", "q": False}], "a", None, BAD),
         ({"a": {"StatusCode": {"Code": 0x8000_0000}}}, "a", None, BAD),
         ({"Status": 0x8000_0000, "Payload": {"a": 1}}, "a", 1, BAD),
@@ -260,7 +263,20 @@ KEYS = [
     "device",
 ]
 KEYS += ["columns", "tags", "fields", "timestamps", "bn", "n", "bt", "s", "e", "bv", "header", str(T)]
-KEYS += ["properties", "flag", "metrics", "error", "status", "code", "datapoints", "aName", "a_ids", "label", "i"]
+KEYS += [
+    "properties",
+    "flag",
+    "metrics",
+    "error",
+    "errors",
+    "status",
+    "code",
+    "datapoints",
+    "aName",
+    "a_ids",
+    "label",
+    "i",
+]
 LEAVES = [
     0,
     1,
