@@ -89,7 +89,7 @@ class AccessConversion:
     def convert(self) -> None:
         self._addresses()
         self._tls()
-        self._anonymous()
+        self._convert_anonymous_access()
 
     def _addresses(self) -> None:
         by_setting: dict[str, list[str]] = {"listen": []}
@@ -135,7 +135,7 @@ class AccessConversion:
             if len(mutual) < len(secure):
                 self._set("tls.optional_client_certificate", False, line)
 
-    def _anonymous(self) -> None:
+    def _convert_anonymous_access(self) -> None:
         by_name = [one for one in self._listeners if not one.names_by_certificate]
         admitting = [one for one in by_name if one.admits_anonymous]
         default = Line("default", "allow_anonymous", "false")

@@ -235,7 +235,7 @@ class _Summary:
         """Tell whether a destination subscribes to the query's source, or a service may pass that on to it."""
         name = self._query.source
         services = [other for other in self._upstream if other.kind == SERVICE]
-        # A mapping publishes only Sparkplug, which a destination reads itself or as decoded topics.
+        # Mapped data reaches only the readers of Sparkplug or decoded topics.
         readers = [one, *services] if any(map(_reads_sparkplug, [one, *services])) else [one]
         return not name or any(sources.selected_by(topic, name) for reader in readers for topic in reader.topics)
 
