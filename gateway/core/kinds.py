@@ -21,7 +21,7 @@ from gateway.core.uplink.policy import UplinkKind
 
 KINDS: Final[list[Kind]] = [
     UplinkKind(SESSION_PREFIX),
-    StreamKind(MAPPING_ID, queues_qos0=True),
+    StreamKind(MAPPING_ID, stores_qos0=True),
     StreamKind(HOST_STREAM_ID, SENT),
     StreamKind(REPLAY_PREFIX, SENT),
     StreamKind(STREAM_PREFIX),

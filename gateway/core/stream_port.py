@@ -64,7 +64,7 @@ class StreamPolicy(Policy):
         self._session = s
         self.reads_log = True
         self.outage_ms = 0  # a stream is never connected, so being offline is no outage
-        self.queues_qos0 = kind.queues_qos0
+        self.stores_qos0 = kind.stores_qos0
         self.total = kind.total
         self.settings: tuple[list[str], int, int] | None = None  # filters, bytes and seconds, while it is configured
         self.refused: int = 0
@@ -87,10 +87,10 @@ class StreamPolicy(Policy):
 class StreamKind(Kind):
     """``total`` is what a released message counts as in the report: SENT if the receiver gets it at QoS 0."""
 
-    def __init__(self, name: str, total: int = ACKNOWLEDGED, queues_qos0: bool = False) -> None:
+    def __init__(self, name: str, total: int = ACKNOWLEDGED, stores_qos0: bool = False) -> None:
         super().__init__(name)
         self.total = total
-        self.queues_qos0 = queues_qos0
+        self.stores_qos0 = stores_qos0
 
     def policy(self, core: Core, s: Session) -> Policy:
         return StreamPolicy(core, s, self)

@@ -37,7 +37,7 @@ class Policy:
         self.min_qos: int = 0  # subscriptions are granted a QoS within these bounds
         self.max_qos: int = 2
         self.keeps_queue: bool = False  # it outlives subscriptions and clean starts; screen() decides what is sent
-        self.queues_qos0: bool = False  # while offline, QoS 0 joins the queue in order with QoS 1
+        self.stores_qos0: bool = False  # while offline, QoS 0 joins the queue in order with QoS 1
         self.prioritizes: bool = False  # priority() splits the queue, even if the settings have no priorities
         self.reads_log: bool = False  # a service reads the queue by offset; nothing is sent
         self.primary_host: bool = False  # the Sparkplug primary host, connected to this gateway

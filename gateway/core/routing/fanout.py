@@ -184,7 +184,7 @@ def deliver_unlogged(core: Core, o: Session, t: Target, m: Message, now: i64) ->
     o.matched += 1
     d = delivery(core, m, t.qos, t.retain_as_published, t.identifiers, None)
     if d.qos == 0:
-        if t.kept and o.client is None and o.policy.queues_qos0:
+        if t.kept and o.client is None and o.policy.stores_qos0:
             if no_room(core):
                 drop(core, o, d, DISK, now)
             else:
