@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from gateway.cli.monitor.status import JsonOption
+from gateway.cli.common.terminal import JsonOption
 from gateway.demo.outage import temporary_demo
 from gateway.demo.tally import Counts
 

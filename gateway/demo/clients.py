@@ -3,12 +3,12 @@
 import asyncio
 import contextlib
 import json
-import time
-from typing import Final, Protocol, final
+from typing import Final, final
 
 from gateway.client import Client, Delivery, LostError, Subscription, Will
 from gateway.demo.process import HOST
 from gateway.demo.tally import Key, Tally
+from gateway.util.times import utc_ms
 from sparkplug.actions import Action, Publish, Subscribe
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric
@@ -22,15 +22,6 @@ _METRIC: Final = "Parts"
 _BURST: Final = 5  # values that a device sends before it waits for their acknowledgement
 _PAUSE_S: Final = 0.05
 _SESSION_EXPIRY_S: Final = 7 * 86_400
-
-
-def _now() -> int:
-    return time.time_ns() // 1_000_000
-
-
-class Device(Protocol):
-    async def run(self, stop: asyncio.Event) -> None:
-        """Connect, and publish a counter until ``stop`` is set. Raises LostError when the connection breaks."""
 
 
 @final
@@ -52,7 +43,7 @@ class PlainDevice:
                     self._pending = list(range(self._count + 1, self._count + 1 + _BURST))
                     self._count += _BURST
                     for number in self._pending:
-                        self._tally.publish((self._name, number), _now())
+                        self._tally.publish((self._name, number), utc_ms())
                 sent = [self._publish(client, number) for number in self._pending]
                 for error in await asyncio.gather(*sent, return_exceptions=True):
                     if error is not None:
@@ -66,7 +57,7 @@ class PlainDevice:
 
     async def _publish(self, client: Client, number: int) -> None:
         await client.publish(f"line/{self._name}/parts", str(number).encode())
-        self._tally.acknowledge((self._name, number), _now())
+        self._tally.acknowledge((self._name, number), utc_ms())
         self._pending.remove(number)
 
 
@@ -86,11 +77,11 @@ class SparkplugDevice:
         self._actions: list[Action] = []
 
     async def run(self, stop: asyncio.Event) -> None:
-        will = Will(*_fields(self._node.connect(_now()).will))
+        will = Will(*_fields(self._node.connect(utc_ms()).will))
         client = Client(HOST, self._port, client_id=self._name, will=will, deliver=self._on_command)
         await client.open()
         try:
-            self._actions = self._node.connected(_now())
+            self._actions = self._node.connected(utc_ms())
             while not stop.is_set():
                 if client.lost.is_set():
                     raise LostError(client.lost_reason())
@@ -98,15 +89,15 @@ class SparkplugDevice:
                 await self._perform(client)
                 await client.passed()
                 for key in keys:
-                    self._tally.acknowledge(key, _now())
+                    self._tally.acknowledge(key, utc_ms())
                 await asyncio.sleep(_PAUSE_S)
         finally:
-            self._node.disconnected(_now())
+            self._node.disconnected(utc_ms())
             await client.close(with_will=True)
 
     def _write(self) -> Key:
         self._count += 1
-        key, now = (self._name, self._count), _now()
+        key, now = (self._name, self._count), utc_ms()
         self._actions += self._node.write(None, {_METRIC: self._count}, now)
         self._tally.publish(key, now)
         return key
@@ -120,7 +111,7 @@ class SparkplugDevice:
                 await client.subscribe(Subscription(name) for name, _ in action.filters)
 
     def _on_command(self, message: Delivery) -> None:
-        self._actions += self._node.message(message.topic, message.payload, _now(), retained=message.retain)
+        self._actions += self._node.message(message.topic, message.payload, utc_ms(), retained=message.retain)
         message.ack()
 
 

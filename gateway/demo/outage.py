@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.client import LostError, RefusedError
-from gateway.demo.clients import COLLECTOR, TOPICS, Collector, Device, PlainDevice, SparkplugDevice
+from gateway.demo.clients import COLLECTOR, TOPICS, Collector, PlainDevice, SparkplugDevice
 from gateway.demo.process import HOST, DemoError, DemoGateway, free_port
 from gateway.demo.tally import PLAIN, SPARKPLUG, Counts, Tally
 
@@ -46,7 +46,7 @@ class Demo:
         self.tallies = {PLAIN: Tally(has_own_time=False), SPARKPLUG: Tally(has_own_time=True)}
         self.collector = Collector(gateway.port, password, self.tallies[PLAIN], self.tallies[SPARKPLUG])
         self._say = say
-        self._devices: list[Device] = [
+        self._devices: list[PlainDevice | SparkplugDevice] = [
             *(PlainDevice(name, gateway.port, self.tallies[PLAIN]) for name in _PRESSES),
             *(SparkplugDevice(name, gateway.port, self.tallies[SPARKPLUG]) for name in _OVENS),
         ]

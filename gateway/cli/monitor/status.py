@@ -9,7 +9,6 @@ from gateway.cli import fleet
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.rollout import faults
 from gateway.cli.common.summary import summarize
-from gateway.cli.common.terminal import JsonOption as JsonOption
 from gateway.cli.common.terminal import table
 from gateway.cli.common.watch import WatchOption, show
 from gateway.doctor.pacing import check as pacing_findings
