@@ -225,8 +225,8 @@ def test_listeners_with_their_own_users_or_acl_rules_become_separate_realms(fold
     settings, _ = imported(folder, text, guests=f"a:{hashed('z')}\n")
     assert settings.password_file == folder / "users" and len(settings.acl) == 4
     assert settings.realm == [
-        RealmRow("port-1-127001", [("127.0.0.1", 1)], check_passwords=False, acl=[]),
-        RealmRow("port-3", [("0.0.0.0", 3), ("::", 3)], folder / "guests"),
+        RealmRow("port-1-127001", [("127.0.0.1", 1)], None, check_passwords=False, certificate_user=None, acl=[]),
+        RealmRow("port-3", [("0.0.0.0", 3), ("::", 3)], folder / "guests", None, None, None),
     ]
 
 

@@ -17,7 +17,7 @@ def test_percentiles_are_reported_as_histogram_bucket_bounds() -> None:
     assert times.percentile(50) == 1.0
     assert times.percentile(99) == 8.0
     assert times.percentile(100) == 9000.0
-    assert (times.last_ms, times.max_ms) == (9000.0, 9000.0)
+    assert times.max_ms == 9000.0
     assert round(times.sum_ms) == 90 * 0.7 + 9 * 7 + 9000
     assert sum(times.counts) == 100
 
