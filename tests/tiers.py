@@ -52,18 +52,16 @@ SLOW: Final = (
     "unit/tools/test_bench.py*",
     "unit/tools/test_release.py*",
 )
-# Exceptions to SLOW: they keep real sockets, power cuts, an upgrade and the simulation in the fast tier.
+# Exceptions to SLOW: they keep real sockets, power cuts, the released interfaces and the simulation in the fast tier.
 SMOKE: Final = (
     "compat/test_interface.py*",
     "compat/test_rollback.py::test_updater_of_the_released_version_accepts_a_bundle_of_this_version*",
-    "compat/test_upgrade.py::test_data_directory_of_a_killed_release_opens_without_loss[0.3.0]",
     "conformance/test_parsing.py*",
     "crash/test_power.py::test_acknowledged_messages_survive_power_cuts",
     "property/test_sessions.py::test_messages_are_freed_without_the_garbage_collector*",  # needs the interpreter
     "property/test_simulation.py::test_acknowledged_messages_are_delivered_or_counted[0-50]",
     "property/test_uplinks.py::test_uplink_scenarios_pass_in_memory[*0]",
     "system/install/test_readme.py::test_readme_commands_are_make_targets",
-    "system/install/test_readme.py::test_store_and_forward_tutorial_works_as_written",
 )
 # Tests of the modules that mypyc compiles, and of their callers, since compiled code enforces argument types.
 # Those in the fast tier run a second time, compiled.
