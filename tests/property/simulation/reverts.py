@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gateway.core.inbound.backpressure import _gate
-from gateway.core.inbound.sparkplug_ingest import ingest
+from gateway.core.inbound.sparkplug_ingest import ingest_will
 from gateway.core.log.quota_shares import admits_retained
 from gateway.core.log.retention import drop_oldest
 from gateway.core.log.scan import rows_by_segment
@@ -35,7 +35,11 @@ REVERTS = {
         "failing_reads", "dropped: damaged", rows_by_segment, 'data.get(id, b"")', 'data.get(id) or b""'
     ),
     "repeated_will_corrupts_a_record": Revert(
-        "wills sparkplug", "dropped: damaged|index out of range", ingest, "LIVE if late == REPEATED else late", "late"
+        "wills sparkplug",
+        "dropped: damaged|index out of range",
+        ingest_will,
+        "LIVE if late == REPEATED else late",
+        "late",
     ),
     "backpressure_pauses_acknowledgements": Revert("quota", "stuck:", _gate, "paused.goodbye is None", "False"),
     "purge_strands_shared_messages": Revert("purge shared", "stuck:", discard, " and d.group is None", ""),
