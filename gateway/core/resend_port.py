@@ -166,7 +166,9 @@ class ResendPort:
         """Tell whether queued messages could soon be evicted in place of the kept ones, which a resend has pinned."""
         core = self._core
         quota: i64 = core.limits.store_bytes_max
-        return quota != 0 and core.quota.fill(quota) - core.commit.freed > quota * RELEASE_PERCENT // 100
+        committing = core.committing
+        freed = core.commit.freed + (committing.freed if committing is not None else 0)
+        return quota != 0 and core.quota.fill(quota) - freed > quota * RELEASE_PERCENT // 100
 
     def obstacle(self, t: Target, size: int, now: int) -> str:
         """Return why a copy of this size has to wait, or "". A copy must never displace a queued message."""
