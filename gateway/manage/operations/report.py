@@ -13,7 +13,7 @@ from gateway.services.report.state import Previous, Queued
 from gateway.services.report.summary import NO_END, Declared, Query, Stored, UnknownDestinationError, summarize
 from gateway.settings.groups.collector import is_sparkplug
 from gateway.settings.table import Settings, SettingsError
-from gateway.status.report import INEXACT_TOTALS, Report
+from gateway.status.report import INEXACT_TOTALS, GapRow, Report
 from gateway.store.admin.report_reader import read_rows
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.system.clock import read_clocks
@@ -46,6 +46,11 @@ def report(
         return summarize(stored, query)
     except UnknownDestinationError:
         raise RefusedError(f"{destination} is not a known destination: forebay report lists them") from None
+
+
+def open_gaps(gateway: Gateway) -> list[GapRow]:
+    """Return the gaps of the default period that count against the gateway's health."""
+    return report.function(gateway)["gaps"]
 
 
 @operation("GET", "/report/csv", READ_ONLY)

@@ -105,6 +105,11 @@ def summarize(stored: Stored, query: Query) -> Report:
             gc.enable()
 
 
+def open_gaps(stored: Stored, query: Query) -> list[GapRow]:
+    """Return the gaps that count against the gateway's health."""
+    return summarize(stored, query)["gaps"]
+
+
 @final
 class _Summary:
     def __init__(self, stored: Stored, query: Query) -> None:
