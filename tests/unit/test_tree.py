@@ -57,5 +57,5 @@ def test_requirements_pin_versions_and_contain_no_urls() -> None:
 
 
 def test_ci_script_runs_lint_and_the_fast_and_slow_tests() -> None:
-    lines = re.findall(r"^make ([^#\n]*)", (ROOT / ".ci" / "run").read_text(), re.MULTILINE)
+    lines = re.findall(r"^(?:nice -n \d+ )?make ([^#\n]*)", (ROOT / ".ci" / "run").read_text(), re.MULTILINE)
     assert {"lint", "test", "test-slow"} <= set(" ".join(lines).split())
