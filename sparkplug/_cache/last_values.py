@@ -206,7 +206,7 @@ class SourceCache:
 @final
 class NodeCache:
     """The cache of an edge node (source None) and its devices. ``changed_at`` is the offset of the last change of
-    metric definitions.
+    metric definitions, other than an addition.
 
     Only births after the offset ``cursor`` can be reread, so only those are ever dropped from the cache.
     """
@@ -239,8 +239,9 @@ class NodeCache:
         if source is None:
             source = self.sources[device] = SourceCache(birth, self._budget)
         elif source.epoch.shape != birth.shape or not source.defined or source.epoch.late:
+            if not source.defined or source.epoch.late or not birth.extends(source.epoch):
+                self.changed_at = birth.offset
             self._add_epoch(source, birth)
-            self.changed_at = birth.offset
         source.values, source.last, source.missed = Values(birth, self._budget), birth.offset, 0
         source.alive, source.died_at = device is None or self.alive, 0
 

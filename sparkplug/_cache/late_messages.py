@@ -1,15 +1,18 @@
 """Find the birth that defines a late message's metrics, and rewrite the message for the current birth.
 
 Each birth of a source records the few births before it, and the late births that arrive after it. Nothing is guessed:
-if the candidate births disagree about an alias, only the metrics that carry their names are kept.
+if the candidate births disagree about a metric's alias, the metric is kept only if it carries its name.
 """
 
 from copy import copy
+from functools import lru_cache
 from itertools import pairwise
 from typing import Final
 
 from sparkplug._cache.stored_message import Origin, Record
-from sparkplug._metrics.birth import Birth
+from sparkplug._codec import compression
+from sparkplug._metrics.birth import Birth, keep_metrics
+from sparkplug.model import PayloadError
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 EARLIER_MAX: Final = 4
@@ -41,17 +44,36 @@ def translate(birth: Birth, epoch: Birth, message: Pb, record: Record) -> list[s
     if candidates and record.origin is Origin.REQUEUED and any(metric.is_historical for metric in message.metrics):
         first = min(map(_offset, candidates))  # a node's own history may have the aliases of any later birth
         candidates += [one for one in (*epoch.earlier, epoch) if one.offset > first]
+    if record.origin is Origin.UNSEEN:
+        following = _next_birth(record.next_birth, "/NDATA/" in record.topic)
+        candidates = [*candidates, following] if candidates and following else []
     if not candidates or not agree(candidates):
-        count = len(message.metrics)
-        for at in reversed(range(count)):
-            message.metrics[at].ClearField("alias")
-            if not message.metrics[at].name:
-                del message.metrics[at]
-        return [AMBIGUOUS] if len(message.metrics) < count else []
+        return _keep_certain(birth, candidates, message)
     others = [one for one in candidates if one.shape != birth.shape]
     fits = (one for one in candidates if all(one.index(metric) >= 0 for metric in message.metrics))
     chosen = next(fits, candidates[0]) if others else birth
     return [] if chosen.shape == birth.shape else birth.adopt(message, chosen)
+
+
+def _keep_certain(birth: Birth, candidates: list[Birth], message: Pb) -> list[str]:
+    """Keep the metrics that carry their names, and those whose alias means the same in all candidates."""
+    for metric in message.metrics:
+        meanings = {one.meanings().get(metric.alias) for one in candidates} if metric.HasField("alias") else set()
+        meaning = meanings.pop() if len(meanings) == 1 else None
+        if meaning is not None and birth.meanings().get(metric.alias) == meaning:
+            continue
+        metric.ClearField("alias")
+    count = len(message.metrics)
+    keep_metrics(message, [bool(metric.name) or metric.HasField("alias") for metric in message.metrics])
+    return [AMBIGUOUS] if len(message.metrics) < count else []
+
+
+@lru_cache(maxsize=4)  # a whole backlog is compared with the same few births
+def _next_birth(payload: bytes, of_node: bool) -> Birth | None:
+    try:
+        return Birth(compression.read(payload), 0, of_node) if payload else None
+    except PayloadError:
+        return None
 
 
 def agree(births: list[Birth]) -> bool:
@@ -71,8 +93,6 @@ def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
     """Return the births that could define a message with this timestamp; none if the correct birth may have been
     discarded.
     """
-    if record.origin is Origin.UNSEEN:
-        return []
     known = sorted([*epoch.earlier, epoch], key=_offset)
     forgets = len(epoch.earlier) == EARLIER_MAX
     dated = [birth for birth in known if birth.at <= at]

@@ -11,7 +11,7 @@ class Origin(Enum):
     CURRENT = 1
     EARLIER = 2  # the birth in force at the offset ``since``, or the last late one after that
     UNSURE = 3  # that birth or any later one
-    UNSEEN = 4  # possibly a birth that never arrived, and none has followed to compare it with
+    UNSEEN = 4  # possibly a birth that never arrived; ``Record.next_birth`` can show that nothing changed
     REQUEUED = 5  # a former dead letter, of which only the timestamp can tell
 
 
@@ -31,3 +31,4 @@ class Record(NamedTuple):
     clock: str = ""
     queued: int = 0  # monotonic ms at which it reached this gateway; ``arrived`` may be from an earlier one
     qos: int = 1
+    next_birth: bytes = b""  # the source's first birth after an ``UNSEEN`` message, if the reader has found it

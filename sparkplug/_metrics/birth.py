@@ -6,11 +6,13 @@ from typing import Final, final
 
 from sparkplug._metrics.merge import PbMetric, add_member_datatypes, mark_historical
 from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH
+from sparkplug._metrics.numbers import convert
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 UNKNOWN: Final = -1
 SESSION: Final = -2  # bdSeq or Node Control/Rebirth: they belong to a session and are never forwarded
 _CONTROLS: Final = ("Node Control/", "Device Control/")
+_OTHER_TYPE: Final = " with this datatype"
 
 
 @final
@@ -72,6 +74,13 @@ class Birth:
             metrics = self.message().metrics
             self._meanings = {one.alias: (one.name, one.datatype) for one in metrics if one.HasField("alias")}
         return self._meanings
+
+    def extends(self, other: "Birth") -> bool:
+        """Tell whether this birth only adds metrics to another, so that it defines all data that follows the other."""
+        return self._definitions() >= other._definitions()
+
+    def _definitions(self) -> set[str]:
+        return {_describe(one) for one in self.message().metrics if self.by_name.get(one.name) != SESSION}
 
     def index(self, metric: PbMetric) -> int:
         """Look up a metric by its alias, or else by its name. Returns UNKNOWN or SESSION if it has no index."""
@@ -135,25 +144,25 @@ class Birth:
         for metric in message.metrics:
             there = other.index(metric)
             here = self.by_name.get(theirs[there].name, UNKNOWN) if there >= 0 else there
-            fits = here >= 0 and ours[here].datatype == theirs[there].datatype
+            fits = here >= 0 and convert(metric, theirs[there].datatype, ours[here].datatype)
             kept.append(fits)
             if fits:
                 _refer(metric, ours[here])
             elif here != SESSION:
-                unknown.append(_label(metric if there < 0 else theirs[there]))
+                unknown.append(_label(metric if there < 0 else theirs[there]) + _OTHER_TYPE * (here >= 0))
         keep_metrics(message, kept)
         return unknown
 
     def adopt_named(self, message: Pb) -> list[str]:
-        """Give data that names its metrics the aliases of this birth, in place. Remove the metrics that have another
-        datatype here, and return their labels.
+        """Give data that names its metrics the aliases of this birth, in place. Remove the metrics whose values do
+        not fit their datatypes here, and return their labels.
         """
         ours, kept, unknown = self.message().metrics, [], []
         for metric in message.metrics:
             here = self.by_name.get(metric.name, UNKNOWN)
-            kept.append(here < 0 or metric.datatype in (0, ours[here].datatype))
+            kept.append(here < 0 or not metric.datatype or convert(metric, metric.datatype, ours[here].datatype))
             if not kept[-1]:
-                unknown.append(_label(metric))
+                unknown.append(_label(metric) + _OTHER_TYPE)
             elif here >= 0 and ours[here].HasField("alias"):
                 _refer(metric, ours[here])
                 metric.ClearField("datatype")
@@ -193,6 +202,12 @@ def _nullify(metrics: Iterable[PbMetric], at: int) -> None:
         else:
             metric.ClearField("value")
             metric.is_null = True
+
+
+def is_history(message: Pb) -> bool:
+    """Tell whether data has only historical values."""
+    metrics = message.metrics
+    return bool(metrics) and metrics[0].is_historical and all(metric.is_historical for metric in metrics)
 
 
 def keep_metrics(message: Pb, kept: Iterable[bool]) -> None:

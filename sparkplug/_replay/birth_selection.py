@@ -60,6 +60,24 @@ class BirthSelector:
             if device is not None and self.announcer.can_add(device, birth):
                 self._add_past(device, birth, now)
 
+    def adopt(self, device: str | None, birth: Birth, message: Pb | None) -> Birth | None:
+        """Rewrite history in place for the current birth, so that the session can stay live. Return the birth that
+        defines it now, or None if it needs ``prepare``.
+        """
+        if not (self.live and self.is_current(device)):
+            return None
+        current = self._cache.sources[device].values.birth
+        if message is None or current.shape == birth.shape:
+            return birth
+        if birth.templates and not current.extends(birth):
+            return None
+        adopted = Pb()
+        adopted.CopyFrom(message)
+        if current.adopt(adopted, birth):
+            return None
+        message.CopyFrom(adopted)
+        return current
+
     def prepare(self, device: str | None, birth: Birth, node: Birth, offset: int, now: int) -> None:
         """Send the births needed to decode a historical message; ``node`` is the NBIRTH that applied to it. This can
         end the live session.

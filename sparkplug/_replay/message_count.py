@@ -8,15 +8,23 @@ from typing import final
 
 @final
 class MessageCount:
-    """Counts of messages ``taken`` from the stream, ``sent``, and ``safe`` (delivered). ``end`` is the value of
-    ``taken`` when the session went live.
+    """Counts of messages ``taken`` from the stream, ``sent``, and ``safe`` (delivered). In a live session, ``end`` is
+    the value of ``taken`` at the end of the backlog, and ``ahead`` counts the messages within it that were sent live.
     """
 
-    __slots__ = ("_marks", "end", "safe", "sent", "taken")
+    __slots__ = ("_marks", "ahead", "end", "safe", "sent", "taken")
 
     def __init__(self) -> None:
-        self.taken = self.sent = self.safe = self.end = 0
+        self.taken = self.sent = self.safe = self.end = self.ahead = 0
         self._marks: deque[tuple[int, int]] = deque()  # the positions in the replay window, each with ``sent``
+
+    def extend(self, after_live: bool) -> None:
+        """Add the last message to the backlog of a live session. ``after_live``: those since its end were sent live."""
+        if self.sent >= self.end:
+            self.end, self.ahead = self.sent, 0
+        if after_live:
+            self.ahead += max(self.taken - 1 - self.end, 0)
+        self.end = self.taken
 
     def confirmed(self, position: int, sent: int, merged: bool) -> None:
         """Update the counts to match ``ReplayWindow.confirmed``."""

@@ -1,7 +1,8 @@
 """The replay state machine of one edge node: it presents the node's stored messages as a conforming session.
 
 The caller passes every stored message to ``take``, and later passes the backlog's messages to ``recall``. Live values
-are sent unchanged; history is flagged ``is_historical`` and keeps its timestamps.
+are sent unchanged by ``take``. All history is sent by ``recall``, so the caller can limit its rate; it is flagged
+``is_historical`` and keeps its timestamps.
 
 Three offsets track the progress, with ``safe <= position <= last``: the host has received everything up to ``safe``,
 everything up to ``position`` was sent, and ``last`` is the offset of the newest values.
@@ -15,15 +16,17 @@ from typing import Final, final
 from sparkplug._cache import interpreter
 from sparkplug._cache.interpreter import BIRTHS, DEATHS, Kind
 from sparkplug._cache.last_values import NodeCache, SourceCache
-from sparkplug._cache.stored_message import Record
+from sparkplug._cache.late_messages import AMBIGUOUS
+from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._codec import compression
-from sparkplug._metrics.birth import SESSION, Birth, as_data, as_offline, keep_metrics
+from sparkplug._metrics.birth import SESSION, Birth, as_data, as_offline, is_history, keep_metrics
 from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug._replay.birth_selection import BirthSelector
 from sparkplug._replay.current_values import Overtaken
 from sparkplug._replay.downtime import Downtime
 from sparkplug._replay.message_count import MessageCount
 from sparkplug._replay.outbound_session import OutboundSession, topic_of
+from sparkplug._replay.unsent import Unsent
 from sparkplug._replay.window import ReplayWindow
 from sparkplug.model import PayloadError
 from sparkplug.sequence import due
@@ -33,6 +36,7 @@ from sparkplug.topic import MessageType, NodeId
 LIVE_MS: Final = 5000  # a message that has waited longer in the gateway is history
 HOLD_MS: Final = 3000  # a new node's first messages wait this long for its session
 HOLD_BYTES: Final = 262_144
+BIRTH_WAIT_MS: Final = 15_000  # data that came before a new birth waits this long for it
 REWINDS_MAX: Final = 3  # for rebirth requests, without progress in between
 RESTATE_MS: Final = 1000  # between two repeats of the current values, while the node itself sends history
 PROBES_MS: Final = (2000, 8000, 14_000, 40_000)  # after much history
@@ -51,8 +55,9 @@ class NodeReplay:
 
     The caller takes the messages to dead-letter from ``refused``, and asks the source for a rebirth on ``needs_birth``.
     ``host_missed`` is set by a rebirth request. ``unrepeated`` counts the data messages that the host may have missed
-    and that are not resent. ``next_server`` is set by the Next Server command. ``doubts`` has warnings to log. The
-    caller resets all six. For ``pinned``, see ``saved``.
+    and that are not resent. ``next_server`` is set by the Next Server command. ``doubts`` has warnings to log.
+    ``delayed`` counts the live messages that had to join the backlog. The caller resets all seven. For ``pinned``, see
+    ``saved``.
     """
 
     def __init__(self, id: NodeId, live_first: bool, window_ms: int, cache: NodeCache | None = None) -> None:
@@ -67,7 +72,7 @@ class NodeReplay:
         self.doubts: list[str] = []
         self.needs_birth = False
         self.host_missed = False
-        self.unrepeated = 0
+        self.unrepeated = self.delayed = 0
         self.rewound = 0  # how often
         self.next_server = False
         self.keep_timestamps = False
@@ -78,7 +83,8 @@ class NodeReplay:
         self.sent_live = self.sent_history = 0
         self._session: BirthSelector | None = None
         self._dying = False  # the source died while live, which the host is told at once
-        self._end = 0  # of the backlog of a live session
+        self._unsent = Unsent()  # the backlog of a live session
+        self._waits_since: int | None = None  # the arrival of the message at which the backlog waits for a birth
         self._in_order_until = 0
         self._lagging = False  # the last message was too old to be live
         self._resumed_at = 0  # when the session last went live in that state
@@ -106,14 +112,23 @@ class NodeReplay:
     @property
     def backlog_end(self) -> int:
         """The offset at which the backlog ends. The backlog starts after ``position``."""
-        return max(self._end, self.position) if self.live else self.last
+        return max(self._unsent.end, self.position) if self.live else self.last
 
     @property
     def backlog(self) -> int:
         """The number of messages that wait to be sent."""
         if self.position >= self.backlog_end:
             return 0
-        return max((self.tally.end if self.live else self.tally.taken) - self.tally.sent, 1)
+        tally = self.tally
+        return max((tally.end - tally.ahead if self.live else tally.taken) - tally.sent, 1)
+
+    @property
+    def behind(self) -> bool:
+        """Whether the session has history that can be sent now."""
+        return self.connected and self.position < self.backlog_end and self._waits_since is None
+
+    def was_sent(self, offset: int) -> bool:
+        return offset <= self.position or (self.live and offset not in self._unsent)
 
     @property
     def stored(self) -> int:
@@ -173,41 +188,29 @@ class NodeReplay:
                 self.stop_holding(now)
             return
         self.seen = record.offset
-        self._lagging = record.received > 0 and now - record.received > LIVE_MS
-        if self._lagging:
-            self.suspend()
+        if type in BIRTHS:
+            self._waits_since = None
+        if record.origin is Origin.UNKNOWN:  # any other is history, however recent
+            self._lagging = record.received > 0 and now - record.received > LIVE_MS
+            if self._lagging:
+                self.suspend()
         self._count()
         self.tally.taken += 1
         self.cache.cursor = max(self.cache.cursor, record.offset if self.live else self.position)
         if (self._unheard or self.downtime.silent_since) and not record.late:
             self._hear_again(record.offset, type)
-        alive = [source for source in self.cache.sources.values() if source.alive] if type in DEATHS else []
-        taken = interpreter.take(self.cache, record, type, device)
-        if taken.doubt:
-            self.doubts.append(taken.doubt)
-        if taken.fault:
-            self._refuse(record, taken.fault)
-        if taken.kind in (Kind.NOTHING, Kind.HISTORY) and type not in DEATHS and not record.late:
-            self.needs_birth |= bool(taken.fault) or taken.kind is Kind.HISTORY
-        if taken.kind is Kind.DEATH:
-            self._keep_death(record, [source for source in alive if not source.alive])
-            self._on_death(device, now)
-        elif taken.message is not None and taken.birth is not None:
-            if not record.late:
-                self.downtime.heard(record, taken.message)
-            self._on_values(record, device, taken.kind, taken.message, taken.birth, now)
-        elif type is MessageType.DDEATH and record.late and device in self.cache.sources:
-            self.cache.sources[device].last = record.offset
-            if self._extend(record.offset):
-                self._send_death(record, device, now)
+        self._interpret(record, type, device, now)
 
     def recall(self, record: Record, type: MessageType, device: str | None, now: int) -> bool:
         """Send a message of the backlog; return False if there was nothing to send."""
         offset = record.offset
         if self._session is None or self._dying or not self.position < offset <= self.backlog_end:
             return False
-        self.position, self._restate_at, before = offset, 0, self.sent_history
+        self.position, before = offset, self.sent_history
         self.tally.sent += 1
+        if self.live and offset not in self._unsent:
+            self.tally.ahead = max(self.tally.ahead - 1, 0)
+            return False
         if offset in self.downtime.silences:
             self._send_offline(record._replace(offset=offset - 1), None, self.downtime.silences[offset], now)
         if type in DEATHS:
@@ -217,6 +220,11 @@ class NodeReplay:
         if offset == self.last and self.downtime.silent_since:
             self._send_offline(record, None, self.downtime.silent_since, now)
         return self.sent_history > before
+
+    def wait_for_birth(self, record: Record) -> None:
+        """Stop the backlog before a message, until a birth arrives or ``BIRTH_WAIT_MS`` have passed."""
+        self.passed(record.offset - 1)
+        self._waits_since = record.received
 
     def expect_loss(self, now: int) -> None:
         """Record that the broker may have dropped the history sent so far. The host can detect that loss only from
@@ -229,7 +237,7 @@ class NodeReplay:
         if self._session is None or self._dying:
             return
         self.position = max(self.position, min(offset, self.backlog_end))
-        if self.live and self.position >= self._end:
+        if self.live and self.position >= self._unsent.end:
             self.position = self.last
 
     def dropped(self, offset: int, stored: Callable[[str | None, int], Record | None] | None = None) -> None:
@@ -283,6 +291,8 @@ class NodeReplay:
     def tick(self, now: int) -> None:
         if self._held and now - self._held[0][0].received > HOLD_MS:
             self.stop_holding(now)
+        if self._waits_since is not None and due(self._waits_since, BIRTH_WAIT_MS, now):
+            self._waits_since = None
 
     # The session
 
@@ -292,7 +302,7 @@ class NodeReplay:
         announcer = OutboundSession(self.id, bd_seq, max_bytes, self.keep_timestamps)
         session = self._session = BirthSelector(self.cache, announcer, self._birth_too_large)
         if self._held and self.position >= self.last:
-            session.live, self._end = True, 0
+            session.live, self._unsent = True, Unsent()
             self.stop_holding(now)
         else:
             self._session = None
@@ -414,6 +424,30 @@ class NodeReplay:
 
     # Inside
 
+    def _interpret(self, record: Record, type: MessageType, device: str | None, now: int) -> None:
+        alive = [source for source in self.cache.sources.values() if source.alive] if type in DEATHS else []
+        taken = interpreter.take(self.cache, record, type, device)
+        if taken.doubt:
+            self.doubts.append(taken.doubt)
+        if taken.fault == AMBIGUOUS and record.origin is Origin.UNSEEN:  # ``recall`` compares it with the next birth
+            self.cache.sources[device].last = record.offset
+            self._defer(record.offset)
+            return
+        if taken.fault:
+            self._refuse(record, taken.fault)
+        if taken.kind in (Kind.NOTHING, Kind.HISTORY) and type not in DEATHS and not record.late:
+            self.needs_birth |= bool(taken.fault) or taken.kind is Kind.HISTORY
+        if taken.kind is Kind.DEATH:
+            self._keep_death(record, [source for source in alive if not source.alive])
+            self._on_death(device, now)
+        elif taken.message is not None and taken.birth is not None:
+            if not record.late:
+                self.downtime.heard(record, taken.message)
+            self._on_values(record, device, taken.kind, taken.message, taken.birth, now)
+        elif type is MessageType.DDEATH and record.late and device in self.cache.sources:
+            self.cache.sources[device].last = record.offset
+            self._defer(record.offset)
+
     def _count(self) -> None:
         if self.position >= self.last:
             self.tally.sent = self.tally.taken
@@ -455,6 +489,13 @@ class NodeReplay:
         self.last = offset
         return self.live
 
+    def _defer(self, offset: int) -> None:
+        """Record a message that the host must receive as history."""
+        position, previous = self.position, self.last
+        if self._extend(offset):
+            self.position = min(self.position, offset - 1)
+            self.tally.extend(self._unsent.add(offset, previous, position))
+
     def _recall_values(
         self, record: Record, type: MessageType, device: str | None, source: SourceCache, now: int
     ) -> None:
@@ -477,7 +518,8 @@ class NodeReplay:
                 indexes, unknown = interpreter.resolve(birth, birth, message, record, True)
             else:
                 indexes, unknown = interpreter.resolve_birth(birth, own, message, record)
-            if unknown and record.late and not source.birth_at(offset):  # take() may have known more births
+            # take() may have known more births, and has left an UNSEEN message undecided
+            if unknown and record.late and (record.origin is Origin.UNSEEN or not source.birth_at(offset)):
                 self._refuse(record, interpreter.describe(unknown))
             has_values = bool(indexes) or (not unknown and message.HasField("body"))
             self._send_history(record, device, birth, message if has_values else None, now, indexes)
@@ -499,18 +541,18 @@ class NodeReplay:
         session = self._session
         if session is not None and not session.announcer.announced and (kind is not Kind.BIRTH or device is not None):
             session.live = False  # the NBIRTH that the session waited for was refused
-        if not self._extend(record.offset):
-            return
-        assert session is not None
-        if kind is Kind.BIRTH and self.cache.sources[device].alive:
+        current = self.cache.sources[device].alive if kind is Kind.BIRTH else kind is Kind.LIVE
+        if not current or (kind is Kind.LIVE and is_history(message)):
+            self._defer(record.offset)
+        elif not self._extend(record.offset) or session is None:
+            self.delayed += session is not None
+        elif kind is Kind.BIRTH:
             self._on_birth(session, record, device, message, birth, now)
-        elif kind is Kind.LIVE:
+        else:
             self._send(session, record, device, message, now)
             self.sent_live += 1
             if any(metric.is_historical for metric in message.metrics):
                 self._overtaken.add(device, birth, message)
-        else:
-            self._send_history(record, device, birth, None if kind is Kind.BIRTH else message, now)
 
     def _on_birth(
         self, session: BirthSelector, record: Record, device: str | None, message: Pb, birth: Birth, now: int
@@ -544,8 +586,11 @@ class NodeReplay:
         session = self._session
         assert session is not None
         sources, was_live = self.cache.sources, session.live
-        node = sources[None].at_cursor(record.offset) or sources[None].epoch
-        session.prepare(device, birth, node, record.offset, now)
+        if current := session.adopt(device, birth, message):
+            birth, indexes = current, indexes if current is birth else None
+        else:
+            node = sources[None].at_cursor(record.offset) or sources[None].epoch
+            session.prepare(device, birth, node, record.offset, now)
         if was_live and not session.live and not sources[device].alive:
             self._in_order_until = max(self._in_order_until, sources[device].last)
         if message is None or (record.offset in session.told and not always):
@@ -584,13 +629,10 @@ class NodeReplay:
     def _open(self, session: BirthSelector, now: int) -> None:
         """Send the first births of a session, or those that answer a rebirth request."""
         session.told.clear()
-        if not self._may_go_live():
+        if self._may_go_live():
+            self._go_live(session, now)
+        else:
             session.show_past(self.position + 1, now)
-            return
-        sources = self.cache.sources.values()
-        if any(source.epoch.offset > self.position and source.values.updated for source in sources):
-            session.show_past(self.position + 1, now)  # the values of these births are history too
-        self._go_live(session, now)
 
     def _may_go_live(self) -> bool:
         if not self.cache.alive:
@@ -599,7 +641,8 @@ class NodeReplay:
         return self.position >= self.last or (self.live_first and unchanged)
 
     def _go_live(self, session: BirthSelector, now: int) -> None:
-        self._end, self.tally.end = self.last, self.tally.taken
+        self._unsent, self._restate_at = Unsent(self.position, self.last), 0
+        self.tally.end, self.tally.ahead = self.tally.taken, 0
         self._overtaken.clear()
         session.show_current(now)
 

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug._cache.last_values import Budget, NodeCache
-from sparkplug._cache.stored_message import Record
+from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._codec.compression import read
 from sparkplug._metrics.birth import Birth
 from sparkplug._metrics.merge import mark_historical
@@ -30,7 +30,8 @@ class Replay:
     once. ``burst`` means that so much history is being sent that the broker may drop some.
 
     ``touched`` collects the nodes that may have output or refusals, or need a session. The caller empties ``touched``,
-    ``refused``, ``failed``, ``forgotten`` and ``unknown``.
+    ``refused``, ``failed``, ``forgotten`` and ``unknown``. ``with_next_birth`` completes an ``UNSEEN`` record, or
+    returns None while its next birth may still arrive.
     """
 
     def __init__(self, live_first: bool, window_ms: int) -> None:
@@ -38,6 +39,7 @@ class Replay:
         self.head = 0
         self.expecting = False
         self.burst = False
+        self.with_next_birth: Callable[[Record], Record | None] = lambda record: record
         self._keep_timestamps = False
         self.touched: set[NodeReplay] = set()
         self.refused: list[tuple[Record, str]] = []  # of no node
@@ -104,8 +106,15 @@ class Replay:
         for at, record in enumerate(records):
             topic = self._topic(record.topic)
             node = None if topic is None else takers.get(topic.id)
+            if topic is None or node is None:
+                continue
             try:
-                if topic is None or node is None or not node.recall(record, topic.type, topic.device, now):
+                unseen = record.origin is Origin.UNSEEN and node.position < record.offset <= node.backlog_end
+                ready = self.with_next_birth(record) if unseen else record
+                if ready is None:
+                    self.touched.add(takers.pop(node.id))
+                    node.wait_for_birth(record)
+                if ready is None or not node.recall(ready, topic.type, topic.device, now):
                     continue
             except Exception as e:  # one message must not block all others
                 self.failed.append((record, e))
@@ -184,7 +193,7 @@ class Replay:
         return node
 
     def _behind(self) -> list[NodeReplay]:
-        return [node for node in self.nodes.values() if node.connected and node.position < node.backlog_end]
+        return [node for node in self.nodes.values() if node.behind]
 
     def _add(self, id: NodeId, cache: NodeCache | None = None) -> NodeReplay:
         node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache or NodeCache(self._budget))

@@ -11,6 +11,7 @@ from typing import Final, final
 from gateway.services.base import Context
 from gateway.services.decoded.decoder import Decoder, Result, Shape
 from gateway.services.nodes.filters import node_filters
+from gateway.services.nodes.next_birth import with_next_birth
 from gateway.services.stream import Confirmation
 from gateway.services.worker import Worker
 from gateway.settings.groups.decoded import PER_METRIC
@@ -24,6 +25,7 @@ POSITION_KEY: Final = "decoded position"  # rows of the bridge's table
 PREFIX_KEY: Final = "decoded prefix"
 IDLE_S: Final = 0.25
 CHECKPOINT_MS: Final = 1000
+BIRTH_WAIT_MS: Final = 5000  # for data that came before a new birth; all later messages wait with it
 SLICE: Final = 100  # messages published in one iteration of the event loop
 
 
@@ -92,11 +94,12 @@ class Decoding(Worker):
             self._lost = lost
             self._decoder.forget()
         work = 0
-        for record in batch.records:
+        for stored in batch.records:
             await self._wait_for_room(self._checkpoint, IDLE_S)
-            if not self.stream.claim(record):
+            record = with_next_birth(self.context.turn.router.bridge.node, stored, BIRTH_WAIT_MS, self.context.utc())
+            if record is None or not self.stream.claim(record):
                 self.context.turn.touch()
-                return 0
+                return IDLE_S if record is None else 0
             work += self._take(record)
             self._read_to = record.offset
             if work >= SLICE:

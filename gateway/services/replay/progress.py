@@ -32,8 +32,7 @@ class Progress:
             return LOST
         if offset <= found.safe:
             return DELIVERED
-        sent = offset <= found.position or (found.live and offset > found.backlog_end)
-        return UNCONFIRMED if sent and self.available() else LOST
+        return UNCONFIRMED if found.was_sent(offset) and self.available() else LOST
 
     def rewinds(self, node: str) -> int | None:
         found = self._node(node)

@@ -10,6 +10,7 @@ from typing import Final, Protocol, cast, final
 from gateway.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
 from gateway.services.base import Context
 from gateway.services.nodes.filters import node_filters
+from gateway.services.nodes.next_birth import with_next_birth
 from gateway.services.replay.checkpoint import INTERVAL_MS, Checkpoints
 from gateway.services.replay.progress import Forecast, Progress
 from gateway.services.replay.rate_limit import Pace
@@ -18,7 +19,7 @@ from gateway.services.worker import Worker
 from gateway.status.report import UNREPEATED
 from gateway.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record
-from sparkplug._replay.node_replay import NodeReplay
+from sparkplug._replay.node_replay import BIRTH_WAIT_MS, NodeReplay
 from sparkplug._replay.stream_replay import Replay
 
 TICK_MS: Final = 250
@@ -81,6 +82,7 @@ class Pump(Worker):
     def __init__(self, context: Context, name: str, options: Options, rows: dict[str, bytes]) -> None:
         super().__init__(context, name)
         self.replay = Replay(options.live_first, options.window_ms)
+        self.replay.with_next_birth = self._with_next_birth
         self.checkpoints = Checkpoints(context.turn, name, self.replay)
         self.options = options
         self.destination: Destination | None = None
@@ -223,8 +225,9 @@ class Pump(Worker):
                 continue
             if node is not None:
                 self.checkpoints.changed(node, batch.after, now)
-                if node.connected and not node.live:
-                    self._pace.earn(1)
+                if node.delayed:
+                    self._pace.earn(node.delayed)
+                    node.delayed = 0
         replay.head = batch.upto
         self._serve()
 
@@ -262,6 +265,9 @@ class Pump(Worker):
             self._oldest_sent = min(self._oldest_sent, batch.records[0].received)
             if used < len(batch.records):
                 self._history = Batch(batch.records[used:], last.offset, batch.upto, False)
+
+    def _with_next_birth(self, record: Record) -> Record | None:
+        return with_next_birth(self.context.turn.router.bridge.node, record, BIRTH_WAIT_MS, self.context.utc())
 
     def _spend(self, size: int) -> bool:
         self._room -= size + MESSAGE_BYTES

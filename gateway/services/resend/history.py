@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple, final
 
 from gateway.core.model.sparkplug_nodes import Node
+from gateway.services.nodes.next_birth import with_next_birth
 from sparkplug._cache import interpreter
 from sparkplug._cache.interpreter import BIRTHS, Kind
 from sparkplug._cache.last_values import Budget, NodeCache
@@ -40,7 +41,8 @@ class History:
         self._caches: dict[NodeId, NodeCache] = {}
         self._tables: dict[bytes, list[tuple[str, int]]] = {}  # names and datatypes, by the birth's payload
         self._stored: dict[NodeId, deque[Record]] = {}
-        for node in nodes:
+        self._nodes = {node.key: node for node in nodes}
+        for node in self._nodes.values():
             births = [
                 (birth.id, source.kind, Record(birth.id, source.topic, birth.payload, birth.received))
                 for source in node.sources
@@ -51,7 +53,7 @@ class History:
     def take(self, record: Record, topic: Topic) -> Historical:
         """Return the values of a birth or data message as history."""
         cache = self._cache_at(record, topic.id)
-        taken = _take(cache, record, topic)
+        taken = _take(cache, with_next_birth(self._nodes.get, record, 0, 0) or record, topic)
         message, birth = taken.message, taken.birth
         if message is None or birth is None:
             return Historical(b"", bool(taken.fault))

@@ -55,4 +55,4 @@ def test_replay_gives_a_copy_the_current_alias_and_refuses_another_datatype():
         cache, Record(2, data(0, 0, 0)[0], copy, T0, True, Origin.REQUEUED), MessageType.NDATA, None
     )
     assert [(one.alias, one.name, one.is_historical) for one in taken.message.metrics] == [(2, "", True)]
-    assert taken.fault == "the birth does not define metric 'b'"
+    assert taken.fault == "the birth does not define metric 'b' with this datatype"

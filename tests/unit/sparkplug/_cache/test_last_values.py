@@ -159,6 +159,7 @@ def test_a_snapshot_restores_values_and_births() -> None:
     feed = Feed()
     feed.take("NBIRTH", PUMP + LEVEL % "")
     feed.take("NDATA", "metrics {alias: 1 int_value: 2}")
+    feed.cache.changed_at = 2
     again = NodeCache.restore(json.loads(json.dumps(feed.cache.snapshot())))
     assert again.sources[None].values.message() == feed.cache.sources[None].values.message()
     assert [birth and list(birth.by_alias) for birth in map(again.sources[None].birth_at, (1, 2))] == [[1], [2, 1]]

@@ -5,10 +5,12 @@ import json
 import pytest
 
 from sparkplug._cache.last_values import EPOCHS_MAX
+from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._codec.compression import COMPRESSED
 from sparkplug._replay import stream_replay as limits
-from sparkplug._replay.node_replay import NEXT_SERVER, PROBES_MS, REWINDS_MAX, TOO_LARGE, NodeReplay
+from sparkplug._replay import unsent
+from sparkplug._replay.node_replay import BIRTH_WAIT_MS, NEXT_SERVER, PROBES_MS, REWINDS_MAX, TOO_LARGE, NodeReplay
 from sparkplug._replay.stream_replay import Replay, snapshot_of
 from sparkplug.model import PayloadError
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -32,7 +34,10 @@ class Rig:
         return self.replay.nodes[NodeId("g", "n")]
 
     def _store(self, topic: str, payload: bytes) -> None:
-        self.log.append(Record(len(self.log) + 1, topic, payload, T0))
+        self.add(topic, payload, T0)
+
+    def add(self, *fields) -> None:
+        self.log.append(Record(len(self.log) + 1, *fields))
         self.replay.take(self.log[-1], T0)
         self.replay.head = len(self.log)
 
@@ -371,8 +376,8 @@ def test_a_requeued_message_never_gets_the_names_of_a_later_birth(historical, ch
     rig.catch_up()
     metric = Pb.Metric(alias=2, timestamp=T0 + 2, long_value=777, is_historical=historical)
     payload = Pb(timestamp=T0 + 2, metrics=[metric]).SerializeToString()
-    rig.replay.take(Record(6, rig.source.topic("DATA", "plc"), payload, T0, True, Origin.REQUEUED), T0)
-    rig.sent()
+    rig.add(rig.source.topic("DATA", "plc"), payload, T0, True, Origin.REQUEUED)
+    rig.catch_up()
     assert [one.name for one in rig.host.got if one.value == 777] == ["a"] * named
     assert len(rig.node.refused) == (not named)
 
@@ -407,3 +412,97 @@ def test_source_whose_messages_are_all_old_causes_no_storm_of_births() -> None:
         kinds += rig.sent()
     assert (kinds.count("NBIRTH"), kinds.count("DDATA")) == (2, 0)
     assert rig.host.got == set(rig.source.made)
+
+
+def live_rig(live_first: bool = True) -> Rig:
+    rig = Rig(live_first).after_delivery()
+    rig.node.start(1, T0)
+    rig.catch_up()
+    return rig
+
+
+def add_old(rig: Rig, *fields, name: str = "a", **flags) -> None:
+    """Store a value of the device's metric ``name`` that is not its current one."""
+    latest = dict(rig.source.latest)
+    payload = Pb(timestamp=T0 + 9, metrics=[rig.source.metric("plc", name, **flags)]).SerializeToString()
+    rig.source.latest = latest
+    rig.add(rig.source.topic("DATA", "plc"), payload, *fields)
+
+
+@pytest.mark.parametrize("live_first", [False, True])
+@pytest.mark.parametrize(
+    "fields",
+    [(T0, True), (T0, False), (T0, True, Origin.UNSURE, 2), (T0 - 60_000, True, Origin.REQUEUED)],
+    ids=["the node's own", "mapped", "backlog", "resent"],
+)
+def test_all_history_waits_for_the_history_cursor_while_live_values_pass(live_first, fields) -> None:
+    rig = live_rig(live_first)
+    for _ in range(3):
+        add_old(rig, *fields, is_historical=len(fields) == 2)
+        add_old(rig, *fields, is_historical=len(fields) == 2)
+        rig.source.data()
+    assert (rig.sent(), rig.node.backlog, rig.node.delayed) == (["DDATA"] * 3, 6, 0)
+    assert [rig.node.was_sent(offset) for offset in (3, 4, 5, 6)] == [False, False, True, False]
+    for left in reversed(range(6)):
+        start = rig.replay.history_start()
+        rig.replay.recall(rig.log[start:], start, len(rig.log), T0, lambda _: False)
+        assert (rig.sent(), rig.node.backlog) == (["ddata"], left)
+    assert rig.catch_up() == ["ddata"]  # the current value
+    assert (rig.host.got, rig.host.last) == (set(rig.source.made), rig.source.latest)
+
+
+def test_live_values_are_repeated_rather_than_tracked_beyond_the_limit(monkeypatch) -> None:
+    monkeypatch.setattr(unsent, "RANGES_MAX", 2)
+    rig = live_rig()
+    for _ in range(4):
+        add_old(rig, T0, True, is_historical=True)
+        rig.source.data()
+    rig.sent()
+    assert rig.catch_up() == ["ddata"] * 7
+    assert rig.host.got == set(rig.source.made)
+
+
+def test_waiting_history_gets_the_aliases_of_a_new_birth_and_the_session_stays_live() -> None:
+    rig = live_rig()
+    add_old(rig, T0, True, is_historical=True)
+    rig.source.layout["plc"] = {"a": 3, "b": 2}
+    rig.source.births()
+    rig.sent()
+    assert rig.catch_up() == ["ddata", "ddata"]
+    assert (rig.host.got, rig.host.last) == (set(rig.source.made), rig.source.latest)
+
+
+@pytest.mark.parametrize("added", [{}, {"c": 4}])
+def test_returning_host_gets_one_birth_sequence_unless_a_metric_has_changed(added) -> None:
+    rig = Rig()
+    rig.source.data()
+    rig.source.layout["plc"] |= added
+    rig.source.birth("plc")
+    rig.source.data()
+    rig.node.start(0, T0)
+    assert [kind for kind in rig.catch_up() if kind != "ddata"] == ["NBIRTH", "DBIRTH"]
+    assert (rig.host.got, rig.host.last) == (set(rig.source.made), rig.source.latest)
+
+
+@pytest.mark.parametrize(
+    ("layout", "named"),
+    [({"a": 2, "b": 3}, "ab"), ({"a": 2, "b": 4}, "a"), ({"a": 3, "b": 2}, ""), ({"a": 2}, "ab"), (None, "")],
+)
+def test_data_before_a_new_birth_waits_for_it_and_is_named_where_the_births_agree(layout, named) -> None:
+    rig = live_rig()
+    rig.replay.with_next_birth = lambda record: None
+    for name in "ab":
+        add_old(rig, T0, True, Origin.UNSEEN, 2, name=name)
+    early = rig.source.made[-2:]
+    assert (rig.catch_up(), rig.node.refused, rig.replay.history_start()) == ([], [], None)
+    if layout is None:
+        rig.replay.with_next_birth = lambda record: record
+        rig.node.tick(T0 + BIRTH_WAIT_MS)
+    else:
+        rig.source.layout["plc"] = layout
+        rig.source.births()
+        rig.replay.with_next_birth = lambda record: record._replace(next_birth=rig.log[-1].payload)
+    rig.catch_up()
+    assert "".join(one.name for one in early if one in rig.host.got) == named
+    assert rig.host.got <= set(rig.source.made)
+    assert [why for _, why in rig.node.refused] == [AMBIGUOUS] * (2 - len(named))

@@ -1,0 +1,40 @@
+"""Remember which messages of a live session are left to the history cursor."""
+
+from array import array
+from bisect import bisect_left
+from typing import Final, final
+
+RANGES_MAX: Final = 16_384  # then the last range grows, and the live messages within it are repeated as history
+
+
+@final
+class Unsent:
+    """The offset ranges that the history cursor must send. The messages between them were sent live."""
+
+    __slots__ = ("_afters", "_ends")
+
+    def __init__(self, after: int = 0, end: int = 0) -> None:
+        self._afters = array("q", [after])
+        self._ends = array("q", [end])
+
+    @property
+    def end(self) -> int:
+        return self._ends[-1]
+
+    def __contains__(self, offset: int) -> bool:
+        at = bisect_left(self._ends, offset)
+        return at < len(self._ends) and self._afters[at] < offset
+
+    def add(self, offset: int, previous: int, position: int) -> bool:
+        """Add the message that follows the node's ``previous`` one; return True if it begins a new range.
+
+        The history cursor has passed ``position``.
+        """
+        if passed := bisect_left(self._ends, position, hi=len(self._ends) - 1):
+            del self._afters[:passed], self._ends[:passed]
+        if previous <= self.end or len(self._ends) >= RANGES_MAX:
+            self._ends[-1] = offset
+            return False
+        self._afters.append(offset - 1)
+        self._ends.append(offset)
+        return True
