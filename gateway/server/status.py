@@ -2,13 +2,13 @@
 
 import os
 from collections.abc import Callable
-from typing import Final, final
+from typing import Final, cast, final
 
 import gateway.core.router
 from gateway import __version__
 from gateway.services.nodes.bridge import Bridge
 from gateway.services.registry import Services
-from gateway.status.broker import Report, ServicesStatus, StartCounters, Status
+from gateway.status.broker import BrokerStatus, Report, ServicesStatus, StartCounters, Status
 from gateway.status.process import ProcessStatus
 from gateway.status.sparkplug import ReplayRow
 from gateway.status.store import StoreStatus
@@ -95,7 +95,7 @@ class Reporter:
             "error": status["store"]["error"] or stats.last_error or None,
         }
         services: ServicesStatus = mask_urls_in(self._services.status())
-        return {
+        found: BrokerStatus = {
             **status,
             "store": store,
             **self._own(now),
@@ -106,6 +106,7 @@ class Reporter:
             "exact": self._driver.exact,
             "clock": {"gateway_ms": now, "synchronised": ntp_synchronised()},
         }
+        return cast(Status, found)
 
 
 def compiled() -> bool:

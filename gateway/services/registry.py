@@ -57,7 +57,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
     ),
     Registration(
         "alarms", "gateway.services.alarms.service:Alarms", lambda settings: True,
-        commands=("alarms", "alarm_test"), in_status=False,
+        commands=("alarms", "alarm_test", "health"), in_status=False,
     ),
 )  # fmt: skip
 

@@ -5,9 +5,10 @@ The records of this package describe this release. The CLI and doctor also read 
 """
 
 from collections.abc import Sequence
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 from gateway.status.engine import EngineStatus
+from gateway.status.health import Health
 from gateway.status.process import ProcessStatus
 from gateway.status.sessions import SessionRow
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, NodeTotals, ReplayRow
@@ -75,13 +76,17 @@ class ServicesStatus(TypedDict):
     engine: EngineStatus
 
 
-class Status(TrafficStatus, ProcessStatus, ServicesStatus):
+class BrokerStatus(TrafficStatus, ProcessStatus, ServicesStatus):
     store: StoreStatus
     version: str
     compiled: bool
     uptime_s: int
     exact: bool  # False if the counters may be incomplete after an unclean shutdown
     clock: ClockStatus
+
+
+class Status(BrokerStatus):
+    health: NotRequired[Health]  # added outside the broker, by the operation
 
 
 class StartCounters(TypedDict):

@@ -35,7 +35,7 @@ STATIC: Final = "/static/"
 def application(state: PageState) -> ASGIApp:
     """The ASGI application."""
     settings = state.settings
-    health = Health(state.access, state.poll, settings.http_metrics_open, settings.http_session_metrics)
+    health = Health(state.access, state.poll, state.health, settings.http_metrics_open, settings.http_session_metrics)
     pages, guard = PageHandlers(state), Guard(state)
     editing = Editing(state, pages)
     manage = ManagePages(state, pages)

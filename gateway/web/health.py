@@ -1,5 +1,6 @@
 """Metrics and health endpoints."""
 
+from collections.abc import Awaitable, Callable
 from typing import Final, final
 
 from starlette.requests import Request
@@ -7,6 +8,7 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response
 
 from gateway.net.control_path import NOT_STARTED
 from gateway.status.broker import Report
+from gateway.status.health import Health as Verdict
 from gateway.web.access import Access, is_local
 from gateway.web.control import NoBrokerError
 from gateway.web.login_lockout import BusyError
@@ -22,7 +24,10 @@ class Health:
     their own gauges.
     """
 
-    def __init__(self, access: Access, poll: Poll, anyone: bool, sessions: int) -> None:
+    def __init__(
+        self, access: Access, poll: Poll, verdict: Callable[[], Awaitable[Verdict | None]], anyone: bool, sessions: int
+    ) -> None:
+        self._verdict = verdict
         self._access = access
         self._poll = poll
         self._anyone = anyone
@@ -39,7 +44,7 @@ class Health:
             report = await self._poll.fresh()
         except NoBrokerError as error:
             return PlainTextResponse(f"{error}\n", 503)
-        text, content_type = encode(report, request.headers.get("accept", ""), self._sessions)
+        text, content_type = encode(report, request.headers.get("accept", ""), self._sessions, await self._verdict())
         return Response(text, headers={"content-type": content_type})
 
     async def healthz(self, request: Request) -> Response:

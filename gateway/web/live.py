@@ -30,7 +30,7 @@ async def _events(state: PageState, request: Request, name: str, subject: str) -
         while state.access.admits(request, state.access.visitor(request)):
             number = state.poll.number
             view = await state.view(name, subject)  # first: it may be what asks the broker
-            await state.check_findings()
+            await state.health()
             for kind, text in (("state", state.status_line()), ("view", view)):
                 if sent.get(kind) != text:
                     sent[kind] = text

@@ -21,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from gateway.status.broker import Report
 from gateway.status.drop_reasons import DROP_REASONS
+from gateway.status.health import VERDICTS, Health
 from gateway.status.sparkplug import DecodedStatus, MappingStatus
 from gateway.status.uplinks import UPLINK_UP
 
@@ -169,7 +170,8 @@ ENGINE_GAUGES: Final = (
 class Exposition(Collector):
     """One report as metric families."""
 
-    def __init__(self, report: Report, sessions: int) -> None:
+    def __init__(self, report: Report, sessions: int, health: Health | None = None) -> None:
+        self._health = health
         self._report = report
         self._status = report["status"]
         self._rows = report["sessions"][:sessions]
@@ -179,6 +181,11 @@ class Exposition(Collector):
         status = self._status
         build = {"version": status["version"], "compiled": str(status["compiled"]).lower()}
         yield InfoMetricFamily(PREFIX + "build", "Version and build type.", value=build)
+        if self._health is not None:
+            family = GaugeMetricFamily(PREFIX + "health", "1 for the present health verdict.", labels=["verdict"])
+            for verdict in VERDICTS:
+                family.add_metric([verdict], verdict == self._health["verdict"])
+            yield family
         yield from self._counters()
         for name, help, path, divisor in GAUGES:
             value = _at(status, path)
@@ -350,13 +357,13 @@ class Exposition(Collector):
             yield CounterMetricFamily(PREFIX + name, help, value=totals[key] - before[key])
 
 
-def encode(report: Report, accept: str, sessions: int) -> tuple[bytes, str]:
+def encode(report: Report, accept: str, sessions: int, health: Health | None = None) -> tuple[bytes, str]:
     """Return the metrics text and its content type, in the format that the ``accept`` header asks for.
 
     At most ``sessions`` sessions get their own gauges. Both the broker process and this one are measured.
     """
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(Exposition(report, sessions))
+    registry.register(Exposition(report, sessions, health))
     ProcessCollector(namespace=PREFIX.rstrip("_"), pid=lambda: report["pid"], registry=registry)
     ProcessCollector(namespace=PREFIX + "web", pid=os.getpid, registry=registry)
     encoder, content_type = choose_encoder(accept)

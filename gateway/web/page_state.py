@@ -1,7 +1,6 @@
 """State shared by the pages: cached broker responses, rendered views and templates."""
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, final
@@ -9,13 +8,16 @@ from typing import Any, Final, final
 from markupsafe import Markup
 
 from gateway.auth.tokens import FILE as TOKENS
-from gateway.auth.tokens import Tokens
+from gateway.auth.tokens import READ_ONLY, Tokens
 from gateway.commission import profiles
 from gateway.commission.profiles import Profile
 from gateway.doctor.finding import Report
 from gateway.doctor.report import report
 from gateway.doctor.snapshot import Ask
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations import health as operations
 from gateway.settings.table import Settings
+from gateway.status.health import Health
 from gateway.util.log import Log
 from gateway.web.access import Access
 from gateway.web.callers import Callers
@@ -26,7 +28,9 @@ from gateway.web.runner import Runner
 from gateway.web.views import flows, nodes, status
 from gateway.web.views.values import NodeValues
 
-FINDINGS_S: Final = 5.0
+HEALTH_SHARE: Final = 20  # the health takes at most a twentieth of the time,
+HEALTH_S_MAX: Final = 30.0  # unless it would get older than this
+_HEADER: Final = Caller("the web UI", READ_ONLY)
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
 SHARE: Final = 50  # an answer takes at most a fiftieth of the broker's time
@@ -50,8 +54,10 @@ class PageState:
         self._values: dict[str, NodeValues] = {}
         self._profiles: dict[str, Profile] = {}
         self._profiles_until = 0.0
-        self._errors: list[str] = []
-        self._errors_until = 0.0
+        self._health: Health | None = None
+        self._health_error = ""
+        self._health_until = 0.0
+        self._judging = asyncio.Lock()
 
     async def view(self, name: str, subject: str = "") -> Markup:
         """Render the live part of a page, once per broker report."""
@@ -71,15 +77,23 @@ class PageState:
 
     def status_line(self) -> Markup:
         """Return the status line at the top of each page."""
-        return self.pages.fragment("live/state", status.state(self.poll.report, self.poll.error, self._errors))
+        health = None if self.poll.report is None else self._health
+        return self.pages.fragment("live/state", status.state(health, self.poll.error or self._health_error))
 
-    async def check_findings(self) -> None:
-        """Refresh the ``forebay doctor`` errors in the page header, at most every FINDINGS_S."""
-        if time.monotonic() >= self._errors_until:
-            with contextlib.suppress(NoBrokerError, RefusedError):  # the header reports a missing broker itself
-                findings = (await self.ask("doctor", _judged)).findings
-                self._errors = [finding.what for finding in findings if finding.severity == "error"]
-            self._errors_until = time.monotonic() + FINDINGS_S
+    async def health(self) -> Health | None:
+        """Return the health, or None if the broker does not answer. The longer that takes, the longer it is reused."""
+        async with self._judging:
+            began = time.monotonic()
+            if began >= self._health_until:
+                gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings)
+                try:
+                    self._health = await asyncio.to_thread(operations.health.function, gateway)
+                except (NoBrokerError, RefusedError) as error:
+                    self._health, self._health_error = None, str(error)
+                else:
+                    now = time.monotonic()
+                    self._health_until = now + min(max(0.9, HEALTH_SHARE * (now - began)), HEALTH_S_MAX)
+        return self._health
 
     async def ask(self, command: str, made: Callable[[Any], Any] | None = None, **arguments: str) -> Any:
         """Send a request to the broker, optionally transform the result, and cache it for a time proportional to the

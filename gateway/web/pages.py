@@ -73,7 +73,7 @@ class Guard:
                 if not access.is_own_form(visitor, form.pop("token", "")):
                     return PlainTextResponse("invalid or expired form: reload the page\n", 403)
             if not open:
-                await self._state.check_findings()
+                await self._state.health()
                 with contextlib.suppress(NoBrokerError):  # for the header, which reports a missing broker itself
                     await self._state.poll.fresh()
             response = await page(request, visitor, form)

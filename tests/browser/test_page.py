@@ -144,7 +144,7 @@ def test_page_shows_broker_down_and_up_again(browser: Any, tmp_path: Path) -> No
         broker.kill9()
         see(visitor, "No connection to the gateway")
         broker.start()
-        visitor.get_by_text("All delivered, none lost").wait_for()
+        visitor.get_by_text("ok: no alarm, error or open gap").wait_for()
     visitor.context.close()
 
 

@@ -9,18 +9,24 @@ from gateway.cli import fleet
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.rollout import faults
 from gateway.cli.common.summary import summarize
+from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import table
 from gateway.cli.common.watch import WatchOption, show
+from gateway.doctor.finding import WARNING
 from gateway.doctor.pacing import check as pacing_findings
 from gateway.doctor.store import check as store_findings
 from gateway.manage.operations import broker
 from gateway.status.broker import DelayedStatus, DrainStatus, Status
 from gateway.status.engine import ExternalEngine
+from gateway.status.health import Health
 from gateway.status.process import SafeModeStatus
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
 from gateway.status.store import WearStatus
 from gateway.status.uplinks import UPLINK_UP, UplinkStatus
 from gateway.util.units import hours, size, span
+
+NO_VERDICT: Final = "unknown (an earlier release)"
+PROBLEMS_SHOWN: Final = 3  # in a row of the summary
 
 
 class Summary(TypedDict):
@@ -33,6 +39,7 @@ class Summary(TypedDict):
     max_bytes: int
     dropped: int
     problems: list[str]
+    health: Health | None  # None for a gateway of an earlier release
 
 
 @command()
@@ -42,7 +49,7 @@ def status(
     watch: WatchOption = 0,
     summary: Annotated[bool, typer.Option("--summary", help="Print one row per gateway.")] = False,
 ) -> None:
-    """Show the running broker's sessions, queues, storage and dropped messages."""
+    """Show the running broker's health, sessions, queues, storage and dropped messages."""
     if summary:
         members = fleet.members(cli.config, cli.data_dir)
         summarize(members, lambda member: _summary(member.target.call(broker.status)), _COLUMNS, cli.as_json, watch)
@@ -50,16 +57,29 @@ def status(
 
 
 def _summary(answer: Status) -> Summary:
-    uplinks, pending = answer["uplinks"], answer.get("restart_pending")
-    problems = faults(answer) + [row["text"] for row in answer.get("settings_faults", ())]
-    problems += [f"uplink {row['name']}: {row['state']}" for row in uplinks if row["state"] not in UPLINK_UP]
+    health = answer.get("health")
     return {
         "version": answer["version"], "uptime_s": answer["uptime_s"], "connections": answer["connections"],
         "queued": answer["queue"]["messages"], "oldest_ms": answer["queue"]["oldest_ms"],
         "used_bytes": answer["store"]["used_bytes"], "max_bytes": answer["store"]["max_bytes"],
         "dropped": sum(answer["drops"].values()),
-        "problems": problems + ([f"restart needed for {', '.join(pending)}"] if pending else []),
+        "problems": _earlier_problems(answer) if health is None else [one["text"] for one in health["reasons"]],
+        "health": health,
     }  # fmt: skip
+
+
+def _earlier_problems(answer: Status) -> list[str]:
+    """List what the status shows of a gateway whose release gives no health verdict."""
+    problems = faults(answer) + [row["text"] for row in answer.get("settings_faults", ())]
+    problems += [f"uplink {row['name']}: {row['state']}" for row in answer["uplinks"] if row["state"] not in UPLINK_UP]
+    pending = answer.get("restart_pending")
+    return problems + ([f"restart needed for {', '.join(pending)}"] if pending else [])
+
+
+def _state(row: Summary) -> str:
+    verdict = NO_VERDICT if row["health"] is None else row["health"]["verdict"]
+    more = [f"and {len(row['problems']) - PROBLEMS_SHOWN} more"] * (len(row["problems"]) > PROBLEMS_SHOWN)
+    return ": ".join(filter(None, (verdict, "; ".join(row["problems"][:PROBLEMS_SHOWN] + more))))
 
 
 _COLUMNS: Final[dict[str, Callable[[Summary], str]]] = {
@@ -70,19 +90,22 @@ _COLUMNS: Final[dict[str, Callable[[Summary], str]]] = {
     "oldest": lambda row: span(row["oldest_ms"]),
     "store": lambda row: f"{100 * row['used_bytes'] / (row['max_bytes'] or 1):.0f} %",
     "dropped": lambda row: str(row["dropped"]),
-    "state": lambda row: "; ".join(row["problems"]) or "ok",
+    "state": _state,
 }
 
 
 def _rows(answer: Status) -> list[tuple[str, str]]:
     sessions, queue, store = answer["sessions"], answer["queue"], answer["store"]
     decoded, engine = answer.get("decoded"), answer["engine"]
+    findings = (*store_findings(store), *pacing_findings(store))
     kind = "compiled" if answer["compiled"] else "interpreted"
     fill = f" ({100 * store['used_bytes'] / store['max_bytes']:.0f} %)" if store["max_bytes"] else ""
     drops = ", ".join(f"{reason} {count}" for reason, count in sorted(answer["drops"].items()) if count) or "0"
     return [
         ("broker", f"forebay {answer['version']} ({kind}), up {span(answer['uptime_s'] * 1000)}"),
-        *_alarms(answer),
+        *_health(answer),
+        *([("SAFE MODE", safe_mode_summary(safe_mode))] if (safe_mode := answer["safe_mode"]) else ()),
+        *(("WARNING", one.what) for one in findings if one.severity == WARNING),
         ("listeners", ", ".join(answer["listeners"])),
         ("connections", str(answer["connections"])),
         (
@@ -118,15 +141,14 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
     ]
 
 
-def _alarms(answer: Status) -> list[tuple[str, str]]:
-    rows = [] if answer["safe_mode"] is None else [("SAFE MODE", safe_mode_summary(answer["safe_mode"]))]
-    rows += [(row["source"].upper(), row["text"]) for row in answer.get("settings_faults", ())]
-    if pending := answer.get("restart_pending"):
-        rows.append(("RESTART", f"needed to apply {', '.join(pending)}"))
-    if answer["read_only"]:
-        rows.append(("READ-ONLY", f"messages cannot be stored: {answer['read_only']}"))
-    findings = (*store_findings(answer["store"]), *pacing_findings(answer["store"]))
-    return rows + [(finding.severity.upper(), finding.what) for finding in findings]
+def _health(answer: Status) -> list[tuple[str, str]]:
+    health = answer.get("health")
+    if health is None:
+        return [("health", NO_VERDICT), *(("", fault) for fault in _earlier_problems(answer))]
+    rows = [("health", health["verdict"])]
+    for one in health["reasons"]:
+        rows += [(f"  {one['level']}", one["text"]), ("", f"next: {for_target(one['next_step'])}")]
+    return rows
 
 
 def safe_mode_summary(found: SafeModeStatus) -> str:

@@ -1,11 +1,14 @@
 """Status, diagnosis and safe mode of the running broker."""
 
+import contextlib
 import time
 from typing import Annotated, Any, Final, cast
 
 from gateway.auth.tokens import OPERATOR, READ_ONLY
+from gateway.manage.errors import RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
+from gateway.manage.operations.health import health
 from gateway.status.alarms import AlarmsStatus
 from gateway.status.broker import Status
 
@@ -15,8 +18,11 @@ Seconds = Annotated[int, Range(1, 315_360_000)]
 
 @operation("GET", "/status", READ_ONLY, control="status")
 def status(gateway: Gateway) -> Status:
-    """Return sessions, queues, storage, uplinks and dropped messages."""
-    return cast(Status, gateway.ask("status"))
+    """Return the health, sessions, queues, storage, uplinks and dropped messages."""
+    found: Status = gateway.ask("status")
+    with contextlib.suppress(RefusedError):  # by a broker of an earlier release
+        found["health"] = health.function(gateway)
+    return found
 
 
 @operation("GET", "/doctor/facts", READ_ONLY, control="doctor")

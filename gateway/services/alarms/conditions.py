@@ -1,7 +1,7 @@
 """Decide from the gateway's status which alarms are active."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Final, NamedTuple, TypedDict, final
 
@@ -33,8 +33,14 @@ PACING: Final = "commit_pacing"
 CERTIFICATE: Final = "certificate_expiry"
 CARD: Final = "card_error"
 SETTINGS: Final = "settings_not_applied"
+SILENT: Final = "source_silent"
+UNCOLLECTED: Final = "source_uncollected"
+UNTAKEN: Final = "nothing_collected"
 
 RECOVERED: Final = {
+    SILENT: "the source {subject} is no longer silent",
+    UNCOLLECTED: "the source {subject} no longer lacks a destination",
+    UNTAKEN: "messages no longer arrive without any destination",
     CARD: "the card no longer has errors",
     SETTINGS: "the settings are in effect again",
     BUFFER: "the buffer of {subject} has room again",
@@ -111,6 +117,25 @@ class Conditions:
                     text, self._range = text + self._range_text(), None
                 changes.append((key, False, text))
         return changes
+
+    def imminent(self, seen: Observed, backlogs: Collection[str]) -> dict[Key, str]:
+        """Return the offline alarms that only wait for their delay. Call it after ``update``.
+
+        A collector counts only if it is among those with ``backlogs``.
+        """
+        found = {
+            Key(UPLINK, row["name"]): f"uplink {row['name']}: {row['state']}"
+            for row in seen.status["uplinks"]
+            if row["state"] not in (*UPLINK_UP, "orphaned")
+        }
+        waiting = {
+            *backlogs,
+            *(row["primary_host"] or row["uplink"] for row in seen.status["replays"] if row["backlog"]),
+        }
+        for key in self._offline_since:
+            if key.subject in waiting:
+                found[key] = f"messages wait for {key.subject}, which is offline"
+        return {key: text for key, text in found.items() if key not in self.active}
 
     def _range_text(self) -> str:
         if self._range is None:

@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast, final
 
 from gateway.services.alarms.collectors import sessions_by_collector, summary
-from gateway.services.alarms.conditions import RECOVERED, Conditions, Key, Notice, Observed
+from gateway.services.alarms.conditions import BEHIND, RECOVERED, STALLED, WAITING, Conditions, Key, Notice, Observed
 from gateway.services.alarms.delivery import DeliveryWatch
 from gateway.services.base import Context, Request, Service
 from gateway.settings.table import Settings
 from gateway.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
+from gateway.status.health import HealthFacts
 from gateway.util.backoff import backoff
 from gateway.util.files import replace
 from gateway.util.log import Log
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 FILE: Final = "alarms.json"  # in the data folder; written only when an alarm or a delivery changes it
 CHECK_S: Final = 5.0
 RETRY_S, RETRY_S_MAX = 2.0, 60.0
+DELIVERY_ALARMS: Final = (STALLED, BEHIND, WAITING)  # after a restart, they last until the first periodic check
 PENDING_MAX: Final = 200  # notices that wait for the webhook
 
 
@@ -44,6 +46,9 @@ class Alarms(Service):
         active, dropped, self._pending = _read(self._path, log)
         self._conditions = Conditions(active, dropped, turn.now())
         self._delivery = DeliveryWatch(turn.router.drops, turn.router.all_sessions())
+        self._delivery_alarms = {key: text for key, text in active.items() if key.alarm in DELIVERY_ALARMS}
+        self._imminent: dict[Key, str] = {}
+        self._stopped = False
         self._error = ""  # why the last webhook call failed
         self._undelivered = 0  # notices dropped from a full queue
         self._changed, self._due = asyncio.Event(), asyncio.Event()
@@ -58,7 +63,8 @@ class Alarms(Service):
         self._due.set()
 
     def stop(self) -> None:
-        self._tasks[0].cancel()  # the shutdown must raise no alarm
+        self._stopped = True  # the shutdown must raise no alarm
+        self._tasks[0].cancel()
 
     async def finish(self) -> None:
         """Wait briefly for a pending write of the alarm state, so that no notification is repeated after a restart."""
@@ -76,7 +82,12 @@ class Alarms(Service):
         }
         return {"active": self._active(), "webhook": webhook if self._has_webhook() else None}
 
-    def command(self, name: str, request: Request) -> AlarmsStatus | None:
+    def command(self, name: str, request: Request) -> AlarmsStatus | HealthFacts | None:
+        if name == "health":
+            if not self._stopped:
+                self.check(periodic=False)
+            pending = self.context.broker_status()["restart_pending"]
+            return {"alarms": _rows(self._conditions.active | self._imminent), "restart_pending": pending}
         if name == "alarms":
             return self.status()
         self._tell(Key("test", ""), "test", "this is a test notice")
@@ -87,10 +98,7 @@ class Alarms(Service):
         return bool(settings.alarms_webhook or settings.alarms_webhook_file)
 
     def _active(self) -> list[AlarmRow]:
-        return [
-            {"alarm": alarm, "subject": subject, "text": text}
-            for (alarm, subject), text in self._conditions.active.items()
-        ]
+        return _rows(self._conditions.active)
 
     async def _watch(self) -> None:
         while True:
@@ -100,7 +108,8 @@ class Alarms(Service):
             except Exception as error:  # one fault must not end all alarms
                 self._log.defect("alarms", error)
 
-    def check(self) -> None:
+    def check(self, periodic: bool = True) -> None:
+        """Update the alarms. Those of the delivery compare samples, which only a ``periodic`` check takes."""
         now, settings = self._turn.now(), self._settings
         if self._conditions.dropped is None:
             self._changed.set()
@@ -108,11 +117,15 @@ class Alarms(Service):
         sessions = self._turn.router.all_sessions()
         own = sessions_by_collector(declared, sessions)
         collectors = {name: [summary(s) for s in found] for name, found in own.items()}
-        delivery = tuple(self._delivery.check(settings, sessions, own, self._conditions.active, now).items())
+        if periodic:
+            self._delivery_alarms = self._delivery.check(settings, sessions, own, self._conditions.active, now)
+        delivery = tuple(self._delivery_alarms.items())
         recorder = self.context.recorder
         seen = Observed(self.context.broker_status(), collectors, recorder and recorder.take_dropped_range(), delivery)
         for key, active, text in self._conditions.update(seen, settings, now):
             self._tell(key, "alarm" if active else "recovered", text)
+        backlogs = [name for name, found in own.items() if any(s.owed() for s in found)]
+        self._imminent = self._conditions.imminent(seen, backlogs)
 
     def _tell(self, key: Key, state: str, text: str) -> None:
         gateway = socket.gethostname()
@@ -185,6 +198,10 @@ class Alarms(Service):
             except (OSError, RuntimeError) as error:  # the latter if no thread can be started
                 self._log.noise("alarms", f"{self._path}: cannot be written: {getattr(error, 'strerror', error)}")
             self._saving = False
+
+
+def _rows(alarms: dict[Key, str]) -> list[AlarmRow]:
+    return [{"alarm": alarm, "subject": subject, "text": text} for (alarm, subject), text in alarms.items()]
 
 
 def _read(path: Path, log: Log) -> tuple[dict[Key, str], dict[str, int] | None, list[Notice]]:

@@ -16,6 +16,7 @@ DIALLING: Final = "dialling"
 CONNECTED: Final = "connected"  # CONNACK received
 FORWARDING: Final = "forwarding"  # a heartbeat completed its round trip
 STALLED: Final = "stalled"  # connected, but without progress
+DOWN: Final = (WAITING, REFUSED, DIALLING)
 
 FIRST_MS: Final = 100
 LAST_MS: Final = 30_000
@@ -41,7 +42,7 @@ class UplinkStateMachine:
         self.address = address  # index of the current address
         self.due = now  # time of the next attempt while disconnected
         self.error = ""
-        self.since = now  # time of the last state change
+        self.since = now  # time of the last change between connected, disconnected and paused
         self._addresses = addresses
         self._hold_off_ms = hold_off_ms
         self._hold_off = 1  # multiplier of the hold-off time
@@ -143,4 +144,6 @@ class UplinkStateMachine:
             self.progressed()
 
     def _enter(self, state: str, now: int, due: int) -> None:
-        self.state, self.since, self.due = state, now, due
+        if state not in DOWN or self.state not in DOWN:
+            self.since = now
+        self.state, self.due = state, due

@@ -13,12 +13,6 @@ def title(row: ReplayRow) -> str:
     return f"{row['uplink']} (Sparkplug)" if row["uplink"] else f"{row['primary_host']} (primary host)"
 
 
-def problem(rows: list[ReplayRow]) -> str:
-    """Name a host for which Sparkplug data is queued; "" if there is none."""
-    waiting = [row for row in rows if row["backlog"] and row["state"] not in LEVELS]
-    return f"Sparkplug data waits for {title(waiting[0])}: {waiting[0]['state'].replace('_', ' ')}" if waiting else ""
-
-
 def card(row: ReplayRow) -> Values:
     facts = [
         ("primary host", (row["primary_host"] or "none") + (", with a stand-in" if row["stand_in"] else "")),

@@ -1,11 +1,11 @@
 """Convert broker reports to template values."""
 
 import math
-from collections.abc import Sequence
 from typing import Final
 
 from gateway.status.broker import DelayedStatus, LogLine, Report, Status
 from gateway.status.drop_reasons import drop_reason
+from gateway.status.health import ATTENTION, FAILING, OK, Health
 from gateway.status.sessions import SessionRow, subscriptions_of
 from gateway.status.store import WearStatus
 from gateway.status.uplinks import UplinkStatus
@@ -19,54 +19,21 @@ SESSION_ROWS: Final = 50
 FILTERS_MAX: Final = 200  # shown of a session
 MEMBERS_MAX: Final = 100  # of a group
 LOG_ROWS: Final = 200
-FILL_WARNS: Final = 0.8  # of the disk quota
 BASIN_FLOOR: Final = 150  # of the drawing
 BASIN_DEPTH: Final = 118
 
 UPLINK_LEVELS: Final = {"forwarding": "good", "connected": "", "paused": "", "stalled": "bad", "refused": "bad"}
-STUCK: Final = ("waiting", "dialling", "refused", "stalled", "orphaned")
-STUCK_S: Final = 30  # shorter outages are not reported
+HEALTH_LEVELS: Final = {OK: "good", ATTENTION: "warn", FAILING: "bad"}
 
 
-def state(report: Report | None, error: str, doctor_errors: Sequence[str] = ()) -> Values:
-    """Return the status line at the top of every page, and its severity: good, warn or bad."""
-    if report is None:
-        return {"level": "bad", "text": f"No broker: {error}"}
-    status = report["status"]
-    store = status["store"]
-    if status.get("read_only"):
-        return {"level": "bad", "text": f"Read-only: messages cannot be stored: {status['read_only']}"}
-    if store["error"]:
-        return {"level": "bad", "text": f"Disk writes are failing: {store['error']}"}
-    if store.get("read_errors"):
-        return {"level": "bad", "text": "The disk returns read errors: messages are kept and retried"}
-    if store.get("evicting"):
-        names = ", ".join(store["evict_from"])
-        return {"level": "bad", "text": f"The store is full: evicting the oldest messages of {names}"}
-    if store["full"]:
-        return {"level": "bad", "text": "Disk quota reached: publishers are paused"}
-    if safe_mode := status.get("safe_mode"):
-        return {"level": "bad", "text": f"Safe mode after {safe_mode['crashes']} crashes: uplinks are paused"}
-    if doctor_errors:
-        errors = f"{len(doctor_errors)} error{'' if len(doctor_errors) == 1 else 's'}"
-        return {"level": "bad", "text": f"Doctor reports {errors}: see Flows"}
-    if lost(report):
-        return {"level": "warn", "text": f"{count(lost(report))} messages dropped since the start"}
-    stuck = [row for row in status.get("uplinks", []) if _is_stuck(row)]
-    if stuck:
-        return {"level": "warn", "text": f"Uplink {stuck[0]['name']} is not forwarding: {stuck[0]['state']}"}
-    if problem := replays.problem(status.get("replays", [])):
-        return {"level": "warn", "text": problem}
-    if store["max_bytes"] and store["used_bytes"] > FILL_WARNS * store["max_bytes"]:
-        return {"level": "warn", "text": f"Disk quota {percent(store['used_bytes'], store['max_bytes'])} used"}
-    if status["queue"]["messages"]:
-        return {"level": "good", "text": "Messages queued, none lost"}
-    return {"level": "good", "text": "All delivered, none lost"}
-
-
-def lost(report: Report) -> int:
-    """Count messages dropped since startup, except best-effort QoS 0 drops."""
-    return _losses(report["status"]["drops"]) - _losses(report["before"]["drops"])
+def state(health: Health | None, error: str) -> Values:
+    """Return the health as shown at the top of every page. ``error`` says why there is none."""
+    if health is None:
+        return {"level": "bad", "text": f"No broker: {error}", "reasons": []}
+    verdict, reasons = health["verdict"], health["reasons"]
+    why = reasons[0]["text"] if reasons else "no alarm, error or open gap"
+    more = f" (and {len(reasons) - 1} more)" * (len(reasons) > 1)
+    return {"level": HEALTH_LEVELS[verdict], "text": f"{verdict}: {why}{more}", "reasons": reasons}
 
 
 def _losses(drops: dict[str, int]) -> int:
@@ -174,10 +141,6 @@ def session(row: SessionRow, history: History) -> Values:
             for rank in row.get("priorities", [])
         ],
     }  # fmt: skip
-
-
-def _is_stuck(uplink: UplinkStatus) -> bool:
-    return uplink["state"] in STUCK and (uplink.get("no_progress_s") or uplink["since_s"]) >= STUCK_S
 
 
 def uplinks(report: Report) -> Values:

@@ -91,8 +91,11 @@ async def test_doctor_runs_in_the_web_process(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("error", ["", "disk I/O error"])
-async def test_page_header_shows_doctor_errors(tmp_path: Path, error: str) -> None:
+async def test_page_header_shows_doctor_errors(tmp_path: Path, error: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async with Rig(tmp_path) as rig:
         rig.answers["doctor"] = TOLD | {"gateway": TOLD["gateway"] | {"durability": "full", "store_error": error}}
+        rig.answers["health"] = {"alarms": [], "restart_pending": []}
+        monkeypatch.setattr("gateway.manage.operations.report.open_gaps", lambda gateway: [])
         await rig.site.poll.fresh()
-        assert ("Doctor reports 1 error" in (await rig.get("/")).text) == bool(error)
+        text = (await rig.get("/")).text
+        assert ("failing: the store is failing: disk I/O error" if error else "ok: no alarm") in text

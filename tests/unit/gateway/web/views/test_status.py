@@ -17,51 +17,19 @@ def taken(given: dict[str, Any]) -> History:
 
 def with_store(**more: Any) -> dict[str, Any]:
     given = report()
-    given["status"]["drops"] = {"qos0_offline": 9}
-    given["before"]["drops"] = {}
     given["status"]["store"] |= more
-    given["status"]["uplinks"] = []
     return given
 
 
 def test_unreachable_broker_is_shown_as_an_error() -> None:
-    assert status.state(None, "gone") == {"level": "bad", "text": "No broker: gone"}
+    assert status.state(None, "gone") == {"level": "bad", "text": "No broker: gone", "reasons": []}
 
 
-@pytest.mark.parametrize(
-    ("store", "level", "text"),
-    [
-        ({}, "good", "Messages queued, none lost"),
-        ({"error": "I/O error"}, "bad", "Disk writes are failing: I/O error"),
-        ({"full": True}, "bad", "Disk quota reached: publishers are paused"),
-        ({"used_bytes": 850_000}, "warn", "Disk quota 85 % used"),
-    ],
-)
-def test_overall_state_shows_the_worst_condition(store: dict[str, Any], level: str, text: str) -> None:
-    assert status.state(with_store(**store), "") == {"level": level, "text": text}
-
-
-def test_losses_are_shown_except_best_effort_drops() -> None:
-    given = with_store()
-    assert status.lost(given) == 0
-    given["status"]["drops"]["expired"] = 5
-    given["before"]["drops"]["expired"] = 2
-    assert status.state(given, "") == {"level": "warn", "text": "3 messages dropped since the start"}
-
-
-def test_stuck_uplink_is_shown_after_a_delay() -> None:
-    given = with_store()
-    for since_s, state, level in ((5, "waiting", "good"), (90, "waiting", "warn"), (90, "paused", "good")):
-        given["status"]["uplinks"] = [uplink(since_s=since_s, state=state)]
-        assert status.state(given, "")["level"] == level
-    given["status"]["uplinks"] = [uplink(state="stalled")]
-    assert status.state(given, "")["text"] == "Uplink cloud is not forwarding: stalled"
-
-
-def test_empty_queue_is_shown_as_all_delivered() -> None:
-    given = with_store()
-    given["status"]["queue"]["messages"] = 0
-    assert status.state(given, "")["text"] == "All delivered, none lost"
+def test_header_shows_the_verdict_and_the_worst_reason() -> None:
+    assert status.state({"verdict": "ok", "reasons": []}, "")["level"] == "good"
+    reasons = [{"level": "failing", "text": "the disk fails"}, {"level": "attention", "text": "a source is silent"}]
+    shown = status.state({"verdict": "failing", "reasons": reasons}, "")
+    assert (shown["level"], shown["text"]) == ("bad", "failing: the disk fails (and 1 more)")
 
 
 def test_overview_lists_drop_reasons_by_descending_count() -> None:
@@ -163,11 +131,3 @@ def test_log_view_lists_the_newest_line_first() -> None:
 )
 def test_percentages_are_formatted_for_display(part: float, whole: float, shown: str) -> None:
     assert status.percent(part, whole) == shown
-
-
-def test_the_header_is_not_green_while_doctor_reports_errors() -> None:
-    assert status.state(report(), "")["level"] != "bad"
-    assert status.state(report(), "", ["a flow is not buffered"]) == {
-        "level": "bad",
-        "text": "Doctor reports 1 error: see Flows",
-    }
