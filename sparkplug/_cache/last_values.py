@@ -245,6 +245,14 @@ class NodeCache:
         source.values, source.last, source.missed = Values(birth, self._budget), birth.offset, 0
         source.alive, source.died_at = device is None or self.alive, 0
 
+    def readmit(self, device: str, births: list[Birth]) -> None:
+        """Restore a dead device that ``prune`` has dropped, from its last births."""
+        changed_at = self.changed_at
+        for birth in births:
+            self.born(device, birth)
+        self.died(device)
+        self.changed_at = changed_at
+
     def born_late(self, device: str | None, birth: Birth) -> None:
         """Remember a birth that is not the current one, for the late data that follows it."""
         self._add_epoch(self.sources[device], birth)

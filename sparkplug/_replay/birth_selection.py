@@ -97,6 +97,11 @@ class BirthSelector:
                 if self.live:
                     self._borrowed.add(device)
                 return
+            if birth.offset == offset and not self.live:
+                # The other devices may be about to change too, so each is born with its next message.
+                self._restart(node, now)
+                self._add_past(device, birth, now)
+                return
         self.show_past(offset, now, {None: node, device: birth})
 
     def device_born(self, device: str, now: int) -> None:

@@ -39,6 +39,8 @@ HOLD_BYTES: Final = 262_144
 BIRTH_WAIT_MS: Final = 15_000  # data that came before a new birth waits this long for it
 REWINDS_MAX: Final = 3  # for rebirth requests, without progress in between
 RESTATE_MS: Final = 1000  # between two repeats of the current values, while the node itself sends history
+GATHER_MS: Final = 1000  # between two repeats of all births that single devices cause
+GATHER_SOURCES: Final = 10  # a smaller node repeats them at once
 PROBES_MS: Final = (2000, 8000, 14_000, 40_000)  # after much history
 _PROBES_OF_THE_DEAD: Final = 3  # then its session ends
 NEXT_SERVER: Final = "Node Control/Next Server"
@@ -88,6 +90,7 @@ class NodeReplay:
         self._in_order_until = 0
         self._lagging = False  # the last message was too old to be live
         self._resumed_at = 0  # when the session last went live in that state
+        self._reborn_at = 0  # when a device last caused all births of a large node
         self._asked: int | None = None  # the position whose confirmation is awaited
         self._confirmed = 0
         self._rewinds = 0
@@ -249,7 +252,7 @@ class NodeReplay:
         if offset > self.position:
             for device, source in self.cache.sources.items():
                 if source.incomplete:
-                    source.skip(offset, _birth_of(stored and stored(device, offset), device))
+                    source.skip(offset, birth_of(stored and stored(device, offset), device))
             self.passed(offset)
             self.position = max(self.position, offset)
         if offset > self.safe:
@@ -319,7 +322,8 @@ class NodeReplay:
         if session is None or self._dying:
             return
         # A source whose every message is old would otherwise cause births for each of them.
-        if not session.live and self._may_go_live() and (not self._lagging or due(self._resumed_at, LIVE_MS, now)):
+        rested = due(self._reborn_at, GATHER_MS, now) and (not self._lagging or due(self._resumed_at, LIVE_MS, now))
+        if not session.live and rested and self._may_go_live():
             self._resumed_at = now if self._lagging else 0
             self._go_live(session, now)
         session.history_sent(self.position, now)
@@ -562,8 +566,14 @@ class NodeReplay:
         elif session.announcer.knows(device, birth) and not session.is_borrowed(device):
             as_data(message)  # a repeated DBIRTH would need the births of the whole node
             self._send(session, record, device, message, now)
-        else:
+        elif session.announcer.can_add(device, birth) or len(self.cache.sources) < GATHER_SOURCES:
             session.device_born(device, now)
+        elif due(self._reborn_at, GATHER_MS, now):
+            self._reborn_at = now
+            session.device_born(device, now)
+        else:  # other devices may follow: they share the births with which ``advance`` ends this backlog
+            self.position = min(self.position, record.offset - 1)
+            self.suspend()
 
     def _on_death(self, device: str | None, now: int) -> None:
         session = self._session
@@ -671,7 +681,7 @@ class NodeReplay:
             self.refused.append((record, why))
 
 
-def _birth_of(record: Record | None, device: str | None) -> Birth | None:
+def birth_of(record: Record | None, device: str | None) -> Birth | None:
     try:
         return record and Birth(compression.read(record.payload), record.offset, device is None, record.received)
     except PayloadError:

@@ -30,7 +30,7 @@ class OutboundSession:
         self._bd_seq = bd_seq
         self._max_bytes = max_bytes
         self._seq = 0
-        self._born: set[str] = set()  # devices with a DBIRTH since the NBIRTH
+        self._born: dict[str, Birth] = {}  # devices with a DBIRTH since the NBIRTH
         self._aliases: set[int] = set()  # in use since then
         self._muted: set[str | None] = set()  # their birth was too large to send
 
@@ -44,18 +44,21 @@ class OutboundSession:
         return known is not None and known.shape == birth.shape
 
     def can_add(self, device: str, birth: Birth) -> bool:
-        """Tell whether a DBIRTH can be sent without a new NBIRTH. Eclipse Tahu rejects a DBIRTH with an alias that is
-        already in use.
+        """Tell whether a DBIRTH can be sent without a new NBIRTH. A device is born again only after its death, and with
+        the same metrics [tck-id-operational-behavior-data-publish-dbirth]. Eclipse Tahu rejects a DBIRTH with an alias
+        that is already in use.
         """
-        return device not in self._born and self._aliases.isdisjoint(birth.by_alias)
+        before = self._born.get(device)
+        may_be_born = before is None or (device not in self.announced and before.shape == birth.shape)
+        return may_be_born and self._aliases.isdisjoint(birth.by_alias)
 
     def birth(self, device: str | None, birth: Birth, message: Pb, now: int) -> bool:
         """Send ``message`` as the birth of a source; False if it is too large."""
         if device is None:
-            self.announced, self._born, self._aliases, self._muted, self._seq = {}, set(), set(), set(), 0
+            self.announced, self._born, self._aliases, self._muted, self._seq = {}, {}, set(), set(), 0
             self._own_metrics(message, now)
         else:
-            self._born.add(device)
+            self._born[device] = birth
         self.announced[device] = birth
         self._aliases.update(birth.by_alias)
         if self._send("BIRTH", device, message, now):

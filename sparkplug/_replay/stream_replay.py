@@ -13,7 +13,7 @@ from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._codec.compression import read
 from sparkplug._metrics.birth import Birth
 from sparkplug._metrics.merge import mark_historical
-from sparkplug._replay.node_replay import NodeReplay
+from sparkplug._replay.node_replay import NodeReplay, birth_of
 from sparkplug.model import PayloadError
 from sparkplug.topic import COMMANDS, MessageType, NodeId, Topic, TopicError, parse
 
@@ -31,7 +31,8 @@ class Replay:
 
     ``touched`` collects the nodes that may have output or refusals, or need a session. The caller empties ``touched``,
     ``refused``, ``failed``, ``forgotten`` and ``unknown``. ``with_next_birth`` completes an ``UNSEEN`` record, or
-    returns None while its next birth may still arrive.
+    returns None while its next birth may still arrive. ``stored_births`` returns a device's last births before an
+    offset.
     """
 
     def __init__(self, live_first: bool, window_ms: int) -> None:
@@ -40,6 +41,7 @@ class Replay:
         self.expecting = False
         self.burst = False
         self.with_next_birth: Callable[[Record], Record | None] = lambda record: record
+        self.stored_births: Callable[[Topic, int], list[Record]] = lambda topic, offset: []
         self._keep_timestamps = False
         self.touched: set[NodeReplay] = set()
         self.refused: list[tuple[Record, str]] = []  # of no node
@@ -86,6 +88,8 @@ class Replay:
             node.birth_refused(topic.device, record.offset, now)
         else:
             node = node or self._add(topic.id)
+            if record.late and topic.type is MessageType.DDATA:
+                self._readmit(node, topic, record.offset)
             node.take(record, topic.type, topic.device, now, self.expecting)
         self.touched.add(node)
         return node
@@ -194,6 +198,16 @@ class Replay:
 
     def _behind(self) -> list[NodeReplay]:
         return [node for node in self.nodes.values() if node.behind]
+
+    def _readmit(self, node: NodeReplay, topic: Topic, offset: int) -> None:
+        """Restore the births of a device that its node no longer has, because history for it has arrived."""
+        device = topic.device
+        if device is None or device in node.cache.sources or None not in node.cache.sources or offset <= node.seen:
+            return
+        births = [birth_of(record, device) for record in self.stored_births(topic, offset)]
+        known = [birth for birth in births if birth is not None and self._has_room(node, device, birth.data)]
+        if known and len(known) == len(births):
+            node.cache.readmit(device, known)
 
     def _add(self, id: NodeId, cache: NodeCache | None = None) -> NodeReplay:
         node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache or NodeCache(self._budget))

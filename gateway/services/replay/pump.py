@@ -21,6 +21,7 @@ from gateway.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.node_replay import BIRTH_WAIT_MS, NodeReplay
 from sparkplug._replay.stream_replay import Replay
+from sparkplug.topic import Topic
 
 TICK_MS: Final = 250
 STEP_BYTES: Final = 1_048_576  # most history to send between two reads of the live cursor
@@ -83,6 +84,7 @@ class Pump(Worker):
         super().__init__(context, name)
         self.replay = Replay(options.live_first, options.window_ms)
         self.replay.with_next_birth = self._with_next_birth
+        self.replay.stored_births = self._stored_births
         self.checkpoints = Checkpoints(context.turn, name, self.replay)
         self.options = options
         self.destination: Destination | None = None
@@ -268,6 +270,11 @@ class Pump(Worker):
 
     def _with_next_birth(self, record: Record) -> Record | None:
         return with_next_birth(self.context.turn.router.bridge.node, record, BIRTH_WAIT_MS, self.context.utc())
+
+    def _stored_births(self, topic: Topic, offset: int) -> list[Record]:
+        node = self.context.turn.router.bridge.node(str(topic.id))
+        found = [] if node is None else node.births_until(topic.device or "", offset)
+        return [Record(one.id, source.topic, one.payload, one.received) for source, one in found if source.device]
 
     def _spend(self, size: int) -> bool:
         self._room -= size + MESSAGE_BYTES

@@ -10,7 +10,15 @@ from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._codec.compression import COMPRESSED
 from sparkplug._replay import stream_replay as limits
 from sparkplug._replay import unsent
-from sparkplug._replay.node_replay import BIRTH_WAIT_MS, NEXT_SERVER, PROBES_MS, REWINDS_MAX, TOO_LARGE, NodeReplay
+from sparkplug._replay.node_replay import (
+    BIRTH_WAIT_MS,
+    GATHER_MS,
+    NEXT_SERVER,
+    PROBES_MS,
+    REWINDS_MAX,
+    TOO_LARGE,
+    NodeReplay,
+)
 from sparkplug._replay.stream_replay import Replay, snapshot_of
 from sparkplug.model import PayloadError
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -506,3 +514,39 @@ def test_data_before_a_new_birth_waits_for_it_and_is_named_where_the_births_agre
     assert "".join(one.name for one in early if one in rig.host.got) == named
     assert rig.host.got <= set(rig.source.made)
     assert [why for _, why in rig.node.refused] == [AMBIGUOUS] * (2 - len(named))
+
+
+@pytest.mark.parametrize("live", [False, True])
+def test_births_are_proportional_to_the_devices_that_change(live) -> None:
+    rig, devices = Rig(), [f"d{number}" for number in range(40)]
+    rig.source.layout |= {device: {"a": 10 + number} for number, device in enumerate(devices)}
+    rig.source.births()
+    rig.after_delivery()
+    if live:
+        rig.node.start(1, T0)
+        rig.sent()
+    for device in devices:
+        rig.source.layout[device]["a"] += 100
+        rig.source.birth(device)
+        rig.source.data(device)
+    if not live:
+        rig.node.start(1, T0)
+    kinds = rig.catch_up()
+    rig.node.advance(T0 + GATHER_MS)
+    kinds += rig.sent()
+    assert sum(kind.upper() == "DBIRTH" for kind in kinds) <= 3 * len(rig.source.layout)
+    assert rig.host.live == rig.source.latest
+    assert rig.host.got >= set(rig.source.made[-2 * len(devices) :])
+
+
+def test_history_of_a_device_that_its_node_no_longer_has_is_named_by_the_stored_birth() -> None:
+    rig = live_rig()
+    for _ in range(2):
+        rig.source.birth(None)
+    rig.sent()
+    rig.after_delivery().node.start(2, T0)
+    assert "plc" not in rig.node.cache.sources
+    rig.replay.stored_births = lambda topic, offset: [rig.log[1]]
+    add_old(rig, T0, True, Origin.REQUEUED)
+    assert rig.catch_up() == ["NBIRTH", "dbirth", "ddata", "DDEATH"]
+    assert rig.source.made[-1] in rig.host.got
