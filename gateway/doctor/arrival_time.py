@@ -6,6 +6,7 @@ from gateway.core.base.stamp import is_sparkplug
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.doctor.finding import GATEWAY, NOTE, Finding
 from gateway.doctor.snapshot_index import Case
+from gateway.settings.groups.collector import set_command
 
 
 def check(case: Case) -> Iterator[Finding]:
@@ -24,11 +25,11 @@ def check(case: Case) -> Iterator[Finding]:
         if name.startswith(SESSION_PREFIX):
             fix = f'timestamp = "payload" in the [[uplink]] row of {name.removeprefix(SESSION_PREFIX)}'
         elif rule is not None:
-            fix = f'timestamp = "payload" in the [[collector]] row of {rule.name}'
+            fix = f"{set_command(rule.name, ['timestamp'])}, and let it read that field"
         elif name.startswith(("$", "collect-")):
             continue  # a shared subscription or a service; forebay collect requests the time itself
         else:
-            fix = "declare it with forebay collector add and --timestamp"
+            fix = "declare it with forebay collector add and --values or --timestamp"
         yield Finding(
             "arrival_time_missing", NOTE, f"{name} gets messages such as {topic} without their arrival time",
             "after an outage, queued values are dated by their delivery, unless the payload has its own time or the "

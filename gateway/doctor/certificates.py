@@ -13,7 +13,10 @@ def check(rows: Iterable[CertificateRow]) -> Iterator[Finding]:
     """Return the findings for the ``certificates`` of a status report."""
     for row in rows:
         name, left = f"the {kind_of(row['name'])} {row['name']}", row["expires_in_s"]
-        remedy = f"replace {row['file']} (forebay cert upload, or forebay cert renew), and check the clock"
+        remedy = (
+            f"replace {row['file']}: forebay cert upload FILE, or forebay cert renew NAME if this gateway has issued "
+            "it; and check the clock"
+        )
         if problem := row.get("problem"):  # an older gateway has no such field
             severity, who = (WARNING, "some") if row["admits"] else (ERROR, "all")
             what, why = f"{row['name']}: {problem}", f"{who} certificates that it should verify are refused"

@@ -392,26 +392,32 @@ def check_declared(case: Case) -> Iterator[Finding]:
                 f"connect it as {rule.client_id}", COLLECTOR, rule.name, collector=rule.name, loses=(ALWAYS,),
             )  # fmt: skip
         for session in mine:
+            if rule.queue_qos0 and session.queues_qos0 is False and session.client_id == rule.client_id:
+                yield Finding(
+                    "collector_wrong_user", ERROR, f"{session.client_id} does not log in as the user {rule.name}",
+                    "the declaration applies only to that user, so QoS 0 is not queued and the session is not kept",
+                    f"the user name {rule.name} and its password", COLLECTOR, case.machine(session.client_id),
+                    collector=session.client_id, loses=(COLLECTOR_AWAY,),
+                )  # fmt: skip
             held = [split_share(name)[1] for name in session.subscriptions]
             missing = [name for name in rule.topics if not _covered(split_share(name)[1], held)]
             client = case.clients.get(session.client_id)
             refused = client is not None and any(code >= REFUSED for code in client.asked.values())
+            wanted = _some(missing or list(rule.topics))
+            fix = f"{case.product(session.client_id).word(TOPICS)}: add {wanted}"
             if session.keeps_queue:
                 if session.unsubscribed:
                     yield Finding(
                         "subscription_missing", ERROR,
                         f"{session.unsubscribed} messages wait for a subscription of {session.client_id}",
-                        f"they stay queued until it subscribes to {_some(missing or list(rule.topics))}, and its ACL "
-                        "rules allow that",
-                        case.product(session.client_id).word(TOPICS), COLLECTOR, case.machine(session.client_id),
-                        collector=session.client_id,
+                        f"they stay queued until it subscribes to {wanted}, and its ACL rules allow that",
+                        fix, COLLECTOR, case.machine(session.client_id), collector=session.client_id,
                     )  # fmt: skip
             elif missing and (session.subscriptions or not (refused or case.is_direct_host(session.client_id))):
                 yield Finding(
-                    "subscription_missing", ERROR, f"{session.client_id} is not subscribed to {_some(missing)}",
+                    "subscription_missing", ERROR, f"{session.client_id} is not subscribed to {wanted}",
                     "the settings declare these topics for it, but only subscribed topics are queued",
-                    case.product(session.client_id).word(TOPICS), COLLECTOR, case.machine(session.client_id),
-                    collector=session.client_id, loses=(ALWAYS,),
+                    fix, COLLECTOR, case.machine(session.client_id), collector=session.client_id, loses=(ALWAYS,),
                 )  # fmt: skip
 
 

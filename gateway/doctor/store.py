@@ -15,7 +15,7 @@ _SHARES: Final = {
     "retained": ("retained messages", "store.max_bytes, or delete retained messages"),
     "retained_ram": ("retained messages in RAM", "mqtt.max_retained_bytes, or delete retained messages"),
     "delayed": ("delayed messages", "store.max_bytes"),
-    "sessions": ("persistent sessions and subscriptions", "store.max_bytes, or forebay sessions remove"),
+    "sessions": ("persistent sessions and subscriptions", "store.max_bytes"),
     "births": ("Sparkplug births", "store.max_bytes"),
     "wills": ("wills", "store.max_bytes"),
 }
@@ -51,7 +51,7 @@ def old_copies(store: StoreStatus) -> Iterator[Finding]:
 
 def _quota(store: StoreStatus) -> Iterator[Finding]:
     name = ", then ".join(store["evict_from"]) or "the largest queue"
-    remedy = f"connect {name}, or forebay sessions remove if it is not needed, or raise store.max_bytes"
+    remedy = f"connect {name}, or raise store.max_bytes"
     why = f'store.when_full is "{store["when_full"]}"'
     if store["when_full"] == "block":
         outcome = f"publishers are paused until {name} drains"

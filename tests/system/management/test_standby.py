@@ -194,6 +194,25 @@ def test_provisioning_file_errors_appear_in_doctor_and_the_alarms(unit: Supervis
     assert unit.status(200)["settings_faults"] == []
 
 
+@pytest.mark.parametrize("code", ["card_error", "settings_not_applied"])
+def test_command_that_doctor_names_clears_a_settings_fault(unit: Supervised, code: str) -> None:
+    def fixes() -> list[str]:
+        return [one["setting"] for one in unit.call("GET", "/doctor")[1]["findings"] if one["code"] == code]
+
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        if code == "card_error":
+            assert unit.provision(more="[netwrok]\n")
+        else:
+            by_hand(unit, {"listeners.ws": [f"127.0.0.1:{taken.getsockname()[1]}"]})
+        unit.restart()
+        unit.status(200)
+    (fix,) = fixes()
+    assert "forebay config dismiss" in fix
+    with command(unit, "config", "dismiss") as dismiss:
+        assert dismiss.wait() == 0
+    assert fixes() == []
+
+
 def test_restart_waits_for_the_new_process(unit: Supervised) -> None:
     old, asked = unit.service.pid, unit.system.root / "commands"
     with command(unit, "restart") as restart:

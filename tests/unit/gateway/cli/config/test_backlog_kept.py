@@ -1,8 +1,6 @@
-"""No setting deletes a backlog by surprise, and doctor's commands for an old declaration cure their findings."""
+"""No setting deletes a backlog by surprise."""
 
-import json
 import random
-import shlex
 
 import pytest
 
@@ -58,22 +56,3 @@ def test_limit_below_the_backlog_needs_discard(site, tmp_path):
     planned = run("config", "apply", str(wanted), "--dry-run").out
     assert "collector copied cannot log in" in planned
     assert "historian cannot" not in planned
-
-
-def test_commands_that_doctor_names_cure_their_findings(site):
-    broker, run, _ = site
-
-    def findings(code):
-        return [one for one in json.loads(run("doctor", "--json").out)["findings"] if one["code"] == code]
-
-    with Wire.connect(broker.port, "plc") as plc:
-        plc.publish("line/a", b"1", 0)
-        plc.ping()
-        (qos0,) = findings("publish_qos0")
-        fixes = [one["setting"] for one in findings("declaration_outdated")]
-        assert (qos0["severity"], len(fixes)) == ("error", 2)
-        for fix in fixes:
-            assert fix in qos0["why"]
-            assert run(*shlex.split(fix)[1:]).code == 0
-        assert findings("declaration_outdated") == []
-        assert [one["severity"] for one in findings("publish_qos0")] == ["warning"]

@@ -1,0 +1,337 @@
+"""Each command that doctor gives as a fix cures its finding on a running gateway."""
+
+import contextlib
+import json
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+import gateway.doctor
+from gateway.auth.ca import Authority
+from gateway.system.clock import read_clocks
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker, Mosquitto, free_port
+from tests.support.process.webhook import webhook
+from tests.system.disks import until
+
+PATIENCE_S = 60.0
+DAY_MS = 86_400_000
+PASSWORD = "correct horse"
+STATE = "spBv1.0/STATE/scada"
+OLD_COLLECTOR = 'collector = [{ name = "historian", client_id = "historian", topics = ["line/#"] }]\n'
+
+# What doctor names although it changes nothing, and the commands that are tested elsewhere.
+NOT_RUN_HERE = {
+    "acl list", "backup", "collect", "queue peek", "size", "sparkplug ladder", "status", "sub", "uplink dead-letters",
+    "uplink list", "uplink test",
+    "config dismiss",  # tests/system/management/test_standby.py
+    "network set",  # needs a flashed gateway and a time server
+    "queue requeue",  # only tries again: the fix is at the node
+}  # fmt: skip
+
+
+class Site:
+    """A gateway with a settings file, and the clients and servers around it."""
+
+    def __init__(self, folder, forebay, stack):
+        self.folder, self.forebay, self.enter = folder, forebay, stack.enter_context
+        self.file = folder / "forebay.toml"
+        self.write()
+        self.broker = Broker(folder / "data", arguments=["--config", str(self.file)])
+        stack.callback(self.broker.kill9)
+        self.placeholders = {}
+
+    def write(self, settings=""):
+        self.file.write_text(f'data_dir = "{self.folder}/data"\nallow_anonymous = true\n{settings}')
+
+    def start(self, settings=""):
+        self.write(settings)
+        self.broker.start()
+
+    def run(self, line):
+        words = shlex.split(line)
+        rest = words.index("--") if "--" in words else len(words)
+        done = self.forebay(*words[:rest], "-c", str(self.file), *words[rest:], stdin=b"")
+        assert done.code == 0, done.err
+        return done.out
+
+    def findings(self, code):
+        report = json.loads(self.forebay("doctor", "--json", "-c", str(self.file)).out)
+        return [one for one in report["findings"] if one["code"] == code]
+
+    def client(self, client_id, *filters, **how):
+        wire = self.enter(Wire.connect(self.broker.port, client_id, clean=False, timeout=PATIENCE_S, **how))
+        if filters:
+            wire.subscribe(*filters, qos=1)
+        return wire
+
+    def add_user(self, name):
+        (self.folder / "secret").write_text(PASSWORD)
+        self.run(f"user add {name} --password-file secret")
+
+    def historian(self):
+        return self.client("historian", "line/#", username="historian", password=PASSWORD)
+
+    def publish(self, count=1, payload=b"1", qos=1):
+        plc = self.client("plc")
+        for _ in range(count):
+            plc.publish("line/a", payload, qos)
+        for _ in range(count * qos):
+            plc.expect(mqtt.PUBACK)
+        plc.ping()
+
+
+def uplink(port, more=""):
+    rules = 'rules = [{ direction = "out", filter = "line/#", qos = 1 }]'
+    return f'[[uplink]]\nname = "cloud"\naddresses = ["mqtt://127.0.0.1:{port}"]\n{rules}\n{more}'
+
+
+# Each of these provokes a finding. What follows its ``yield`` is the rest of the fix, as the finding describes it.
+
+
+def safe_mode(site):
+    site.broker.settings["safe_mode.crashes"] = 2
+    for _ in range(2):
+        site.start()
+        site.broker.kill9()
+    site.start()
+    yield
+
+
+def removed_user(site):
+    site.start()
+    site.add_user("old")
+    site.add_user("new")
+    site.client("historian", "line/#", username="old", password=PASSWORD).disconnect()
+    site.run("user remove old")
+    site.placeholders["USER"] = "new"
+    yield
+
+
+def old_collector(site):
+    site.add_user("historian")
+    site.start(OLD_COLLECTOR)
+    site.historian()
+    site.publish(qos=0)
+    yield
+
+
+def old_uplink(site):
+    site.start(uplink(free_port()))
+    site.publish(qos=0)
+    yield
+
+
+def undeclared_collector(site):
+    site.start()
+    site.client("historian", "line/#")
+    site.publish(qos=0)
+    yield
+
+
+def undated_undeclared_collector(site):
+    site.placeholders |= {"add": "add other historian -t line/# --no-tls --values"}
+    yield from undeclared_collector(site)
+
+
+def orphan(site):
+    site.start()
+    site.client("historian-old", "line/#").disconnect()
+    site.client("historian", "line/#")
+    site.publish()
+    yield
+
+
+def stale_filter(site):
+    site.start()
+    site.client("historian", "line/#", "old/#").disconnect()
+    historian = site.client("historian", "line/#")
+    yield
+    historian.close()
+    site.client("historian", "line/#")
+
+
+def refused_filter(site):
+    site.start('acl = [{ allow = "write", topic = "#" }]\n')
+    site.client("historian", "line/#")
+    yield
+    site.client("historian", "line/#")
+
+
+def small_window(site):
+    site.add_user("historian")
+    site.start(OLD_COLLECTOR + "[mqtt]\nmax_inflight = 5\n")
+    historian = site.historian()
+    site.publish(150)
+    yield
+    receive_a_batch(historian)
+
+
+def chosen_window(site):
+    site.add_user("historian")
+    site.start(OLD_COLLECTOR + "[mqtt]\nmax_inflight = 5\n")
+    site.run("collector set historian --grow-window --max-inflight 5")
+    site.historian()
+    site.publish(150)
+    yield
+    receive_a_batch(site.historian())
+
+
+def receive_a_batch(historian):
+    """Wait for more messages than the old window allows, without acknowledging any."""
+    held = []
+    until(lambda: held.extend(historian.quiet(0.1)) or len(held) > 5, "a wider window", PATIENCE_S)
+
+
+def poison(site):
+    site.start()
+    site.client("historian", "line/#").disconnect()
+    site.publish(2)
+    for _ in range(3):
+        with site.client("historian") as historian:
+            historian.expect(mqtt.PUBLISH)
+    site.placeholders["drop"] = "drop --yes"
+    yield
+
+
+def dead_letter(site):
+    far = site.enter(Mosquitto(site.folder / "far", {"message_size_limit": 100}))
+    site.start(uplink(far.port))
+    site.publish(payload=bytes(200))
+    until(lambda: site.findings("uplink_dead_letters"), "a dead letter", PATIENCE_S)
+    far.settings = {}
+    far.restart()
+    yield
+
+
+def older_state(site):
+    far = site.enter(Mosquitto(site.folder / "far"))
+    host = site.enter(Wire.connect(far.port, "scada"))
+    host.publish_done(STATE, b'{"online":false,"timestamp":2000}', retain=True)
+    site.start(uplink(far.port, '[uplink.sparkplug]\nprimary_host = "scada"\n'))
+    until(lambda: "no online STATE" in json.dumps(site.findings("replay_waiting")), "the STATE", PATIENCE_S)
+
+    def is_ignored():
+        host.publish_done(STATE, b'{"online":true,"timestamp":1000}', retain=True)
+        return site.findings("replay_state_ignored")
+
+    until(is_ignored, "an ignored STATE", PATIENCE_S)
+    yield
+    until(lambda: not site.findings("replay_state_ignored"), "a paused replay", PATIENCE_S)
+    site.run("uplink resume cloud")
+    until(lambda: not site.findings("replay_waiting"), "an online host", PATIENCE_S)
+
+
+def failing_webhook(site):
+    port = free_port()
+    site.broker.env = {"no_proxy": "*"}
+    site.start(f'[alarms]\nwebhook = "http://127.0.0.1:{port}/in"\n')
+    site.forebay("alarms", "--test", "-c", str(site.file))
+    until(lambda: site.findings("webhook_fails"), "a failed attempt", PATIENCE_S)
+    site.enter(webhook(port))
+    yield
+
+
+def uploaded_certificate(site, days_ago):
+    def issue(days_ago):
+        authority = Authority(site.folder / f"ca{days_ago}", read_clocks().wall_ms - days_ago * DAY_MS)
+        authority.create("plant")
+        cert, key = authority.issue("gateway", server=True, hosts=["127.0.0.1"], days=60)
+        both = cert.with_name("gateway.pem")
+        both.write_text(cert.read_text() + key.read_text())
+        return both
+
+    (site.folder / "data").mkdir()
+    stored = site.run(f"cert upload {issue(days_ago)}").strip()
+    site.placeholders["FILE"] = str(issue(0))
+    site.start(f'[tls]\ncert = "{stored}"\nkey = "{stored}"\n[listeners]\ntls = ["127.0.0.1:{free_port()}"]\n')
+
+
+def expiring_certificate(site):
+    yield uploaded_certificate(site, 55)
+
+
+def expired_certificate(site):
+    yield uploaded_certificate(site, 61)
+
+
+def client_certificate(site):
+    site.run("cert init")
+    site.run("cert issue line4 --days 3")
+    issued = next((site.folder / "data/ca").rglob("line4.crt"))
+    row = uplink(free_port(), f'cert = "{issued}"\nkey = "{issued.with_suffix(".key")}"\n')
+    site.start(row.replace("mqtt://", "mqtts://"))
+    site.placeholders["NAME"] = "line4"
+    yield
+
+
+FIXES = [
+    (safe_mode, "safe_mode", "safe-mode leave"),
+    (removed_user, "session_user_removed", "sessions reassign historian USER"),
+    (removed_user, "session_user_removed", "sessions remove historian"),
+    (old_collector, "declaration_outdated", "collector set historian --grow-window --keep-queue --queue-qos0"),
+    (old_uplink, "declaration_outdated", "uplink set cloud --queue-qos0"),
+    (old_collector, "publish_qos0", "collector set historian --grow-window --keep-queue --queue-qos0"),
+    (old_uplink, "publish_qos0", "uplink set cloud --queue-qos0"),
+    (undeclared_collector, "publish_qos0", "config set mqtt.upgrade_qos=true"),
+    (old_collector, "arrival_time_missing", "collector set historian --timestamp"),
+    (undated_undeclared_collector, "arrival_time_missing", "collector add"),
+    (orphan, "orphan_session", "sessions remove historian-old"),
+    (stale_filter, "subscription_stale", "sessions remove historian"),
+    (refused_filter, "subscription_refused", "acl allow read 'line/#'"),
+    (small_window, "window_small", "collector set historian --grow-window --max-inflight=0"),
+    (chosen_window, "window_small", "collector set historian --max-inflight=1000"),
+    (poison, "collector_poisoned", r"queue drop --position \d+ -- historian"),
+    (dead_letter, "uplink_dead_letters", "uplink replay cloud"),
+    (older_state, "replay_state_ignored", "uplink pause cloud"),
+    (failing_webhook, "webhook_fails", "alarms --test"),
+    (expiring_certificate, "certificate_expiring", "cert upload FILE"),
+    (expired_certificate, "certificate_expired", "cert upload FILE"),
+    (client_certificate, "certificate_expiring", "cert renew NAME"),
+]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("provoke", "code", "command"), FIXES, ids=[f"{f.__name__}-{c}" for f, c, _ in FIXES])
+def test_command_cures_its_finding(tmp_path, forebay, provoke, code, command):
+    with contextlib.ExitStack() as stack:
+        site = Site(tmp_path, forebay, stack)
+        steps = provoke(site)
+        next(steps)
+        until(lambda: site.findings(code), code, PATIENCE_S)
+        (finding,) = site.findings(code)
+        printed = re.search(f"forebay ({command})", f"{finding['setting']} {finding['why']}")
+        assert printed, finding
+        site.run(" ".join(site.placeholders.get(word, word) for word in printed[1].split()))
+        next(steps, None)
+        # Once the gateway queues QoS 0, a warning remains about the link, which only the publisher can cure.
+        until(
+            lambda: finding["severity"] not in [one["severity"] for one in site.findings(code)],
+            f"the end of {site.findings(code)}",
+            PATIENCE_S,
+        )
+        assert not site.findings(code) or code == "publish_qos0"
+
+
+@pytest.mark.slow
+def test_collector_that_does_not_log_in_is_told_that_its_declaration_has_no_effect(tmp_path, forebay):
+    with contextlib.ExitStack() as stack:
+        site = Site(tmp_path, forebay, stack)
+        site.start(OLD_COLLECTOR)
+        site.client("historian", "line/#")
+        site.run("collector set historian --queue-qos0 --keep-queue")
+        assert [one["severity"] for one in site.findings("collector_wrong_user")] == ["error"]
+        site.add_user("historian")
+        site.historian()
+        assert site.findings("collector_wrong_user") == []
+
+
+def test_every_command_that_doctor_names_is_run():
+    source = "".join(file.read_text() for file in Path(gateway.doctor.__file__).parent.glob("*.py"))
+    named = set(re.findall(r'forebay(?:", "| )(?!forebay)([a-z][a-z-]+(?:(?:", "| )[a-z-]+)?)', source))
+    known = NOT_RUN_HERE | {" ".join(command.split()[:2]) for _, _, command in FIXES}
+    commands = {name.replace('", "', " ") for name in named}
+    assert {name for name in commands if name not in known and name.split()[0] not in known} == set()
