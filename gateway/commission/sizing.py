@@ -137,9 +137,11 @@ def measured_compression(load: Load, board: Board, stored: float) -> float:
 
 def costs(load: Load, board: Board, paced: bool = False) -> Costs:
     interval_ms = max(board.commit_ms, board.paced_interval_ms) if paced else board.commit_ms
-    if load.sparkplug or load.qos0:
-        interval_ms = QOS0_DELAY_MS if load.sparkplug else board.plain_qos0_delay_ms or QOS0_DELAY_MS
-    commits = load.rate / max(load.burst, load.rate * interval_ms / 1000, 1.0)
+    together = load.rate * interval_ms / 1000
+    if load.sparkplug or load.qos0:  # the first message starts the delay, and those that arrive meanwhile join it
+        delay_ms = QOS0_DELAY_MS if load.sparkplug else board.plain_qos0_delay_ms or QOS0_DELAY_MS
+        together = math.floor(load.rate * delay_ms / 1000) + 1
+    commits = load.rate / max(load.burst, together, 1.0)
     row = row_bytes(load, load.rate / commits)
     written = written_bytes(row) + drained_bytes(row) + BTRFS_COMMIT * load.btrfs
     journal = PAGE * journal_pages(row) + FLUSH_SHARE + BTRFS_COMMIT * load.btrfs

@@ -50,7 +50,7 @@ def _limit(row: str, key: str, bound: float, *brokers: str) -> Target:
 
 def _prediction(row: str) -> Target:
     text = f"{row}: error of `forebay size`, %"
-    return Target(text, lambda f: 100 * abs(value(f, row, PI, "predicted") - 1), 25, binding=False)
+    return Target(text, lambda f: 100 * abs(value(f, row, PI, "predicted") - 1), 25)
 
 
 def _versus(row: str, key: str, other: str, bound: float | None) -> Target:

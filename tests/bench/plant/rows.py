@@ -49,8 +49,9 @@ ROWS: Final = (
     Row("spb", _SPARKPLUG, (FOREBAY, PI, MOSQUITTO), ("written", "cpu_us"), 8, 3),
     Row("spb-slow", Shape(20, 10, sparkplug=True), (PI,), ("day_gb",), 62, warm_s=4),
     Row("spb-away", _SPARKPLUG._replace(away=True), (FOREBAY, PI, MOSQUITTO), ("stored", "written", "cpu_us"), 20),
-    Row("qos0-batch", Shape(10, 100, 20, qos0=True, batch_s=10), (PI,), ("day_gb", "predicted"), 62, warm_s=30),
-    Row("spb-batch", Shape(10, 100, sparkplug=True, batch_s=10), (PI,), ("day_gb", "predicted"), 62, warm_s=30),
+    # These start once a new store has made its first dictionaries. spb-batch fills the journal twice.
+    Row("qos0-batch", Shape(10, 100, 20, qos0=True, batch_s=10), (PI,), ("day_gb", "predicted"), 62, warm_s=80),
+    Row("spb-batch", Shape(10, 100, sparkplug=True, batch_s=10), (PI,), ("day_gb", "predicted"), 160, warm_s=30),
     Row("retained", Shape(100, 1000, 20, retain=True), (SPENT, MOSQUITTO), ("written", "cpu_us"), 30, warm_s=3),
     Row("retained-1", Shape(1, topics=2000, retain=True), (FOREBAY,), ("written",), 5),
     Row("retained-100", Shape(100, 100, 20, retain=True), (INTERVAL,), ("day_gb",), 60, warm_s=3),

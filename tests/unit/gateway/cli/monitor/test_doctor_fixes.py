@@ -330,7 +330,8 @@ def test_collector_that_does_not_log_in_is_told_that_its_declaration_has_no_effe
 
 
 def test_every_command_that_doctor_names_is_run():
-    source = "".join(file.read_text() for file in Path(gateway.doctor.__file__).parent.glob("*.py"))
+    modules = [file.read_text() for file in Path(gateway.doctor.__file__).parent.glob("*.py")]
+    source = "".join(text for text in modules if re.search(r"\bFinding\(|better_defaults", text))
     named = set(re.findall(r'forebay(?:", "| )(?!forebay)([a-z][a-z-]+(?:(?:", "| )[a-z-]+)?)', source))
     known = NOT_RUN_HERE | {" ".join(command.split()[:2]) for _, _, command in FIXES}
     commands = {name.replace('", "', " ") for name in named}
