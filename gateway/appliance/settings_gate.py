@@ -22,6 +22,7 @@ NEW_KEYS: Final = frozenset(
         "uplink.queue_qos0",
         "uplink.values",
         "mapping.values",
+        "source",
         "store.plain_qos0_delay_ms",
     }
 )

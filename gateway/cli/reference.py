@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Iterator
 
-from gateway.settings.groups import mapping, uplink
+from gateway.settings.groups import mapping, source, uplink
 from gateway.settings.table import GROUPS
 
 _HEAD = """# Settings
@@ -86,6 +86,15 @@ Each `[[mapping]]` table accepts these keys, which a reload applies.
 | Key | Default | Allowed | Description |
 |---|---|---|---|
 """
+_SOURCE = """
+## Keys of a source
+
+Each `[[source]]` table accepts these keys, which a reload applies.
+[The guide](../how-to/expect-sources.md) explains their use.
+
+| Key | Default | Allowed | Description |
+|---|---|---|---|
+"""
 
 
 def lines() -> Iterator[str]:
@@ -97,7 +106,7 @@ def lines() -> Iterator[str]:
             env = f"`{entry.env}`" + (f" or `{entry.foreign_env}`" if entry.foreign_env else "")
             applies = "restart" if entry.restart else "reload"
             yield _row(f"`{entry.name}`", f"`{default}`", entry.kind.allowed, applies, env, entry.help)
-    for head, fields in ((_TAIL, uplink.FIELDS), (_MAPPING, mapping.FIELDS)):
+    for head, fields in ((_TAIL, uplink.FIELDS), (_MAPPING, mapping.FIELDS), (_SOURCE, source.FIELDS)):
         yield head
         for key, field in fields.items():
             default = "required" if field.default is None else f"`{field.kind.show(field.kind.parse(field.default))}`"

@@ -42,6 +42,7 @@ class Commands:
             "status": lambda _: reporter.status(turn.now()),
             "report": self._report,
             "completeness": lambda _: None if context.recorder is None else context.recorder.snapshot(),
+            "traffic": lambda _: {"rows": [] if context.recorder is None else context.recorder.traffic_rows()},
             "doctor": self._doctor,
             "uplinks": lambda _: reporter.uplinks(),
             "settings": lambda _: dict(line.split(" = ", 1) for line in as_toml(self.settings)),

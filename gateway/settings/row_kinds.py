@@ -99,14 +99,17 @@ class Rows(Generic[R]):
         if not isinstance(value, list):
             raise ValueError
         rows: list[R] = []
+        taken: set[object] = set()
+        checks_pairs = type(self).check_pair is not Rows.check_pair  # a plant can have thousands of sources
         for number, given in enumerate(value, 1):
             at = f"[{number}]"
             if not isinstance(given, dict):
                 raise RowError(at, given, self.allowed)
             row = self.row(given, at)
-            if self.unique and any(getattr(row, self.unique) == getattr(other, self.unique) for other in rows):
+            if self.unique and getattr(row, self.unique) in taken:
                 raise RowError(f"{at}.{self.unique}", getattr(row, self.unique), f"a unique {self.unique}")
-            for other in rows:
+            taken.add(getattr(row, self.unique, None))
+            for other in rows if checks_pairs else ():
                 self.check_pair(other, row, at)
             rows.append(row)
         return rows

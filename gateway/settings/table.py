@@ -34,6 +34,7 @@ from gateway.settings.groups.mqtt import MqttSettings
 from gateway.settings.groups.outbound import OutboundSettings
 from gateway.settings.groups.replay import NODE_TOPICS, ReplaySettings
 from gateway.settings.groups.security import SecuritySettings
+from gateway.settings.groups.source import SourceSettings
 from gateway.settings.groups.store import StoreSettings
 from gateway.settings.groups.timestamps import TimestampSettings
 from gateway.settings.groups.uplink import UplinkSettings, inbound_only
@@ -69,6 +70,7 @@ class Settings(
     ReplaySettings,
     DecodedSettings,
     MappingSettings,
+    SourceSettings,
     UplinkSettings,
     EngineSettings,
     KafkaSettings,

@@ -1,6 +1,6 @@
 """The completeness report. Times are in UTC ms; see docs/reference/report.md."""
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from gateway.status.drop_reasons import drop_reason
 
@@ -33,6 +33,8 @@ ENGINE: Final = "engine"
 GATEWAY_DOWN: Final = "gateway_down"
 CONNECTION: Final = "connection"
 OFFLINE: Final = "offline"
+SILENCE: Final = "silence"
+NO_DESTINATION: Final = "no_destination"
 
 _DESCRIPTIONS: Final = {
     SEQ_GAP: "the node's sequence numbers show that messages did not reach the gateway",
@@ -46,6 +48,8 @@ _DESCRIPTIONS: Final = {
     GATEWAY_DOWN: "the gateway was not running",
     CONNECTION: "the source's connection was lost",
     OFFLINE: "the node went offline",
+    SILENCE: "the declared source sent nothing for longer than it may",
+    NO_DESTINATION: "no destination collected the declared source",
 }
 
 Totals = TypedDict(
@@ -68,6 +72,15 @@ class DestinationRow(Totals):
     hours: list[Totals]
 
 
+class SourceRow(TypedDict):
+    source: str  # a topic, a filter or GROUP/NODE
+    declared: str | None  # the name of its [[source]]
+    messages: int
+    estimated: bool  # the period begins or ends within a run of its messages
+    last_seen: int | None
+    collected: bool  # by a destination of this report
+
+
 GapRow = TypedDict(
     "GapRow",
     {
@@ -81,6 +94,7 @@ Report = TypedDict(
     {
         "verdict": str, "from": int, "to": int, "running": bool, "merged_before": int | None, "totals_exact": bool,
         "destinations": list[DestinationRow], "gaps": list[GapRow], "interruptions": list[InterruptionRow],
+        "sources": NotRequired[list[SourceRow]], "source_messages": NotRequired[int],
     },
 )  # fmt: skip
 

@@ -22,6 +22,7 @@ from gateway.status.report import (
     GapRow,
     InterruptionRow,
     Report,
+    SourceRow,
     describe,
 )
 from gateway.util.times import is_relative, parse_time
@@ -70,7 +71,7 @@ def report(
     ] = "7d",
     until: Annotated[str, typer.Option(metavar="TIME", help="End, in the same forms; the default is now.")] = "",
     destination: Annotated[str, typer.Option(metavar="NAME", help="Only this session, uplink or Sparkplug host.")] = "",
-    source: Annotated[str, typer.Option(metavar="NAME", help="Only gaps of this GROUP/NODE, topic or prefix.")] = "",
+    source: Annotated[str, typer.Option(metavar="NAME", help="Only this source, GROUP/NODE, topic or prefix.")] = "",
     strict: Annotated[bool, typer.Option("--strict", help="Count interruptions of sources as missing data.")] = False,
     hours: Annotated[bool, typer.Option("--hours", help="Add the totals of each hour.")] = False,
     as_csv: Annotated[bool, typer.Option("--csv", help="Print the result as CSV.")] = False,
@@ -104,6 +105,8 @@ def _print(found: Report, source: str) -> None:
     if not found["destinations"]:
         subject = f" for {shown(source)}" if source else ""
         typer.echo(f"There was no persistent session, uplink or Sparkplug host{subject} in this period.")
+    if found.get("source_messages") == 0:
+        typer.echo(f"No message of {shown(source)} is recorded in this period.")
     headings = [name.replace("_", "-") for name in _TOTALS]
     worst_last = sorted(found["destinations"], key=lambda row: -VERDICTS.index(row["verdict"]))
     _table("Destinations", ("destination", "verdict", *headings), worst_last, _destination)
@@ -111,6 +114,7 @@ def _print(found: Report, source: str) -> None:
         _table(
             shown(row["name"]), ("hour", *headings), row["hours"], lambda hour: [_time(hour["from"]), *_counts(hour)]
         )
+    _table("Sources", ("source", "messages", "last seen", "note"), _declared_last(found.get("sources", [])), _source)
     _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), found["gaps"], _gap)
     _table("Interruptions", ("source", "from", "to", "cause"), found["interruptions"], _interruption)
     typer.echo()
@@ -134,6 +138,18 @@ def _counts(totals: Mapping[str, object]) -> list[object]:
 
 def _destination(row: DestinationRow) -> list[object]:
     return [row["name"] + " (ended)" * row["ended"], row["verdict"], *_counts(row)]
+
+
+def _declared_last(rows: list[SourceRow]) -> list[SourceRow]:
+    """Order the sources so that a shortened table keeps the declared ones."""
+    return sorted(rows, key=lambda row: row["declared"] is not None)
+
+
+def _source(row: SourceRow) -> list[object]:
+    name = f"{row['declared']} ({row['source']})" if row["declared"] else row["source"]
+    messages = f"about {row['messages']}" if row["estimated"] and row["messages"] else row["messages"]
+    last_seen = "never" if row["last_seen"] is None else _time(row["last_seen"])
+    return [name, messages, last_seen, "" if row["collected"] else "not collected"]
 
 
 def _gap(gap: GapRow) -> list[object]:

@@ -13,6 +13,7 @@ from gateway.core.base.commands import is_command
 from gateway.core.base.identity import Identity, quoted
 from gateway.core.log import drops
 from gateway.core.log.arrival import adopt_time
+from gateway.core.log.outcomes import arrived
 from gateway.core.log.quota_shares import admits_delayed
 from gateway.core.log.write_stall import RETRY_MS, disk_behind
 from gateway.core.model.broker_state import Core
@@ -135,6 +136,7 @@ def publish(core: Core, m: Message, s: Session | None, now: i64) -> None:
     if route.closed:  # the settings have changed
         drops.drop_delayed(core, ACL, m)
         return
+    arrived(core, route, now)
     m.deadline = command_deadline(core, route, m.deadline, now)
     if m.retain:
         retain(core, route, m)

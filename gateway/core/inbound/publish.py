@@ -6,6 +6,7 @@ from gateway.core.inbound import sparkplug_ingest
 from gateway.core.inbound.admission import admit, admit_qos0
 from gateway.core.inbound.delivery import deliver_acknowledged, deliver_qos0, forward_qos0, message_of
 from gateway.core.inbound.publisher_acks import count_received, remember_qos2
+from gateway.core.log.outcomes import arrived
 from gateway.core.model.broker_state import Core
 from gateway.core.model.client_history import names_each
 from gateway.core.model.session import Channel, Route, Session
@@ -31,11 +32,13 @@ def on_publish(core: Core, c: Channel, s: Session, p: Publish, now: i64) -> None
 
     if not (p.qos or p.retain or p.alias or route.special):  # the fast path
         count_received(core, p)
+        arrived(core, route, now)
         forward_qos0(core, c, s, route, p, None, now)
         return
 
     if admit(core, c, s, route, p, now) if p.qos else admit_qos0(core, c, s, route, p, now):
         count_received(core, p)
+        arrived(core, route, now)
         m = message_of(core, c, route, p, now)
         if route.special and sparkplug_ingest.ingest(core, c, s, route, p, m, now):
             pass

@@ -7,6 +7,7 @@ from gateway.core.model.backlog import LANE, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message, Segment
 from gateway.core.model.outcomes import (
+    CLEANED_MAX,
     CONFIRMED,
     CUT_OFF_MAX,
     DEAD,
@@ -25,7 +26,7 @@ from gateway.core.model.outcomes import (
     Backdated,
     Ended,
 )
-from gateway.core.model.session import Channel, Session, Target, targets_of
+from gateway.core.model.session import Channel, Route, Session, Target, targets_of
 from gateway.status.drop_reasons import EVICTED, SESSION_END
 
 
@@ -43,6 +44,16 @@ def arrival_of(core: Core, m: Message, sid: int) -> i64:
         return m.arrived
     utc_ms, clock = core.arrivals.time_of(m, sid)
     return core.checked_at + core.arrivals.offset_ms if clock == UNDATED else utc_ms
+
+
+def arrived(core: Core, route: Route, now: i64) -> None:
+    """Count a message for its source."""
+    tally = route.tally
+    if now - tally.last > tally.pause:
+        tally = core.outcomes.traffic.after_pause(tally, route.name, now)
+        route.tally = tally
+    tally.count += 1
+    tally.last = now
 
 
 def acknowledged(core: Core, s: Session, d: Delivery) -> None:
@@ -255,6 +266,13 @@ def ended(core: Core, sid: int, name: str, filters: list[str], now: i64) -> None
     if core.outcomes.on:
         core.outcomes.ended.append(Ended(sid, name, filters, now + core.arrivals.offset_ms))
         core.outcomes.urgent = True
+
+
+def cleaned(core: Core, s: Session) -> None:
+    """Note that a clean start discards the backlog of a session that has asked for reliable delivery."""
+    known = core.outcomes.cleaned
+    if len(known) < CLEANED_MAX and any(sub.qos > 0 for sub in s.subscriptions.values()):
+        known[s.client_id] = known.get(s.client_id, 0) + int(s.owed())
 
 
 def disconnected(core: Core, c: Channel, s: Session, clean: bool) -> None:

@@ -5,6 +5,8 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from gateway.core.model.traffic import Traffic
+
 MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 3_600_000
 JOIN_MS: Final = 60_000  # losses this close together are one interval
@@ -13,6 +15,7 @@ LOSSES_MAX: Final = 20_000  # intervals between two collections; further losses 
 SOURCES_MAX: Final = 4000  # pairs of destination and topic between two saves, and as many with prefixes
 TOPIC_BYTES_MAX: Final = 1024  # longer topics are truncated
 CUT_OFF_MAX: Final = 1000
+CLEANED_MAX: Final = 100
 EXPOSED_MAX: Final = 200  # with more exposed destinations, all count as exposed
 NOW: Final = -1  # a time that stands for the period since the last collection
 
@@ -131,6 +134,8 @@ class Outcomes:
         self.cut_off: dict[str, tuple[list[str], int]] = {}  # by client id: a publisher's topics, and since when
         # Like ``cut_off``, with the time at which the publisher returned.
         self.returned: list[tuple[list[str], int, int]] = []
+        self.traffic = Traffic()
+        self.cleaned: dict[str, int] = {}  # by client id: the queued messages that its clean start has discarded
 
     def tally(self, sid: int) -> Tally:
         found = self.tallies.get(sid)

@@ -17,6 +17,7 @@ from gateway.core.model.record_format import TargetSet
 from gateway.core.model.session_parts import AckPace, Checkpoint, PendingRetained, QueueLimits
 from gateway.core.model.session_queue import SessionQueue
 from gateway.core.model.sparkplug_nodes import COMMAND, Node, Source
+from gateway.core.model.traffic import UNRESOLVED, SourceTally
 from gateway.core.model.uplink.peer import Remote
 from gateway.mqtt.packets import Will
 
@@ -78,6 +79,7 @@ class Route:
         self.onward: str = ""  # the delayed target topic, "" = malformed
         self.special: bool = False  # excluded from the QoS 0 fast path
         self.renamed: bool = False  # the frame has another topic
+        self.tally: SourceTally = UNRESOLVED  # counts the messages of the topic's source
 
     def share_targets(self, other: "Route") -> None:
         self.targets = other.targets

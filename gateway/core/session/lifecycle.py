@@ -281,6 +281,7 @@ def log_clean_start(core: Core, c: Channel, s: Session, p: Connect) -> None:
     if s.owed():
         who = describe(c.peer, s.client_id, p.username or "")
         core.log_lines.append(f"clean start of {who}: {s.owed()} queued messages dropped")
+        outcomes.cleaned(core, s)
 
 
 def note_connect(core: Core, c: Channel, s: Session, p: Connect, rival: str, now: i64) -> None:

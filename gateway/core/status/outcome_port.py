@@ -174,6 +174,15 @@ class OutcomePort:
     def quota_bytes(self) -> int:
         return self._core.limits.store_bytes_max
 
+    def take_cleaned(self) -> dict[str, int]:
+        """Return how many queued messages each client id has discarded with a clean start since the last call."""
+        cleaned = self.state.cleaned
+        self.state.cleaned = {}
+        return cleaned
+
+    def is_stopping(self) -> bool:
+        return self._core.stopping
+
     def store_fails(self) -> bool:
         return self._core.health.error_since != 0
 

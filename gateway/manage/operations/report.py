@@ -8,9 +8,11 @@ from gateway.core.base.topics import SHARE
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, operation
+from gateway.services.report import traffic
 from gateway.services.report.archive import PREFIX
 from gateway.services.report.state import Previous, Queued
 from gateway.services.report.summary import NO_END, Declared, Query, Stored, UnknownDestinationError, summarize
+from gateway.services.report.traffic_summary import with_sources
 from gateway.settings.groups.collector import is_sparkplug
 from gateway.settings.table import Settings, SettingsError
 from gateway.status.report import INEXACT_TOTALS, GapRow, Report
@@ -41,11 +43,24 @@ def report(
         settings = gateway.settings  # the web process may have started before a collector was declared
     except SettingsError:
         settings = gateway.active
+    source = next((rule.topic or rule.node for rule in settings.source if rule.name == source), source)
     query = Query(first, last, destination, source, strict, hours, settings.primary_host_id, _declared(settings))
     try:
-        return summarize(stored, query)
+        found = summarize(stored, query)
     except UnknownDestinationError:
         raise RefusedError(f"{destination} is not a known destination: forebay report lists them") from None
+    return with_sources(found, traffic_rows(gateway), stored.rows, last, source, settings)
+
+
+def traffic_rows(gateway: Gateway) -> list[traffic.Row]:
+    """Return the counts by source, of a running or a stopped broker."""
+    try:
+        rows = {key: base64.b64decode(data) for key, data in gateway.ask("traffic")["rows"]}
+    except RefusedError:  # by a broker of an earlier release
+        return []
+    except NoBrokerError:
+        return traffic.stored_rows(_stored(gateway).rows)
+    return traffic.stored_rows(rows)
 
 
 def open_gaps(gateway: Gateway) -> list[GapRow]:
@@ -57,7 +72,7 @@ def open_gaps(gateway: Gateway) -> list[GapRow]:
 def csv(
     gateway: Gateway, since: str = "7d", until: str = "", destination: str = "", source: str = "", strict: bool = False
 ) -> Download:
-    """Download the report as CSV: one row for the verdict, and one for each destination, gap and interruption."""
+    """Download the report as CSV: a row for the verdict, and for each destination, gap, interruption and source."""
     return Download(
         "report.csv", iter([b"".join(csv_lines(report.function(gateway, since, until, destination, source, strict)))])
     )
@@ -77,6 +92,10 @@ def csv_lines(found: Report) -> Iterator[bytes]:
         for row in found["gaps"]
     ]
     rows += [{"type": "interruption", **row, "note": "ongoing" * row["ongoing"]} for row in found["interruptions"]]
+    rows += [
+        {"type": "source", **row, "to": row["last_seen"], "note": "estimated" * row["estimated"]}
+        for row in found.get("sources", ())
+    ]
     for row in rows:
         cells = [(name, cell if isinstance(cell := row.get(name), str | int) else None) for name in columns]
         yield csv_line(

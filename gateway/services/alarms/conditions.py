@@ -86,6 +86,7 @@ class Observed(NamedTuple):
     collectors: Mapping[str, Sequence[CollectorSession]]  # the sessions of each declared one
     dropped: tuple[int, int] | None = None  # the arrival times, in UTC ms, of the messages dropped since the last check
     delivery: tuple[tuple[Key, str], ...] = ()  # the alarms that ``DeliveryWatch`` has found
+    sources: tuple[tuple[Key, str], ...] = ()  # and those of ``SourceWatch``
 
 
 @final
@@ -106,6 +107,7 @@ class Conditions:
         """Return each change: the alarm, whether it is active, and a readable text."""
         true = dict([*self._buffers(seen, settings), *self._faults(seen), *self._offline(seen, settings, now)])
         true |= dict([*self._uplinks(seen.status, settings), *seen.delivery])
+        true |= {key: text for key, text in seen.sources if key.alarm != UNTAKEN}
         changes = [(key, True, text) for key, text in true.items() if key not in self.active]
         self.active |= true
         self._true_at |= dict.fromkeys(true, now)
@@ -119,7 +121,7 @@ class Conditions:
         return changes
 
     def imminent(self, seen: Observed, backlogs: Collection[str]) -> dict[Key, str]:
-        """Return the offline alarms that only wait for their delay. Call it after ``update``.
+        """Return the alarms that only wait for their delay. Call it after ``update``.
 
         A collector counts only if it is among those with ``backlogs``.
         """
@@ -135,7 +137,7 @@ class Conditions:
         for key in self._offline_since:
             if key.subject in waiting:
                 found[key] = f"messages wait for {key.subject}, which is offline"
-        return {key: text for key, text in found.items() if key not in self.active}
+        return {key: text for key, text in (*found.items(), *seen.sources) if key not in self.active}
 
     def _range_text(self) -> str:
         if self._range is None:
@@ -194,13 +196,16 @@ class Conditions:
             for row in seen.status["replays"]
             if row["state"] in ("disconnected", "waiting_for_host") and row["uplink"] not in down
         ]
+        untaken = {key: text for key, text in seen.sources if key.alarm == UNTAKEN}
+        away += untaken
         first, self._started = now if self._started is None else self._started, None
         self._offline_since = {key: self._offline_since.get(key, first) for key in away}
         after_ms = 1000 * settings.alarms_offline_after
         for key, since in self._offline_since.items() if after_ms else ():
             if key in self.active or now - since >= after_ms:
                 kind = "collector" if key.alarm == COLLECTOR else "uplink"
-                yield key, f"the {kind} {key.subject} has been offline for at least {span(max(now - since, after_ms))}"
+                text = f"the {kind} {key.subject} has been offline for at least {span(max(now - since, after_ms))}"
+                yield key, untaken.get(key, text)
 
     def _uplinks(self, status: Status, settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
         """Yield the uplink alarms. Only progress ends the offline alarm; a pause or a restart does not."""

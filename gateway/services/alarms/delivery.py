@@ -6,6 +6,7 @@ from itertools import pairwise
 from typing import Final, final
 
 from gateway.core.base.acl import covers
+from gateway.core.base.name_patterns import matches
 from gateway.core.base.topics import split_share
 from gateway.core.base.uplink_config import SESSION_PREFIX, Activity
 from gateway.core.model.session import Session
@@ -76,9 +77,11 @@ class DeliveryWatch:
 
     def check(
         self, settings: Settings, sessions: Sequence[Session], declared: Mapping[str, list[Session]],
-        active: Collection[Key], now: int,
+        active: Collection[Key], now: int, cleaned: Mapping[str, int] | None = None,
     ) -> dict[Key, str]:  # fmt: skip
-        """Return the alarms that are true. ``declared`` has the sessions of each collector."""
+        """Return the alarms that are true. ``declared`` has the sessions of each collector, and ``cleaned`` the
+        messages that client ids have discarded with a clean start.
+        """
         before, self._lost = self._lost, self._qos0_drops(sessions)
         losing = {sid for sid, count in self._lost.items() if count > before.get(sid, 0)}
         fixed = {s.sid for rule in settings.collector if not rule.grow_window for s in declared[rule.name]}
@@ -102,6 +105,7 @@ class DeliveryWatch:
         }
         found |= {key: text for key, text in doubts.items() if key in self._doubts or key in active}
         self._doubts = set(doubts)
+        found |= dict(_cleaned(settings, cleaned or {}))
         return found | dict([*_undeclared(settings, others, behind, losing), *_uplinks(settings, sessions, losing)])
 
     def _qos0_drops(self, sessions: Iterable[Session]) -> dict[int, int]:
@@ -197,6 +201,15 @@ def _undeclared(settings: Settings, others: list[Session], behind: set[int], los
     names = [s.client_id for s in others if s.sid in losing and _wants_delivery(s)]
     if names and not settings.mqtt_upgrade_qos:
         yield Key(NOT_QUEUED, ""), f"{_some(names)} lost QoS 0 messages; to queue them: {UPGRADE_QOS}"
+
+
+def _cleaned(settings: Settings, cleaned: Mapping[str, int]) -> Found:
+    names = [name for name in cleaned if not any(matches(name, rule.client_id) for rule in settings.collector)]
+    if names:
+        yield Key(NOT_QUEUED, ""), (
+            f"{_some(names)} discarded {sum(cleaned[name] for name in names)} queued messages with a clean start; "
+            "turn that off in the client, or keep its queue by declaring it: forebay collector add"
+        )  # fmt: skip
 
 
 def _uplinks(settings: Settings, sessions: Sequence[Session], losing: set[int]) -> Found:

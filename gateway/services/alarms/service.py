@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import itertools
 import json
 import os
 import socket
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Final, cast, final
 from gateway.services.alarms.collectors import sessions_by_collector, summary
 from gateway.services.alarms.conditions import BEHIND, RECOVERED, STALLED, WAITING, Conditions, Key, Notice, Observed
 from gateway.services.alarms.delivery import DeliveryWatch
+from gateway.services.alarms.sources import SourceWatch
 from gateway.services.base import Context, Request, Service
 from gateway.settings.table import Settings
 from gateway.status.alarms import AlarmRow, AlarmsStatus, WebhookStatus
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
 
 FILE: Final = "alarms.json"  # in the data folder; written only when an alarm or a delivery changes it
 CHECK_S: Final = 5.0
+STEPS: Final = 5  # the declared sources' silence is checked so many times as often
 RETRY_S, RETRY_S_MAX = 2.0, 60.0
 DELIVERY_ALARMS: Final = (STALLED, BEHIND, WAITING)  # after a restart, they last until the first periodic check
 PENDING_MAX: Final = 200  # notices that wait for the webhook
@@ -47,6 +50,7 @@ class Alarms(Service):
         self._conditions = Conditions(active, dropped, turn.now())
         self._delivery = DeliveryWatch(turn.router.drops, turn.router.all_sessions())
         self._delivery_alarms = {key: text for key, text in active.items() if key.alarm in DELIVERY_ALARMS}
+        self._sources = context.recorder and SourceWatch(context.recorder, settings, turn.now())
         self._imminent: dict[Key, str] = {}
         self._stopped = False
         self._error = ""  # why the last webhook call failed
@@ -59,6 +63,8 @@ class Alarms(Service):
     def configure(self, settings: Settings) -> None:
         """Read the webhook's files again, and retry a pending notice."""
         self._settings = settings
+        if self._sources is not None:
+            self._sources.configure(settings, self._turn.now())
         self._tasks = self._tasks or [asyncio.create_task(work()) for work in (self._watch, self._deliver, self._save)]
         self._due.set()
 
@@ -101,10 +107,13 @@ class Alarms(Service):
         return _rows(self._conditions.active)
 
     async def _watch(self) -> None:
-        while True:
-            await asyncio.sleep(CHECK_S)
+        for step in itertools.count(1):
+            await asyncio.sleep(CHECK_S / STEPS)
             try:
-                self.check()
+                if step % STEPS == 0:
+                    self.check()
+                elif self._sources is not None and self._sources.has_news(self._turn.now()):
+                    self.check(periodic=False)
             except Exception as error:  # one fault must not end all alarms
                 self._log.defect("alarms", error)
 
@@ -118,10 +127,13 @@ class Alarms(Service):
         own = sessions_by_collector(declared, sessions)
         collectors = {name: [summary(s) for s in found] for name, found in own.items()}
         if periodic:
-            self._delivery_alarms = self._delivery.check(settings, sessions, own, self._conditions.active, now)
+            cleaned = self._turn.router.outcomes.take_cleaned()
+            self._delivery_alarms = self._delivery.check(settings, sessions, own, self._conditions.active, now, cleaned)
         delivery = tuple(self._delivery_alarms.items())
         recorder = self.context.recorder
-        seen = Observed(self.context.broker_status(), collectors, recorder and recorder.take_dropped_range(), delivery)
+        sources = () if self._sources is None else tuple(self._sources.check(settings, sessions, now).items())
+        dropped = recorder and recorder.take_dropped_range()
+        seen = Observed(self.context.broker_status(), collectors, dropped, delivery, sources)
         for key, active, text in self._conditions.update(seen, settings, now):
             self._tell(key, "alarm" if active else "recovered", text)
         backlogs = [name for name, found in own.items() if any(s.owed() for s in found)]

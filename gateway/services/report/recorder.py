@@ -6,7 +6,7 @@ once a minute.
 
 import base64
 import functools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Final, TypedDict, TypeVar, final
 
@@ -48,6 +48,7 @@ from gateway.services.report.state import (
     stored_destinations,
     stored_state,
 )
+from gateway.services.report.traffic import TrafficRecords
 from gateway.status.drop_reasons import DROP_REASONS
 from gateway.status.report import CONNECTION, NO_RECORDS, OFFLINE, SEQ_GAP
 
@@ -110,6 +111,7 @@ class Recorder:
         self._saved_state: dict[str, bytes] = {}
         self._archive = Archive(stored_rows(stored), state.next_row)
         self._pending = Records()  # not written yet
+        self.traffic = TrafficRecords(port.state.traffic, stored)
         self._drops = state.drops  # as last written
         self._destinations = Destinations(
             port, stored_destinations(stored), state.next_destination, self._add_gap, self._oldest_unpublished
@@ -163,6 +165,10 @@ class Recorder:
         self.save()
 
     # Collecting
+
+    def offset_ms(self) -> int:
+        """Return UTC minus monotonic time."""
+        return self._port.offset_ms()
 
     def _utc(self) -> int:
         return self._now() + self._port.offset_ms()
@@ -269,6 +275,17 @@ class Recorder:
         """Note a node that was connected when the previous run ended."""
         self._state.offline.setdefault(sources.of_node(node), (CONNECTION, self._missed_step.time(since)))
 
+    def lapses(self) -> list[tuple[str, str, int]]:
+        """Return the open interruptions of declared sources: filter, cause and start."""
+        return self._state.lapses
+
+    def set_lapses(self, starts: Mapping[tuple[str, str], int]) -> None:
+        """Open these interruptions, given by filter and cause, and end the others."""
+        known = {(source, cause): since for source, cause, since in self._state.lapses}
+        for source, cause in known.keys() - starts.keys():
+            self._pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), known[source, cause], self._utc())
+        self._state.lapses = [(*key, known.get(key, since)) for key, since in starts.items()]
+
     def sequence_gap(self, node: str, first: int, last: int, missing: int) -> None:
         first, last = self._missed_step.time(first), self._missed_step.time(last)
         self._pending.add((ALL, sources.of_node(node), SEQ_GAP, LOST if missing else UNCERTAIN), first, last, missing)
@@ -306,6 +323,7 @@ class Recorder:
             self._unconfirmed.step(step)
             self.on_step(step)
         self._missed_step = self._missed_step._replace(ms=0)
+        self.traffic.tick(self._now(), self._port.offset_ms())
         self._follow_clock()
         self._collected = self._utc()
         for lost in self._unconfirmed.settle(self._pending, self._now()):
@@ -336,6 +354,8 @@ class Recorder:
         self._pending = Records()
         self._archive.step(step)
         self._destinations.step(step)
+        self.traffic.step(step)
+        state.lapses = [(source, cause, step.time(at)) for source, cause, at in state.lapses]
         state.offline = {source: (cause, step.time(at)) for source, (cause, at) in state.offline.items()}
         outcomes.cut_off = {name: (topics, step.time(at)) for name, (topics, at) in outcomes.cut_off.items()}
         outcomes.backdated = {
@@ -391,6 +411,10 @@ class Recorder:
         self._outcomes.sources = set()
         self._destinations.check_ended(self._collected)
         self._fold(self._take_pending())
+        port = self._port
+        self._archive.changes |= self.traffic.save(
+            self._now(), port.offset_ms(), port.quota_bytes(), KEEP_MS, port.is_stopping()
+        )
         if self._put_rows():
             self._port.commit_now(self._now())
 
@@ -453,6 +477,10 @@ class Recorder:
             if waiting and sid in self._outcomes.backdated:
                 waiting.append((*self._outcomes.backdated[sid], 0))
             yield Queued(one.id, connected, backlog, waiting, handled)
+
+    def traffic_rows(self) -> Iterator[list[str]]:
+        """Return the key and the base64 data of each row of counts by source, for the control socket."""
+        return ([row.key, base64.b64encode(row.pack()).decode()] for row in self.traffic.rows(self.offset_ms()))
 
     def snapshot(self) -> LiveRecords:
         """Return all rows as they would be saved now, and the queues, for the control socket."""

@@ -88,6 +88,7 @@ class State:
     backdated: list[tuple[int, int, int]] = field(default_factory=list)
     offline: dict[str, tuple[str, int]] = field(default_factory=dict)  # nodes' open interruptions: cause and start
     cut_off: dict[str, tuple[list[str], int]] = field(default_factory=dict)
+    lapses: list[tuple[str, str, int]] = field(default_factory=list)  # of declared sources: filter, cause and start
     era: str = ""  # the boot and the database file
     offset_ms: int = 0  # UTC minus monotonic time, while the clock is not synchronised
     unsynchronised: int | None = None  # since when
@@ -106,7 +107,7 @@ def pack(one: Destination) -> bytes:
 
 def state_rows(state: State) -> dict[str, bytes]:
     values = dict(vars(state))
-    interruptions = {name: values.pop(name) for name in ("offline", "cut_off")}
+    interruptions = {name: values.pop(name) for name in ("offline", "cut_off", "lapses")}
     return {STATE_KEY: zlib.compress(_json(values), 3), INTERRUPTIONS_KEY: zlib.compress(_json(interruptions), 3)}
 
 

@@ -247,7 +247,7 @@ class _Summary:
     def _ongoing(self) -> Iterator[_Gap]:
         offline = [(source, cause, since) for source, (cause, since) in self._state.offline.items()]
         offline += [(sources.common(topics), CONNECTION, since) for topics, since in self._state.cut_off.values()]
-        for source, cause, since in offline:
+        for source, cause, since in (*offline, *self._state.lapses):
             if self._touches(since, self._now) and self._from_source(INTERRUPTIONS, source):
                 yield _Gap(INTERRUPTIONS, source, cause, UNCERTAIN, since, max(since, self._now), 0, 0)
 

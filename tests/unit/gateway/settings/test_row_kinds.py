@@ -6,6 +6,7 @@ from gateway.settings.row_kinds import Rows
 from gateway.settings.table import TABLE, SettingsError, parsed
 
 FIRST_ROWS = {
+    "source": {"name": "press", "topic": "a"},
     "client_type": {"client_id": "a", "type": "device"},
     "collector": {"name": "a"},
     "mapping": {"name": "a", "topic": "t", "group": "g", "node": "n"},

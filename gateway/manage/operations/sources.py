@@ -1,0 +1,129 @@
+"""Declared sources: the machines that the plant expects to hear from."""
+
+import contextlib
+import itertools
+import re
+from typing import Final, TypedDict
+
+from gateway.auth.tokens import ADMIN, READ_ONLY
+from gateway.core.model.outcomes import HOUR_MS
+from gateway.core.model.traffic import wider
+from gateway.manage.errors import NoBrokerError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.operation import operation
+from gateway.manage.operations.report import traffic_rows
+from gateway.manage.settings_edit import save_or_warn
+from gateway.services.alarms.conditions import SILENT, UNCOLLECTED
+from gateway.services.report.sources import node_of
+from gateway.services.report.state import NEVER
+from gateway.services.report.traffic_summary import Seen, members, seen_in
+from gateway.settings.entry import RowError
+from gateway.settings.file import read
+from gateway.settings.groups.source import NAME_CHARS_MAX, SourceRules
+from gateway.settings.rows import with_rows, without_rows
+from gateway.status.health import HealthFacts
+from gateway.system.clock import read_clocks
+
+SUGGESTIONS_MAX: Final = 200
+PAUSE_FACTOR: Final = 3  # a suggested silence is at least so many times the longest pause
+_SILENCES_S: Final = (300, 900, 3600, 4 * 3600, 12 * 3600, 24 * 3600, 72 * 3600)
+_STATES: Final = {SILENT: "silent", UNCOLLECTED: "uncollected"}
+
+
+class Source(TypedDict):
+    name: str
+    topic: str | None
+    node: str | None
+    silence_s: int  # 0 = never
+    messages: int  # in the last 24 hours
+    last_seen: int | None  # UTC ms
+
+
+class DeclaredSource(Source):
+    state: str | None  # ok, silent or uncollected; None while the broker is not running
+
+
+class SourceList(TypedDict):
+    sources: list[DeclaredSource]
+    suggestions: list[Source]
+
+
+class ChangedSource(TypedDict):
+    name: str
+    file: str
+    running: bool
+
+
+@operation("GET", "/sources", READ_ONLY)
+def list_(gateway: Gateway, suggest: bool = False) -> SourceList:
+    """List the declared sources. `suggest` adds the undeclared ones that have sent in the last 24 hours."""
+    rules, seen, states = gateway.settings.source, {}, {}
+    with contextlib.suppress(NoBrokerError):
+        seen = seen_in(traffic_rows(gateway), read_clocks().wall_ms - 24 * HOUR_MS, NEVER)
+        facts: HealthFacts = gateway.ask("health")
+        states = {rule.name: "ok" for rule in rules}
+        for alarm, state in _STATES.items():
+            states |= {row["subject"]: state for row in facts["alarms"] if row["alarm"] == alarm}
+    own = members(rules, seen)
+    declared: list[DeclaredSource] = [
+        {
+            "name": rule.name, "topic": rule.topic or None, "node": rule.node or None, "silence_s": rule.silence,
+            "messages": sum(seen[name].messages for name in own[rule.name]),
+            "last_seen": max((seen[name].last for name in own[rule.name]), default=None),
+            "state": states.get(rule.name),
+        }
+        for rule in rules
+    ]  # fmt: skip
+    known = {name for names in own.values() for name in names}
+    others = {name: one for name, one in seen.items() if suggest and one.messages and name not in known}
+    return {"sources": declared, "suggestions": _suggestions(others, set(own))}
+
+
+def _suggestions(seen: dict[str, Seen], names: set[str]) -> list[Source]:
+    """Take each node, and the topics below one parent, for a machine. ``names`` are in use."""
+    machines: dict[str, list[Seen]] = {}
+    for source, one in seen.items():
+        is_deep = source.count("/") > 1 and not source.endswith("#")
+        if node_of(source) or not source.startswith(("#", "spBv1.0/")):
+            machines.setdefault(wider(source, -1) if is_deep else source, []).append(one)
+    found: list[Source] = []
+    for source, own in sorted(machines.items())[:SUGGESTIONS_MAX]:
+        node = node_of(source)
+        stem = re.sub(r"[^A-Za-z0-9._]+", "-", node or source).strip("-")[: NAME_CHARS_MAX - 6] or "source"
+        numbered = (stem + f"-{n}" * (n > 1) for n in itertools.count(1))
+        name = next(free for free in numbered if free not in names)
+        names.add(name)
+        least_s = PAUSE_FACTOR * min(one.pause for one in own) / 1000
+        found.append({
+            "name": name, "topic": None if node else source, "node": node or None,
+            "silence_s": next((one for one in _SILENCES_S if one >= least_s), _SILENCES_S[-1]),
+            "messages": sum(one.messages for one in own), "last_seen": max(one.last for one in own),
+        })  # fmt: skip
+    return found
+
+
+@operation("POST", "/sources", ADMIN)
+def add(gateway: Gateway, name: str, topic: str = "", node: str = "", silence: str = "5m") -> ChangedSource:
+    """Expect messages on a `topic` filter or from a Sparkplug `node` (GROUP/NODE), at most `silence` apart."""
+    if bool(topic) == bool(node):
+        raise UsageError(f"{name}: expected either a topic filter (--topic) or a Sparkplug node (--node)")
+    row = {"name": name, **({"topic": topic} if topic else {"node": node}), "silence": silence}
+    try:
+        SourceRules().row(row, "source")
+    except RowError as error:
+        raise UsageError(str(error)) from None
+    path = gateway.settings_file
+    if any(other.name == name for other in gateway.settings.source):
+        raise UsageError(f"{name}: source already exists; remove it with forebay source remove {name}")
+    saved = save_or_warn(gateway, with_rows(path, read(path), {"source": [row]}))
+    return {"name": name, "file": str(path), "running": saved["running"]}
+
+
+@operation("DELETE", "/sources", ADMIN)
+def remove(gateway: Gateway, name: str) -> ChangedSource:
+    """Stop expecting a source. Its alarms end, and the report keeps its interruptions."""
+    path = gateway.settings_file
+    if all(rule.name != name for rule in gateway.settings.source):
+        raise UsageError(f"{name}: no such source; forebay source list shows them")
+    saved = save_or_warn(gateway, without_rows(path, read(path), {"source": lambda row: row.get("name") == name}))
+    return {"name": name, "file": str(path), "running": saved["running"]}

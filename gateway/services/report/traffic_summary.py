@@ -1,0 +1,116 @@
+"""Add the counts by source to a report. It runs outside the broker."""
+
+import gc
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from functools import cache
+
+from gateway.core.base.acl import covers
+from gateway.core.base.decoded_topics import sources_of
+from gateway.services.report import sources
+from gateway.services.report.coverage import Coverage, FilterIndex, Taken
+from gateway.services.report.state import SERVICE, stored_destinations
+from gateway.services.report.traffic import Row, Run
+from gateway.settings.groups.source import SourceRule
+from gateway.settings.table import Settings
+from gateway.status.report import UNKNOWN, VERDICTS, Report, SourceRow
+
+
+@dataclass(slots=True)
+class Seen:
+    """What one source has sent in a period. ``last`` is the time of its last message, whatever the period."""
+
+    messages: int = 0
+    estimated: bool = False
+    last: int = 0
+    pause: int = 0  # the longest between two messages of the period
+    _latest: int = 0
+
+    def add(self, run: Run, first: int, last: int) -> None:
+        start, end, count, pause = run
+        self.last = max(self.last, end)
+        if end < first or start > last:
+            return
+        self.pause, self._latest = max(self.pause, pause, start - (self._latest or start)), end
+        if first <= start and end <= last:
+            self.messages += count
+            return
+        self.estimated = True
+        if first <= start or end <= last or last - first > pause:  # otherwise the period may lie within a pause
+            self.messages += max(1, round(count * (min(end, last) - max(start, first)) / (end - start)))
+
+
+def seen_in(rows: Iterable[Row], first: int, last: int, wanted: Callable[[str], bool] = bool) -> dict[str, Seen]:
+    """Return every recorded source that is wanted."""
+    found: dict[str, Seen] = {}
+    collects = gc.isenabled()
+    gc.disable()  # the many runs have no cycles
+    try:
+        for row in rows:
+            for name, runs in row.runs().items():
+                if wanted(name):
+                    seen = found.get(name) or found.setdefault(name, Seen())
+                    for run in runs:
+                        seen.add(run, first, last)
+    finally:
+        if collects:
+            gc.enable()
+    return found
+
+
+def members(rules: Iterable[SourceRule], names: Iterable[str]) -> dict[str, list[str]]:
+    """Return the recorded sources that belong to each declared one, by its name."""
+    found: dict[str, list[str]] = {}
+    index = FilterIndex[SourceRule]()
+    for rule in rules:
+        index.add(rule.filter, rule)
+        found[rule.name] = []
+    for name in names if found else ():
+        for rule in index.overlapping(name):
+            if covers(rule.filter, name):
+                found[rule.name].append(name)
+    return found
+
+
+def with_sources(
+    report: Report, rows: Iterable[Row], stored: Mapping[str, bytes], last: int, source: str, settings: Settings
+) -> Report:
+    """Add the sources. A selected ``source`` is ``unknown`` unless it has sent something, and all to a destination."""
+    decoded = sources_of(settings.decoded_prefix, source.rstrip("/#") + "/#") if settings.decoded_enabled else []
+    names = [source, *decoded] if source.startswith(settings.decoded_prefix + "/") else [source]
+    selected: Callable[[str], bool] = cache(lambda name: any(sources.selected_by(name, one) for one in names))
+    seen = seen_in(rows, report["from"], last, selected if source else bool)
+    reported = {row["name"] for row in report["destinations"] if row["kind"] != SERVICE and not row.get("ignored")}
+    destinations = (one for one in stored_destinations(stored).values() if one.name in reported)
+    coverage = Coverage((Taken(topic) for one in destinations for topic in one.topics), settings)
+
+    def row(filter: str, declared: str | None, own: list[str]) -> SourceRow:
+        sending = [name for name in own if seen[name].messages] or [filter]
+        return {
+            "source": sources.node_of(filter) or filter, "declared": declared,
+            "messages": sum(seen[name].messages for name in own),
+            "estimated": any(seen[name].estimated for name in own),
+            "last_seen": max((seen[name].last for name in own), default=None),
+            "collected": any(map(coverage.takes, sending)),
+        }  # fmt: skip
+
+    rules = [rule for rule in settings.source if not source or _is_within(rule.filter, names)]
+    of_rule = members(rules, seen)
+    in_rules = {name for own in of_rule.values() for name in own}
+    found = [row(rule.filter, rule.name, of_rule[rule.name]) for rule in rules]
+    found += [row(name, None, [name]) for name in sorted(seen.keys() - in_rules) if source or seen[name].messages]
+    report["sources"] = found
+    if source:
+        senders = [name for name, one in seen.items() if one.messages and _is_within(name, names)]
+        report["source_messages"] = sum(seen[name].messages for name in senders)
+        if not senders or not all(map(coverage.takes, senders)):
+            report["verdict"] = min(report["verdict"], UNKNOWN, key=VERDICTS.index)
+    return report
+
+
+def _is_within(recorded: str, names: list[str]) -> bool:
+    """Tell whether a recorded source is part of the selection. A prefix that stands for many topics may be wider."""
+    if sources.node_of(recorded) or not {"+", "#"} & set(recorded.split("/")):
+        return any(sources.selected_by(recorded, name) for name in names)
+    groups = [f"{sources.SPARKPLUG}{name}/#" for name in names if "/" not in name]
+    return any(covers(one, recorded) for name in names for one in (name, name.rstrip("/") + "/#", *groups))

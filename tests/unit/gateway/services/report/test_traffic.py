@@ -1,0 +1,132 @@
+"""The counts by source: what arrived in a period, within bounded records."""
+
+import itertools
+import random
+
+import pytest
+
+from gateway.core.base.topics import overlap
+from gateway.core.model import traffic as tallies
+from gateway.core.model.outcomes import HOUR_MS
+from gateway.services.report import traffic
+from gateway.services.report.coverage import FilterIndex
+from gateway.services.report.state import NEVER
+from gateway.services.report.traffic_summary import seen_in, with_sources
+from gateway.settings.groups.mapping import mapping_of
+from gateway.settings.groups.source import SourceRules
+from gateway.settings.table import Settings
+from tests.support.core.core_rig import connect
+from tests.support.core.report_rig import YEAR_2026_MS, Site
+from tests.support.sparkplug import spb_bytes
+
+
+def report(site, first=0, last=NEVER, source="", **settings):
+    site.stamp()
+    rows, stored = site.recorder.traffic.rows(site.recorder.offset_ms()), dict(site.b.store.snapshot().bridge)
+    return with_sources(site.report(first, last=last, source=source), rows, stored, last, source, Settings(**settings))
+
+
+def counts(found):
+    return {row["declared"] or row["source"]: row["messages"] for row in found["sources"]}
+
+
+def test_each_source_is_counted_at_every_qos_and_across_a_restart():
+    site = Site()
+    site.put("line/a", qos=0, count=3)
+    site.put("line/a", qos=2)
+    site.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(), qos=0)
+    site.put("spBv1.0/g/NCMD/n", qos=0)
+    site.put("$SYS/denied")
+    site.stop()
+    site.restart(5000)
+    last = site.put("line/a", count=2)
+    found = report(site)
+    assert counts(found) == {"line/a": 6, "g/n": 1}
+    assert found["sources"][0]["last_seen"] == last
+    rule = SourceRules().row({"name": "idle", "topic": "other/#"}, "")
+    assert counts(with_sources(found, [], {}, NEVER, "", Settings(source=[rule]))) == {"idle": 0}
+
+
+def test_a_shift_without_messages_is_not_complete():
+    site = Site()
+    historian = site.collector()
+    before = site.put("line/press/count")
+    site.wait(10_000)
+    site.put("line/oven/count")
+    site.wait(10_000)
+    after = site.put("line/press/count")
+    historian.take_all()
+    assert report(site, source="line/press")["verdict"] == "complete"
+    for source in ("line/press", "line/press/count", "+/press/#", "line/prss"):
+        night = report(site, before + 1, after - 1, source)
+        assert (night["verdict"], night["source_messages"]) == ("unknown", 0)
+    assert report(site, before + 1, after - 1, "line/oven")["source_messages"] == 1
+
+
+@pytest.mark.parametrize("source", ["line5", "line5/count", "line5/#"])
+def test_a_source_that_only_looks_like_a_collected_node_is_unknown(source):
+    site = Site()
+    site.collector(filter="spBv1.0/#")
+    site.put("line5/count")
+    found = report(site, source=source)
+    assert (found["verdict"], found["sources"][0]["collected"]) == ("unknown", False)
+    mapping = mapping_of({"name": "m", "topic": "line5/+", "group": "g", "node": "{2}"})
+    assert report(site, mapping=[mapping])["sources"][0]["collected"]
+
+
+def test_endless_topics_share_prefixes_but_a_declared_source_stays_apart():
+    live = tallies.Traffic()
+    live.expect(["+/press/#"])
+    for number in range(10_000):
+        live.after_pause(tallies.UNRESOLVED, f"{number}/job/done", 1000).count += 1
+    assert len(live.tallies) <= 2 * tallies.NAMES_MAX + 501
+    assert live.after_pause(tallies.UNRESOLVED, "late/press/count", 1000).name == "+/press/#"
+    assert sum(run[2] for _, runs in live.take_runs() for run in runs) == 10_000
+    live.forget(2000)
+    assert not live.tallies
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_merged_records_keep_the_total_and_never_invent_a_message(seed):
+    chance, live, stored = random.Random(seed), tallies.Traffic(), {}
+    records, tally, now, times = traffic.TrafficRecords(live, {}), tallies.UNRESOLVED, 0, []
+    for _ in range(1500):
+        now += chance.choice([0, 100, 5000, 5000, 60_000, chance.randrange(2 * HOUR_MS)])
+        records.tick(now, YEAR_2026_MS)
+        if now - tally.last > tally.pause:
+            tally = live.after_pause(tally, "a", now)
+        tally.count, tally.last = tally.count + 1, now
+        times.append(now + YEAR_2026_MS)
+        if chance.random() < 0.3:
+            stored |= records.save(now, YEAR_2026_MS, 2000 * traffic.QUOTA_SHARE, NEVER, False)
+    stored |= records.save(now, YEAR_2026_MS, 2000 * traffic.QUOTA_SHARE, NEVER, True)
+    rows = traffic.stored_rows({key: data for key, data in stored.items() if data})
+    assert sum(len(row.data) for row in rows) < 2500
+    assert seen_in(rows, 0, NEVER)["a"].messages == len(times)
+    pauses = [(a + 1, b - 1) for a, b in itertools.pairwise(times) if b - a > 2]
+    assert not any(seen_in(rows, *pause)["a"].messages for pause in chance.sample(pauses, 100))
+
+
+def test_counts_move_with_a_step_of_the_clock():
+    site = Site()
+    sent = site.put("line/a")
+    site.wait(61_000)
+    site.b.utc_offset_ms += 24 * HOUR_MS
+    site.wait(2000)
+    assert report(site)["sources"][0]["last_seen"] == sent + 24 * HOUR_MS
+
+
+def test_a_will_is_no_message_of_its_source():
+    site = Site()
+    connect(site.b, "plc", will=("line/state", b"gone", 1, False)).drop()
+    assert counts(report(site)) == {}
+
+
+def test_index_finds_exactly_the_overlapping_filters():
+    levels = [one for depth in (1, 2, 3) for one in itertools.product(("a", "", "+", "#"), repeat=depth)]
+    filters = ["/".join(one) for one in levels if "#" not in one[:-1]]
+    index = FilterIndex()
+    for one in filters:
+        index.add(one, one)
+    for one in filters:
+        assert set(index.overlapping(one)) == {other for other in filters if overlap(one, other)}, one
