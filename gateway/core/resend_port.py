@@ -60,6 +60,12 @@ class ResendPort:
     def sessions_of(self, user: str) -> list[str]:
         return [name for name, s in self._core.sessions.items() if user and s.user == user]
 
+    def users_of(self, name: str) -> list[str]:
+        """Return the user of a session, or those of a group's members."""
+        s = self._core.sessions.get(name)
+        g = self._core.groups.get(name)
+        return [s.user] if s is not None else [] if g is None else [member.user for member in g.members]
+
     def flush(self, now: int) -> int:
         """Commit all messages soon, and return the first offset that they do not include."""
         commit_all(self._core)

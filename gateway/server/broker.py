@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import faulthandler
+import functools
 import json
 import logging
 import os
@@ -40,6 +41,7 @@ from gateway.services.nodes.bridge import Bridge
 from gateway.services.registry import Services
 from gateway.services.report.recorder import Recorder
 from gateway.services.report.state import Previous
+from gateway.services.report.witness import Witness, last_written, read_witness, write_witness
 from gateway.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.status.process import ProcessStatus
 from gateway.store.db.connection import DATABASE, StoreError
@@ -255,6 +257,7 @@ class Broker:
 
     def _load(self) -> None:
         """Open the store and build the router and the services from its snapshot."""
+        written = last_written(self._settings.data_dir)
         settings, snapshot = self._settings, self._open_store()
         path = settings.data_dir / DATABASE
         if settings.import_mosquitto_db is not None:
@@ -284,7 +287,10 @@ class Broker:
         self._router.bridge.begin_era(snapshot.meta, era, now)
         alive = snapshot.meta.get(ALIVE_KEY)
         damaged = bool(snapshot.damage or snapshot.meta.get(DAMAGE_FOUND))
-        previous = Previous(snapshot.meta, snapshot.counters, damaged, unsynced=settings.durability != "fsync")
+        previous = Previous(
+            snapshot.meta, snapshot.counters, damaged, unsynced=settings.durability != "fsync",
+            witness=read_witness(settings.data_dir), written=written,
+        )  # fmt: skip
         self._recorder = Recorder(
             self._router.outcomes,
             self.now,
@@ -292,6 +298,7 @@ class Broker:
             previous,
             era,
             lambda error: self._log.defect("report", error),
+            self._write_witness,
         )
         self._driver.before_stamp = self._recorder.save
         self._bridge = Bridge(
@@ -303,6 +310,10 @@ class Broker:
         self._services = Services(context, snapshot.bridge)
         for note in self._bridge.notes:
             self._log.warning(note)
+
+    def _write_witness(self, witness: Witness) -> None:
+        """Write on the store's thread, so that a slow disk does not hold up the event loop."""
+        self._store.call(functools.partial(write_witness, self._settings.data_dir, witness))
 
     def _stamp_rows(self, now: int) -> dict[str, int | str]:
         rows = self._wear.rows(now)
@@ -334,6 +345,7 @@ class Broker:
 
     def _after_turn(self, now: int) -> None:
         self._bridge.run(now)
+        self._recorder.committed()
         self._driver.run(now)
         self._access.run()
         self._services.run()
@@ -491,11 +503,13 @@ class Broker:
         await self._services.finish()
         if await self._until(lambda: self._driver.idle and not self._turn.open_connections, end):
             self._bridge.stop(self.now())
+            self._recorder.stopping()
             self._driver.finish()
             await self._until(lambda: self._driver.idle, end)
         if not self._driver.idle or self._turn.open_connections:
             left = "" if self._driver.idle else ", the last commit not on disk"
             self._log.warning(f"stopped with {self._turn.open_connections} connections open{left}")
+        self._recorder.stopped()
         if self._timer is not None:
             self._timer.cancel()
 

@@ -9,6 +9,7 @@ from gateway.core.base.identity import VOUCHED
 from gateway.net.connection import Connection
 from gateway.net.control import CommandError, ControlProtocol
 from gateway.net.probes import Probes
+from gateway.server import report_commands
 from gateway.server import session_commands as sessions
 from gateway.server.access_control import AccessControl
 from gateway.server.announcement import sources_of
@@ -43,6 +44,9 @@ class Commands:
             "report": self._report,
             "completeness": lambda _: None if context.recorder is None else context.recorder.snapshot(),
             "traffic": lambda _: {"rows": [] if context.recorder is None else context.recorder.traffic_rows()},
+            "close_gaps": functools.partial(report_commands.close_gaps, context),
+            "ignore": functools.partial(report_commands.ignore, context),
+            "is_saved": functools.partial(report_commands.is_saved, context),
             "doctor": self._doctor,
             "uplinks": lambda _: reporter.uplinks(),
             "settings": lambda _: dict(line.split(" = ", 1) for line in as_toml(self.settings)),

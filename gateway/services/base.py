@@ -31,6 +31,11 @@ class Request(TypedDict, total=False):
     until: str
     sessions: int
     log_after: int
+    gaps: list[tuple[int, str, str, int, int, int]]  # to close; see ``report.closures.Entry``
+    note: str
+    filled: bool
+    ignored: bool
+    force: bool
 
 
 @final

@@ -53,7 +53,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
     ),
     Registration(
         "resend", "gateway.services.resend.service:Resends", lambda settings: False,
-        commands=("resend", "resend_progress"), in_status=False,
+        commands=("resend", "resend_progress", "resend_copies"), in_status=False,
     ),
     Registration(
         "alarms", "gateway.services.alarms.service:Alarms", lambda settings: True,

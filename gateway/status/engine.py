@@ -13,6 +13,7 @@ class EngineLog(TypedDict, total=False):
     warnings: list[str]  # risky settings and failed cleanups
     # NATS
     streams_lost: int  # times that the server returned without the stream
+    created: str  # when the stream was created
     server: str
     bytes: int
     sync: str

@@ -39,12 +39,12 @@ NO_DESTINATION: Final = "no_destination"
 _DESCRIPTIONS: Final = {
     SEQ_GAP: "the node's sequence numbers show that messages did not reach the gateway",
     CRASH: "QoS 0 messages may have been lost in a crash",
-    RESTORE: "the time between a backup and its restore",
+    RESTORE: "the database was replaced by an older one, such as a backup",
     NO_RECORDS: "there are no records of this period",
     NO_SESSION: "the destination had no persistent session",
     UNREPEATED: "the host kept asking for rebirths, and may have missed messages",
     CLOCK: "the clock was wrong, so the records of this period have other times",
-    ENGINE: "the engine deleted messages before they were read",
+    ENGINE: "the engine has lost unread messages, or was given up with a backlog",
     GATEWAY_DOWN: "the gateway was not running",
     CONNECTION: "the source's connection was lost",
     OFFLINE: "the node went offline",
@@ -66,6 +66,7 @@ class DestinationRow(Totals):
     kind: str
     to: int
     ended: bool
+    ignored: bool  # it does not count for the verdict
     connected: bool
     backlog: bool
     verdict: str
@@ -81,11 +82,17 @@ class SourceRow(TypedDict):
     collected: bool  # by a destination of this report
 
 
+class Acknowledgement(TypedDict):
+    by: str
+    at: int
+    note: str
+
+
 GapRow = TypedDict(
     "GapRow",
     {
         "destination": str | None, "source": str, "from": int, "to": int, "cause": str, "messages": int | None,
-        "dead_lettered": bool, "merged": bool,
+        "dead_lettered": bool, "merged": bool, "open": bool, "acknowledged": Acknowledgement | None,
     },
 )  # fmt: skip
 InterruptionRow = TypedDict("InterruptionRow", {"source": str, "from": int, "to": int, "cause": str, "ongoing": bool})
@@ -93,6 +100,7 @@ Report = TypedDict(
     "Report",
     {
         "verdict": str, "from": int, "to": int, "running": bool, "merged_before": int | None, "totals_exact": bool,
+        "recorded_from": int | None,
         "destinations": list[DestinationRow], "gaps": list[GapRow], "interruptions": list[InterruptionRow],
         "sources": NotRequired[list[SourceRow]], "source_messages": NotRequired[int],
     },

@@ -20,5 +20,7 @@ class Resend(Period):
     unnamed: int  # Sparkplug messages with values that no stored birth names; those values were left out
     not_stored: list[Period]
     gaps: list[GapRow]  # of the report, whose messages may never have entered the log
+    unlogged: int  # messages that were sent at QoS 0 in the hours of the period, which the log does not take
+    fills: int  # gaps that close once the destination has acknowledged the copies
     error: str
     stopped_at: int | None  # after an error: the earliest arrival time that may not have been queued

@@ -8,6 +8,8 @@ from typing import Final
 EXPECTED: Final = "a duration such as 90m, 12h or 7d, a time such as 2026-01-31T06:00, or UTC milliseconds"
 _AGO: Final = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)(s|m|h|d|w)")
 _MILLISECONDS: Final = re.compile(r"0|[0-9]{11,14}")
+# A date with minutes or seconds. As milliseconds, it would be a time in 1976 or after 2600.
+_COMPACT: Final = re.compile(r"20[0-9]{2}(0[1-9]|1[0-2])[0-3][0-9][0-2][0-9]([0-5][0-9]){1,2}")
 _UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 
 
@@ -23,7 +25,9 @@ def parse_time(text: str, now_ms: int, local: bool = False) -> int:
         return now_ms
     if found := _AGO.fullmatch(text):
         return max(0, now_ms - round(float(found[1]) * _UNITS_MS[found[2]]))
-    if _MILLISECONDS.fullmatch(text):
+    if _COMPACT.fullmatch(text):
+        text = f"{text[:8]}T{text[8:]}"
+    elif _MILLISECONDS.fullmatch(text):
         return int(text)
     try:
         moment = datetime.fromisoformat(text)

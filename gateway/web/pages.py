@@ -247,4 +247,5 @@ def _period(request: Request) -> tuple[str, str, dict[str, str]]:
         begin, end = timeline.period(query.get("from", ""), query.get("to", ""), today)
     except ValueError as error:
         raise HttpError(422, str(error)) from None
-    return begin.isoformat(), end.isoformat(), timeline.arguments(begin, end)
+    chosen = query.get("from") or query.get("to")  # the default period begins no earlier than the records
+    return begin.isoformat(), end.isoformat(), timeline.arguments(begin, end) if chosen else {}

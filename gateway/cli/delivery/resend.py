@@ -20,12 +20,13 @@ def resend(
         str, typer.Option(metavar="TIME", help="Start: a duration before now, or a time such as 2026-01-31T06:00.")
     ],
     until: Annotated[str, typer.Option(metavar="TIME", help="End, in the same forms; the default is now.")] = "",
+    force: Annotated[bool, typer.Option("--force", help="Also send to a user with the role device.")] = False,
 ) -> None:
-    """Queue a period again from what the log keeps. Exit code 1 if part of it could not be queued."""
+    """Queue a period again from what the log keeps. Exit code 1 unless all of it was queued."""
     times = period_arguments(since, until)
-    found = cli.call(operations.resend, destination, *times)
+    found = cli.call(operations.resend, destination, *times, force)
     typer.echo(json_text(found, indent=2) if cli.as_json else "\n".join(_lines(found)))
-    lacking = found["not_stored"] or any(map(_is_certain, found["gaps"]))
+    lacking = found["not_stored"] or found["gaps"] or found.get("unlogged")
     if lacking or found["expired"] or found["unnamed"] or found["error"]:
         raise typer.Exit(1)
 
@@ -56,6 +57,13 @@ def _lines(found: Resend) -> list[str]:
         f"{time_of(gap['from'])} to {time_of(gap['to'])} ({gap['cause']})"
         for gap in found["gaps"]
     ]
+    if unlogged := found.get("unlogged"):
+        lines.append(
+            f"possibly not in the log: {unlogged} messages that were sent at QoS 0 in these hours; "
+            "the log keeps such messages for a collector with queue_qos0"
+        )
+    if fills := found.get("fills"):
+        lines.append(f"{fills} of the report's gaps will close when the destination has acknowledged the copies")
     if found["stopped_at"] is not None:
         rest = f"--since {found['stopped_at']:011d} --until {found['to']:011d}"
         lines.append(f"stopped: {shown(found['error'])}; continue later with {rest}")

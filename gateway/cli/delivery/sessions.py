@@ -98,6 +98,18 @@ def remove(cli: Invocation, client_id: SessionArgument) -> None:
 
 
 @command(app)
+def ignore(
+    cli: Invocation,
+    client_id: SessionArgument,
+    undo: Annotated[bool, typer.Option("--undo", help="Count the session again.")] = False,
+) -> None:
+    """Take an undeclared session out of the report's verdict and of health, also for the past."""
+    cli.call(sessions.ignore, client_id, not undo)
+    result = "counts again" if undo else "ignored; its queue stays until `forebay sessions remove`"
+    cli.say(f"{shown(client_id)}: {result}", client_id=client_id, ignored=not undo)
+
+
+@command(app)
 def reassign(
     cli: Invocation,
     client_id: SessionArgument,

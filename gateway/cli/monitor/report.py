@@ -36,9 +36,14 @@ _COLUMNS: Final[dict[str, Callable[[Report], str]]] = {
     "destinations": lambda found: str(len(found["destinations"])),
     "queued": lambda found: str(sum(row["queued"] for row in found["destinations"])),
     "gaps": lambda found: str(len(found["gaps"])),
-    "missing": lambda found: _missing(found["gaps"]),
+    "missing": lambda found: _missing(_counted(found)),
     "verdict": lambda found: found["verdict"],
 }
+
+
+def _counted(found: Report) -> list[GapRow]:
+    ignored = {row["name"] for row in found["destinations"] if row.get("ignored")}
+    return [gap for gap in found["gaps"] if gap["destination"] not in ignored]
 
 
 def _missing(gaps: list[GapRow]) -> str:
@@ -76,11 +81,21 @@ def report(
     hours: Annotated[bool, typer.Option("--hours", help="Add the totals of each hour.")] = False,
     as_csv: Annotated[bool, typer.Option("--csv", help="Print the result as CSV.")] = False,
     summary: Annotated[bool, typer.Option("--summary", help="Print one row per gateway.")] = False,
+    acknowledge: Annotated[
+        str | None, typer.Option(metavar="NOTE", help="Mark the selected gaps as seen: they no longer affect health.")
+    ] = None,
 ) -> None:
     """Tell whether the data is complete, and what is missing. Exit code 1 unless all was sent or acknowledged."""
     if as_csv and (cli.as_json or hours or summary):
         raise UsageError("--csv: expected none of --json, --hours and --summary")
     query = (*period_arguments(since, until), destination, source, strict, hours)
+    if acknowledge is not None:
+        if as_csv or hours or summary or strict:
+            raise UsageError("--acknowledge: expected none of --csv, --hours, --strict and --summary")
+        count = cli.call(operations.acknowledge, acknowledge, *query[:4])
+        done = f"acknowledged {count} gap{'s' * (count != 1)}; the report keeps {'them' if count > 1 else 'it'}"
+        cli.say(done if count else "there is no open gap in this selection", acknowledged=count)
+        return
     if summary:
         members = fleet.members(cli.config, cli.data_dir)
         summarize(members, lambda one: one.target.call(operations.report, *query), _COLUMNS, cli.as_json, 0, _exit_code)
@@ -102,29 +117,47 @@ def _print(found: Report, source: str) -> None:
     state = "" if found["running"] else "; the broker is not running"
     typer.echo(f"{found['verdict']}: {MEANINGS[found['verdict']]}")
     typer.echo(f"from {_time(found['from'])} to {_time(found['to'])}{state}")
+    if (recorded_from := found.get("recorded_from")) is not None:
+        clipped = ", so the period begins then" * (recorded_from == found["from"])
+        typer.echo(f"This gateway first recorded at {_time(recorded_from)}{clipped}.")
     if not found["destinations"]:
         subject = f" for {shown(source)}" if source else ""
         typer.echo(f"There was no persistent session, uplink or Sparkplug host{subject} in this period.")
     if found.get("source_messages") == 0:
         typer.echo(f"No message of {shown(source)} is recorded in this period.")
     headings = [name.replace("_", "-") for name in _TOTALS]
-    worst_last = sorted(found["destinations"], key=lambda row: -VERDICTS.index(row["verdict"]))
+    worst_last = sorted(
+        found["destinations"], key=lambda row: (not row.get("ignored"), -VERDICTS.index(row["verdict"]))
+    )
     _table("Destinations", ("destination", "verdict", *headings), worst_last, _destination)
     for row in found["destinations"]:
         _table(
             shown(row["name"]), ("hour", *headings), row["hours"], lambda hour: [_time(hour["from"]), *_counts(hour)]
         )
     _table("Sources", ("source", "messages", "last seen", "note"), _declared_last(found.get("sources", [])), _source)
-    _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), found["gaps"], _gap)
+    _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), _open_last(found), _gap)
     _table("Interruptions", ("source", "from", "to", "cause"), found["interruptions"], _interruption)
     typer.echo()
     for cause in dict.fromkeys(gap["cause"] for gap in found["gaps"]):
         typer.echo(f"{shown(cause)}: {describe(cause)}")
+    seen = (gap.get("acknowledged") for gap in found["gaps"])
+    for at, by, note in sorted({(one["at"] // 1000 * 1000, one["by"], one["note"]) for one in seen if one})[-ROWS_MAX:]:
+        typer.echo(f"Acknowledged by {shown(by)} at {_time(at)}: {shown(note)}")
+    if any(gap.get("open") for gap in found["gaps"]):
+        typer.echo("To close a gap, fill it with `forebay resend`, or accept it: `forebay report --acknowledge NOTE`.")
+    if any(row.get("ignored") for row in found["destinations"]):
+        typer.echo("An ignored session does not count: it subscribes only at QoS 0, or `sessions ignore` names it.")
     if found["merged_before"] is not None:
         typer.echo(f"Records before {_time(found['merged_before'])} were merged to save room: their ranges are wider.")
     if not found["totals_exact"]:
         typer.echo(INEXACT_TOTALS)
     typer.echo("An acknowledgement does not prove that the historian has stored the value.")
+
+
+def _open_last(found: Report) -> list[GapRow]:
+    """Keep the open gaps among the printed rows. A gateway of an earlier release does not tell which they are."""
+    gaps = found["gaps"]
+    return gaps if len(gaps) <= ROWS_MAX else sorted(gaps, key=lambda gap: bool(gap.get("open")))
 
 
 def _time(ms: int) -> str:
@@ -137,7 +170,11 @@ def _counts(totals: Mapping[str, object]) -> list[object]:
 
 
 def _destination(row: DestinationRow) -> list[object]:
-    return [row["name"] + " (ended)" * row["ended"], row["verdict"], *_counts(row)]
+    return [
+        row["name"] + " (ended)" * row["ended"] + " (ignored)" * bool(row.get("ignored")),
+        row["verdict"],
+        *_counts(row),
+    ]
 
 
 def _declared_last(rows: list[SourceRow]) -> list[SourceRow]:
@@ -154,6 +191,7 @@ def _source(row: SourceRow) -> list[object]:
 
 def _gap(gap: GapRow) -> list[object]:
     cause = gap["cause"] + " (dead letters)" * gap["dead_lettered"] + " (merged)" * gap["merged"]
+    cause += " (acknowledged)" * bool(gap.get("acknowledged"))
     messages = "unknown" if gap["messages"] is None else gap["messages"]
     return [gap["destination"] or "any", gap["source"], _time(gap["from"]), _time(gap["to"] + 999), cause, messages]
 

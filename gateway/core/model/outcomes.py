@@ -123,6 +123,7 @@ class Outcomes:
         self.losses: list[Loss] = []
         self._latest: dict[tuple[int, str, int, bytes], Loss] = {}
         self.sources: set[tuple[int, bytes]] = set()  # sid and topic of each loss since the last save
+        self.ignored: set[int] = set()  # sids that do not count; their losses are noted without topics
         self.changed: dict[int, bool] = {}  # sids whose subscriptions have changed
         self.withdrawn: list[tuple[int, str]] = []  # subscriptions that the ACL has ended
         self.ended: list[Ended] = []
@@ -146,7 +147,7 @@ class Outcomes:
 
     def add_loss(self, sid: int, cause: str, kind: int, topic: bytes, first: i64, last: i64, n: int) -> None:
         crowded = len(self.losses) >= LOSSES_MAX
-        key = (sid, cause, kind, self._source(sid, topic[:TOPIC_BYTES_MAX]))
+        key = (sid, cause, kind, b"" if sid in self.ignored else self._source(sid, topic[:TOPIC_BYTES_MAX]))
         loss = self._latest.get(key)
         joins = loss is not None and (last == NOW) == (loss.last == NOW)
         if loss is not None and joins and (crowded or (first <= loss.last + JOIN_MS and last >= loss.first - JOIN_MS)):

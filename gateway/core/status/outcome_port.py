@@ -11,12 +11,15 @@ from gateway.core.client.engine_reader import EngineReader
 from gateway.core.client.policy import reader_of
 from gateway.core.log.durable_queue import online
 from gateway.core.log.outcomes import by_arrival
-from gateway.core.model.backlog import Backlog
+from gateway.core.model.backlog import LANE, Backlog
 from gateway.core.model.broker_state import Core
-from gateway.core.model.message import Segment
-from gateway.core.model.outcomes import LATE_MS
+from gateway.core.model.message import NO_TIME, UNDATED, Segment
+from gateway.core.model.outcomes import LATE_MS, MINUTE_MS
+from gateway.core.model.record_format import unpack_delayed
 from gateway.core.model.session import Session
 from gateway.core.outbound.permissions import of_session
+from gateway.core.pressure.eviction import is_declared
+from gateway.core.routing.route_cache import route_of
 
 LIVE_MS: Final = 2000  # a message that has waited longer is backlog
 BATCH_LIVE_MS: Final = 15_000  # LIVE_MS for a collector that acknowledges in batches
@@ -31,6 +34,8 @@ class Subscriber(NamedTuple):
     name: str
     user: str
     filters: dict[str, str]
+    declared: bool  # by the settings
+    qos: int  # the highest of its subscriptions; -1 = it has none
 
 
 class Queue(NamedTuple):
@@ -47,6 +52,7 @@ class OutcomePort:
     def __init__(self, core: Core) -> None:
         self._core = core
         self.state = core.outcomes
+        self._delayed: dict[int, tuple[bytes, int]] = {}  # by id: the topic, and the minute of arrival or -1
 
     def sids(self) -> list[int]:
         core = self._core
@@ -57,10 +63,12 @@ class OutcomePort:
         s = self._core.by_sid.get(sid)
         if s is not None and s.backlog is not None:
             own = [filter for filter in s.subscriptions if not filter.startswith(SHARE)] + s.policy.declared_filters()
-            return Subscriber(s.client_id, s.user, {filter: restriction(s.rights, filter) for filter in own})
+            filters = {filter: restriction(s.rights, filter) for filter in own}
+            qos = max([int(one.qos) for one in s.subscriptions.values()], default=-1)
+            return Subscriber(s.client_id, s.user, filters, is_declared(self._core, s), qos)
         g = self._core.group_by_sid.get(sid)
         if g is not None and g.backlog is not None:
-            return Subscriber(g.share, "", {g.filter: REVOKED if g.suspended() else ""})
+            return Subscriber(g.share, "", {g.filter: REVOKED if g.suspended() else ""}, False, 2)
         return None
 
     def lacks_session(self, name: str) -> bool:
@@ -94,6 +102,43 @@ class OutcomePort:
         oldest = min(times, default=now)
         offset_ms: int = self._core.arrivals.offset_ms
         return [(oldest + offset_ms, now + offset_ms, 0)] if now - oldest > LIVE_MS else []
+
+    def delayed(self, now: int) -> dict[int, list[tuple[int, int, int]]]:
+        """Return the ranges of the delayed messages that each sid would get if they were due."""
+        core = self._core
+        known: dict[int, tuple[bytes, int]] = {}
+        counts: dict[tuple[bytes, int], int] = {}
+        for id, packed in core.delayed.rows.items():
+            one = self._delayed.get(id)
+            if one is None:
+                m = unpack_delayed(packed)[2]
+                one = (m.topic, -1 if m.clock == NO_TIME or m.clock == UNDATED else int(m.arrived) // MINUTE_MS)
+            known[id] = one
+            counts[one] = counts.get(one, 0) + 1
+        self._delayed = known
+        utc_ms: int = now + core.arrivals.offset_ms
+        found: dict[int, list[tuple[int, int, int]]] = {}
+        for (topic, minute), count in counts.items():
+            first = minute * MINUTE_MS
+            for t in route_of(core, topic.decode()).durable:
+                if t.backlog is not None:
+                    ranges = found.setdefault(t.backlog.sid % LANE, [])
+                    ranges.append((0, utc_ms, count) if minute < 0 else (first, first + MINUTE_MS - 1, count))
+        return found
+
+    def has_delivered(self, sid: int, end: int) -> bool:
+        """Tell whether a queue has no message below an offset."""
+        core = self._core
+        s = core.by_sid.get(sid)
+        g = core.group_by_sid.get(sid)
+        for b in s.backlogs() if s is not None else [] if g is None or g.backlog is None else [g.backlog]:
+            if b.gaps or (b.count > 0 and b.lowest(core.log.next_seq) < end):
+                return False
+        return True
+
+    def reads_engine(self, sid: int) -> bool:
+        s = self._core.by_sid.get(sid)
+        return s is not None and self._core.engine.on and of_session(self._core, s) is not None
 
     def is_empty(self, sid: int) -> bool:
         s = self._core.by_sid.get(sid)
@@ -190,6 +235,15 @@ class OutcomePort:
         """Add rows of the ``bridge`` table to the open commit."""
         for key, data in rows.items():
             self._core.commit.put_bridge(key, data)
+
+    def next_offset(self) -> int:
+        return int(self._core.log.next_seq)
+
+    def open_commit(self) -> int:
+        return int(self._core.commit.number)
+
+    def is_durable(self, commit: int) -> bool:
+        return self._core.log.durable_commit >= commit
 
     def commit_now(self, now: int) -> None:
         self._core.commit.schedule(now)

@@ -1,18 +1,25 @@
 """The completeness report: whether each destination has all messages of a period, and which are missing."""
 
 import base64
+import json
+import time
 from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
 
-from gateway.auth.tokens import READ_ONLY
+from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.core.base.topics import SHARE
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, operation
-from gateway.services.report import traffic
+from gateway.net.control_path import LINE_BYTES_MAX
+from gateway.services.report import summary, traffic
 from gateway.services.report.archive import PREFIX
+from gateway.services.report.closures import Entry
 from gateway.services.report.state import Previous, Queued
 from gateway.services.report.summary import NO_END, Declared, Query, Stored, UnknownDestinationError, summarize
 from gateway.services.report.traffic_summary import with_sources
+from gateway.services.report.witness import last_written, read_witness
 from gateway.settings.groups.collector import is_sparkplug
 from gateway.settings.table import Settings, SettingsError
 from gateway.status.report import INEXACT_TOTALS, GapRow, Report
@@ -20,7 +27,12 @@ from gateway.store.admin.report_reader import read_rows
 from gateway.store.db.connection import DATABASE, StoreError
 from gateway.system.clock import read_clocks
 from gateway.util.safe_csv import csv_line, utc_text
-from gateway.util.times import parse_time
+from gateway.util.times import is_relative, parse_time
+
+DEFAULT_PERIOD: Final = "7d"
+NOTE_CHARS_MAX: Final = 500
+_GAPS_PER_REQUEST: Final = 1024
+_COMMIT_S: Final = 15
 
 
 @operation("GET", "/report", READ_ONLY)
@@ -32,24 +44,84 @@ def report(
 
     `since` and `until` are durations before now (7d), ISO 8601 times or UTC milliseconds. `hours` adds hourly totals.
     """
-    stored = _stored(gateway)
+    stored = read_stored(gateway)
+    query = query_of(gateway, stored, since, until, destination, source, strict, hours)
+    with _known(destination):
+        found = summarize(stored, query)
+    return with_sources(found, traffic_rows(gateway), stored.rows, query.last, query.source, _settings(gateway))
+
+
+def open_gaps(gateway: Gateway) -> list[GapRow]:
+    """Return the gaps of the default period that count against the gateway's health."""
+    stored = read_stored(gateway)
+    return summary.open_gaps(stored, query_of(gateway, stored))
+
+
+@operation("POST", "/report/acknowledge", OPERATOR)
+def acknowledge(
+    gateway: Gateway, note: str, since: str = "7d", until: str = "", destination: str = "", source: str = ""
+) -> int:
+    """Mark the open gaps of a report as seen, so that they no longer count against health. Return their number."""
+    if not note.strip() or len(note) > NOTE_CHARS_MAX or not note.isprintable():
+        raise UsageError(f"note: expected one line of 1 to {NOTE_CHARS_MAX} characters that says what has happened")
+    stored = read_stored(gateway)
+    with _known(destination):
+        gaps = summary.to_acknowledge(stored, query_of(gateway, stored, since, until, destination, source))
+    close_gaps(gateway, gaps, note=note)
+    return len(gaps)
+
+
+def close_gaps(gateway: Gateway, gaps: list[Entry], note: str = "", filled: bool = False) -> None:
+    user, commit, at = gateway.caller.user or gateway.caller.name, 0, 0
+    while at < len(gaps):
+        count = _GAPS_PER_REQUEST
+        while count > 1 and len(json.dumps(gaps[at : at + count])) > LINE_BYTES_MAX * 3 // 4:
+            count //= 2
+        commit = gateway.ask("close_gaps", gaps=gaps[at : at + count], user=user, note=note, filled=filled)
+        at += count
+    await_commit(gateway, commit)
+
+
+def await_commit(gateway: Gateway, commit: int) -> None:
+    deadline = time.monotonic() + _COMMIT_S
+    while commit and not gateway.ask("is_saved", id=commit):
+        if time.monotonic() > deadline:
+            raise RefusedError("the change is not on disk yet: forebay status shows the state of the store")
+        time.sleep(0.02)
+
+
+def query_of(
+    gateway: Gateway, stored: Stored, since: str = DEFAULT_PERIOD, until: str = "", destination: str = "",
+    source: str = "", strict: bool = False, hours: bool = False,
+) -> Query:  # fmt: skip
     try:
         first, last = parse_time(since, stored.now), parse_time(until, stored.now) if until else NO_END
     except ValueError as error:
         raise UsageError(str(error)) from None
     if first > last:
         raise UsageError(f"the period ends ({utc_text(last)}) before it begins ({utc_text(first)})")
-    try:
-        settings = gateway.settings  # the web process may have started before a collector was declared
-    except SettingsError:
-        settings = gateway.active
+    settings = _settings(gateway)
     source = next((rule.topic or rule.node for rule in settings.source if rule.name == source), source)
-    query = Query(first, last, destination, source, strict, hours, settings.primary_host_id, _declared(settings))
+    hosts = tuple((host.primary_host, uplink.name) for uplink, host in settings.sparkplug_uplinks)
+    return Query(
+        first, last, destination, source, strict, hours, settings.primary_host_id, _declared(settings),
+        settings.decoded_prefix, hosts, clip=since == DEFAULT_PERIOD, fixed_start=first > 0 and not is_relative(since),
+    )  # fmt: skip
+
+
+def _settings(gateway: Gateway) -> Settings:
     try:
-        found = summarize(stored, query)
+        return gateway.settings  # the web process may have started before a collector was declared
+    except SettingsError:
+        return gateway.active
+
+
+@contextmanager
+def _known(destination: str) -> Iterator[None]:
+    try:
+        yield
     except UnknownDestinationError:
         raise RefusedError(f"{destination} is not a known destination: forebay report lists them") from None
-    return with_sources(found, traffic_rows(gateway), stored.rows, last, source, settings)
 
 
 def traffic_rows(gateway: Gateway) -> list[traffic.Row]:
@@ -59,13 +131,8 @@ def traffic_rows(gateway: Gateway) -> list[traffic.Row]:
     except RefusedError:  # by a broker of an earlier release
         return []
     except NoBrokerError:
-        return traffic.stored_rows(_stored(gateway).rows)
+        return traffic.stored_rows(read_stored(gateway).rows)
     return traffic.stored_rows(rows)
-
-
-def open_gaps(gateway: Gateway) -> list[GapRow]:
-    """Return the gaps of the default period that count against the gateway's health."""
-    return report.function(gateway)["gaps"]
 
 
 @operation("GET", "/report/csv", READ_ONLY)
@@ -85,9 +152,12 @@ def csv_lines(found: Report) -> Iterator[bytes]:
     rows: list[dict[str, object]] = [
         {"type": "report", **found, "note": "" if found["totals_exact"] else INEXACT_TOTALS}
     ]
-    rows += [{"type": "destination", "destination": row["name"], **row} for row in found["destinations"]]
     rows += [
-        {"type": "gap", **row, "note": "merged" * row["merged"]}
+        {"type": "destination", "destination": row["name"], **row, "note": "ignored" * bool(row.get("ignored"))}
+        for row in found["destinations"]
+    ]
+    rows += [
+        {"type": "gap", **row, "note": _gap_note(row)}
         | {"dead_lettered": row["messages"] if row["dead_lettered"] else None}
         for row in found["gaps"]
     ]
@@ -103,6 +173,15 @@ def csv_lines(found: Report) -> Iterator[bytes]:
         )
 
 
+def _gap_note(gap: GapRow) -> str:
+    seen = gap.get("acknowledged")
+    notes = [
+        "merged" * gap["merged"],
+        f"acknowledged by {seen['by']} at {utc_text(seen['at'])}: {seen['note']}" if seen else "",
+    ]
+    return "; ".join(filter(None, notes))
+
+
 def _declared(settings: Settings) -> tuple[Declared, ...]:
     """Return the collectors that need a session of their own. A group or a primary host has another queue."""
     found = []
@@ -116,18 +195,20 @@ def _declared(settings: Settings) -> tuple[Declared, ...]:
     return tuple(found)
 
 
-def _stored(gateway: Gateway) -> Stored:
+def read_stored(gateway: Gateway) -> Stored:
     try:
         live = gateway.ask("completeness")
     except NoBrokerError as no_broker:
+        written = last_written(gateway.data_dir)
         try:
             found = read_rows(gateway.data_dir / DATABASE, PREFIX)
         except StoreError as error:
             if not (gateway.data_dir / DATABASE).exists():
                 raise no_broker from None
             raise RefusedError(str(error)) from error
-        return Stored(
-            dict(found.bridge), read_clocks().wall_ms, None, Previous(found.meta, found.counters, bool(found.damage))
+        previous = Previous(
+            found.meta, found.counters, bool(found.damage), witness=read_witness(gateway.data_dir), written=written
         )
+        return Stored(dict(found.bridge), read_clocks().wall_ms, None, previous)
     rows = {key: base64.b64decode(data) for key, data in live["rows"]}
     return Stored(rows, live["now"], [Queued(*queue) for queue in live["queues"]])

@@ -4,14 +4,20 @@ import time
 from typing import Final
 
 from gateway.auth.tokens import OPERATOR
+from gateway.core.model.outcomes import LATE_MS
 from gateway.manage import audit
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
-from gateway.manage.operations.report import report
-from gateway.services.report.sources import ANY
+from gateway.manage.operations.report import close_gaps, query_of, read_stored
+from gateway.services.report import summary
+from gateway.services.report.closures import Entry, entry_of
+from gateway.services.report.records import Gap
+from gateway.services.report.sources import ANY, concerns, node_of
+from gateway.services.report.state import SPARKPLUG_HOST
+from gateway.services.report.summary import Stored
 from gateway.status.drop_reasons import ACL, CONGESTED, DISK, QOS0_OFFLINE
-from gateway.status.report import CRASH, NO_SESSION, RESTORE, GapRow
+from gateway.status.report import CRASH, NO_SESSION, RESTORE
 from gateway.status.resend import Resend
 
 _POLL_S: Final = 0.05
@@ -20,23 +26,24 @@ _OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, CRASH, RE
 
 
 @operation("POST", "/resend", OPERATOR, slow=True)
-def resend(gateway: Gateway, destination: str, since: str, until: str = "") -> Resend:
+def resend(gateway: Gateway, destination: str, since: str, until: str = "", force: bool = False) -> Resend:
     """Queue the messages of a period again, with their original times and Sparkplug as history.
 
     `since` and `until` are durations before now (7d), ISO 8601 times or UTC milliseconds. The data is incomplete if
-    the result has `not_stored`, `expired`, `unnamed` or an `error`. `gaps` has the gaps of the report whose messages
-    may never have entered the log.
+    the result has `not_stored`, `expired`, `unnamed`, `unlogged`, `gaps` or an `error`. `gaps` has the gaps of the
+    report whose messages may never have entered the log. `force` also sends to a user with the role `device`.
     """
-    state: Resend = gateway.ask("resend", destination=destination, since=since, until=until)
+    before = read_stored(gateway)  # the copies do not fill what is lost later
+    state: Resend = gateway.ask("resend", destination=destination, since=since, until=until, force=force)
     try:
-        return _result(gateway, state)
+        return _result(gateway, state, before)
     except BaseException:  # copies may have been queued, and after Ctrl-C the broker continues
         given = {"destination": destination, "since": since, "until": until, "interrupted": True}
         audit.record(gateway, "resend.resend", given)
         raise
 
 
-def _result(gateway: Gateway, state: Resend) -> Resend:
+def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     while not state["done"]:  # the broker bounds each of its waits
         gateway.progress(state["percent"], "")
         time.sleep(_POLL_S)
@@ -44,16 +51,47 @@ def _result(gateway: Gateway, state: Resend) -> Resend:
             state = gateway.ask("resend_progress", id=state["id"])
         except (NoBrokerError, RefusedError) as error:
             raise RefusedError(f"the resend was interrupted, so run it again: {error}") from None
-    state["gaps"] = _unfilled_gaps(gateway, state)
-    return state
-
-
-def _unfilled_gaps(gateway: Gateway, state: Resend) -> list[GapRow]:
-    """Ask the report, since the log has no trace of a message that it never took."""
-    gaps = report.function(gateway, f"{state['from']:011d}", f"{state['to']:011d}")["gaps"]
-    return [
+    # The log has no trace of a message that it never took, but the report has.
+    query = query_of(gateway, before, f"{state['from']:011d}", f"{state['to']:011d}")
+    found = summary.summarize(before, query)
+    state["gaps"] = [
         gap
-        for gap in gaps
+        for gap in found["gaps"]
         if gap["cause"] in _OUTSIDE_LOG
         and (gap["destination"] in state["queues"] or (gap["destination"] is None and gap["source"] == ANY))
     ][-_GAPS_MAX:]
+    own = (row for row in found["destinations"] if row["name"] in state["queues"] and row["kind"] != SPARKPLUG_HOST)
+    state["unlogged"] = sum(row["sent"] for row in own)
+    _fill(gateway, state, [(name, gap) for name, gap in summary.to_fill(before, query) if _is_covered(gap, state)])
+    return state
+
+
+def _is_covered(gap: Gap, state: Resend) -> bool:
+    """Tell whether the log had all messages of a gap's range, and none was left out."""
+    if gap.cause in _OUTSIDE_LOG or state["error"] or state["expired"] or state["unnamed"]:
+        return False
+    # The range of a queue that was dropped unread begins well before its first commit.
+    first = min(gap.first + LATE_MS, gap.last) if _is_filter(gap.source) else gap.first
+    lacking = any(one["from"] <= gap.last and one["to"] >= first for one in state["not_stored"])
+    return state["from"] <= first and gap.last <= state["to"] and not lacking
+
+
+def _is_filter(source: str) -> bool:
+    return ("#" in source or "+" in source) and not node_of(source)
+
+
+def _fill(gateway: Gateway, state: Resend, gaps: list[tuple[str, Gap]]) -> None:
+    """Have the broker close the gaps for which it has queued enough copies, once those are acknowledged."""
+    copies: dict[str, dict[str, int]] = {queue: {} for queue in state["queues"]}
+    for queue, source, count in gateway.ask("resend_copies", id=state["id"]) if gaps else ():
+        copies[queue][source] = count
+    for queue, left in copies.items():
+        filled: list[Entry] = []
+        for gap in sorted((gap for name, gap in gaps if name == queue), key=lambda gap: _is_filter(gap.source)):
+            own = [one for one in left if concerns(one, gap.source)] if _is_filter(gap.source) else [gap.source]
+            if sum(left.get(source, 0) for source in own) >= (needed := gap.messages):
+                filled.append(entry_of(gap, needed))
+                for source in own:
+                    left[source], needed = max(left[source] - needed, 0), max(needed - left[source], 0)
+        close_gaps(gateway, filled, filled=True)
+        state["fills"] += len(filled)

@@ -35,6 +35,15 @@ def reassign(gateway: Gateway, client_id: str, user: str) -> Any:
     return gateway.ask("reassign", client_id=session_named(gateway, client_id), user=user)
 
 
+@operation("POST", "/session/ignore", OPERATOR)
+def ignore(gateway: Gateway, client_id: str, ignored: bool = True) -> bool:
+    """Take an undeclared session out of the report's verdict and of health, also for the past; or put it back."""
+    from gateway.manage.operations.report import await_commit  # few commands need the report
+
+    await_commit(gateway, gateway.ask("ignore", client_id=session_named(gateway, client_id), ignored=ignored))
+    return ignored
+
+
 def session_named(gateway: Gateway, name: str) -> str:
     """Return the session id that a name stands for: itself, or else the session of the collector with this name.
 

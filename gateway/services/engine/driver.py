@@ -443,6 +443,10 @@ class Driver:
         """Return a count that rises whenever the engine may have lost unread messages."""
         return self._stats.get("fallen_off", 0) + self._stats.get("streams_lost", 0)
 
+    def log_created(self) -> str:
+        """Return what identifies this instance of the engine's log; "" while that is unknown."""
+        return self._stats.get("created", "")
+
     def view(self, now: int) -> ExternalEngine:
         """Return the engine's part of ``forebay status``."""
         row = self._port.row(now)

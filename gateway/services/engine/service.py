@@ -12,6 +12,7 @@ from gateway.status.report import ENGINE
 
 LOCAL: Final = "sqlite"
 LOSS_CHECK_MS: Final = 1000
+CREATED_KEY: Final = "engine created"
 
 
 @final
@@ -22,6 +23,7 @@ class EngineService(Service):
         self._driver: Driver | None = None
         self._refused = ""
         self._losses = 0
+        self._created = context.take_rows(CREATED_KEY).get(CREATED_KEY, b"").decode(errors="replace")
         self._check_at = 0
         context.turn.router.engine.configure(self._name != LOCAL, settings.application_log_capture, context.turn.now())
 
@@ -41,12 +43,19 @@ class EngineService(Service):
             self._driver.run()
             if (now := self.context.turn.now()) >= self._check_at:
                 self._check_at = now + LOSS_CHECK_MS
-                self._record_losses(self._driver.losses())
+                self._record_losses(self._driver.losses(), self._driver.log_created())
 
-    def _record_losses(self, losses: int) -> None:
-        """Record a gap when the engine has deleted unread messages. It does not tell which."""
-        if losses > self._losses and self.context.recorder is not None:
+    def _record_losses(self, losses: int, created: str) -> None:
+        """Record a gap when the engine has deleted unread messages. It does not tell which.
+
+        A log with another creation time was lost, perhaps while the gateway was stopped.
+        """
+        replaced = bool(created and self._created) and created != self._created
+        if (losses > self._losses or replaced) and self.context.recorder is not None:
             self.context.recorder.may_have_missed(ENGINE_ID, "", ENGINE, 0)
+        if created and created != self._created:
+            self._created = created
+            self.context.turn.router.bridge.keep(CREATED_KEY, created.encode(), self.context.turn.now())
         self._losses = losses
 
     async def finish(self) -> None:

@@ -5,7 +5,7 @@ times. Beyond the limit, the oldest rows lose detail.
 """
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
 from gateway.services.report.records import DETAILS, Records, Step
@@ -67,6 +67,7 @@ class Archive:
         self.changes: dict[str, bytes | None] = {}
         self.recent = Records()  # the sum of the rows in ``_appended``
         self._appended: list[str] = []
+        self._thinned: dict[tuple[int, int], int] = {}  # by row number and levels: the hash of the destinations
 
     @property
     def appended(self) -> int:
@@ -102,9 +103,28 @@ class Archive:
     def size(self) -> int:
         return sum(len(row.data) + _ROW_BYTES for row in self.rows)
 
-    def shrink(self, most_bytes: int) -> None:
-        """Take detail from the oldest rows until all fit."""
-        while self.size() > most_bytes or sum(row.intervals for row in self.rows) > INTERVALS_MAX:
+    def _fits(self, most_bytes: int) -> bool:
+        return self.size() <= most_bytes and sum(row.intervals for row in self.rows) <= INTERVALS_MAX
+
+    def _thin(self, most_bytes: int, ids: frozenset[int], levels: int) -> None:
+        for at, row in enumerate(self.rows if ids else ()):
+            if row.intervals and self._thinned.get((row.number, levels)) != hash(ids) and not self._fits(most_bytes):
+                self._thinned[row.number, levels] = hash(ids)
+                if (records := row.records().thinned(ids, levels)).interval_count() < row.intervals:
+                    self._replace(at, row_of(row.number, records, row.written, row.detail))
+
+    def shrink(self, most_bytes: int, lesser: Callable[[], Sequence[tuple[frozenset[int], int]]] = tuple) -> None:
+        """Take detail from the oldest rows until all fit.
+
+        ``lesser`` returns the destinations that lose detail first, each set with the levels that its sources keep.
+        """
+        if self._fits(most_bytes):
+            return
+        numbers = {row.number for row in self.rows}
+        self._thinned = {key: ids for key, ids in self._thinned.items() if key[0] in numbers}
+        for ids, levels in lesser():
+            self._thin(most_bytes, ids, levels)
+        while not self._fits(most_bytes):
             at = self._least_important()
             row = self.rows[at]
             detail = min(row.detail + 1, len(DETAILS) - 1)

@@ -6,17 +6,19 @@ from typing import Final, final
 from gateway.core.base.acl import covers
 from gateway.core.base.store_batch import ORPHAN_PREFIX
 from gateway.core.base.topics import SHARE
-from gateway.core.model.outcomes import JOIN_MS, UNCERTAIN, Ended
+from gateway.core.model.outcomes import JOIN_MS, LATE_MS, UNCERTAIN, Ended
 from gateway.core.status.outcome_port import REVOKED, OutcomePort, Subscriber
 from gateway.services.report import sources
 from gateway.services.report.records import Key, Step
 from gateway.services.report.state import DEAD_LETTERS, SERVICE, Destination, kind_of, pack
-from gateway.status.drop_reasons import ACL, DAMAGED
-from gateway.status.report import NO_RECORDS, NO_SESSION
+from gateway.status.drop_reasons import ACL, DAMAGED, SESSION_END
+from gateway.status.report import ENGINE, NO_RECORDS, NO_SESSION
 
 TOPICS_MAX: Final = 8  # filters of one destination; more are replaced by their common prefix
 RESTRICTIONS_MAX: Final = 32  # likewise
 REMOVAL_MS: Final = 10_000  # between the steps of removing a collector: its user, its settings and its session
+RESUBSCRIBE_MS: Final = 2000  # from a clean start to the subscriptions
+CAUGHT_UP_MS: Final = 10_000  # for which a reader of an engine must have no backlog
 
 
 @final
@@ -33,7 +35,13 @@ class Destinations:
         next_id: int,
         add_gap: Callable[[Key, int, int], None],
         backdate: Callable[[str, int], int],
+        ignored: set[str],
     ) -> None:
+        self.forgotten = 0  # the highest id of a deleted destination that was not ignored
+        self.active: dict[int, int] = {}  # by id: when a message was last counted
+        self._ignored = ignored
+        self._caught_up: dict[int, tuple[int, int]] = {}  # by sid: from when to when it was seen without a backlog
+        self._started = 0
         self.by_id = stored
         self.by_sid: dict[int, Destination] = {}
         self.next_id = max(next_id, max(stored, default=0) + 1)
@@ -47,6 +55,7 @@ class Destinations:
 
     def resume(self, ended: list[Ended], alive: int, since: int, damaged: bool) -> None:
         """Match the stored destinations with the sessions at start-up. Unknown ones have existed from ``since``."""
+        self._started = alive
         names = {one.sid: one.name for one in ended}
         names |= {sid: found.name for sid in self._port.sids() if (found := self._port.subscriber(sid)) is not None}
         sids = {name: sid for sid, name in names.items()}
@@ -79,12 +88,16 @@ class Destinations:
         one = self.by_sid.get(sid)
         if one is None and not found.filters and not has_traffic:
             return
-        digest = hash((found.name, found.user, *found.filters.items()))
+        digest = hash(
+            (found.name, found.user, found.declared, found.qos, found.name in self._ignored, *found.filters.items())
+        )
         if one is not None and not one.missing and self._checked.get(sid) == digest:
             return
         self._checked[sid] = digest
-        one = one or self._begin(sid, found.name, now)
-        one.name, one.user = found.name, found.user
+        one = one or self._begin(sid, found.name, now, found.declared)
+        one.name, one.user, one.declared = found.name, found.user, found.declared
+        one.qos = max(one.qos, found.qos + 1)
+        (self._port.state.ignored.add if one.is_ignored(self._ignored) else self._port.state.ignored.discard)(sid)
         self._add_topics(one, list(found.filters))
         current = _restrictions(found)
         reconfigured = bool(current.keys() - one.restrictions.keys() - one.missing.keys())
@@ -104,6 +117,34 @@ class Destinations:
         one.restrictions = {source: one.restrictions.get(source, "") for source in one.missing} | current
         self._save(one)
 
+    def follow_engine(self, sid: int, behind: Callable[[], bool], now: int) -> None:
+        """Note since when an engine may hold a session's messages, which are lost if it stops reading from there."""
+        if (one := self.by_sid.get(sid)) is None:
+            return
+        if not self._port.reads_engine(sid):
+            self._leave_engine(one, ENGINE, now)
+        elif behind():
+            seen = self._caught_up.pop(sid, (0, self._started))[1]
+            one.behind = one.behind or max(min(seen, now) - LATE_MS, one.start, 1)
+        else:
+            since = self._caught_up.get(sid, (now, now))[0]
+            self._caught_up[sid] = (since, now)
+            one.behind = 0 if now - since >= CAUGHT_UP_MS else one.behind
+        self._save(one)
+
+    def _leave_engine(self, one: Destination, cause: str, now: int) -> None:
+        if one.behind:
+            self._add_gap((one.id, sources.common(one.topics), cause, UNCERTAIN), one.behind, now)
+        one.behind = 0
+        self._caught_up.pop(one.sid, None)
+
+    def lesser(self) -> list[tuple[frozenset[int], int]]:
+        """Return the destinations whose records lose detail first; see ``Archive.shrink``."""
+        everyone = self.by_id.values()
+        ignored = frozenset(one.id for one in everyone if one.is_ignored(self._ignored))
+        undeclared = frozenset(one.id for one in everyone if not one.declared and one.kind == "session")
+        return [(ignored, 0), (undeclared if len(undeclared) < len(everyone) else frozenset(), 1)]
+
     def withdrawn(self, sid: int, filter: str, now: int) -> None:
         """Open a gap for a subscription that the ACL has ended. It lasts until the client subscribes again."""
         if (one := self.by_sid.get(sid)) is not None:
@@ -115,10 +156,11 @@ class Destinations:
         """Register a session that has ended before it was seen, so that its losses have a destination."""
         filters = [filter for filter in ended.filters if not filter.startswith(SHARE)]
         if ended.sid not in self.by_sid and filters and kind_of(ended.name) != DEAD_LETTERS:
-            self._add_topics(self._begin(ended.sid, ended.name, ended.utc_ms), filters)
+            self._add_topics(self._begin(ended.sid, ended.name, ended.utc_ms, False), filters)
 
     def end(self, ended: Ended) -> None:
         self._checked.pop(ended.sid, None)
+        self._port.state.ignored.discard(ended.sid)
         if (one := self.by_sid.pop(ended.sid, None)) is not None:
             self._end(one, ended.utc_ms)
 
@@ -135,8 +177,10 @@ class Destinations:
         Return the size of the rest.
         """
         size = sum(len(self._rows[one.id]) for one in self._ended.values())
-        for one in list(self._ended.values()):
+        for one in sorted(self._ended.values(), key=lambda one: not one.is_ignored(self._ignored)):
             if not one.missing and (one.end < before or size > most_bytes):
+                self.forgotten = max(self.forgotten, 0 if one.is_ignored(self._ignored) else one.id)
+                self.active.pop(one.id, None)
                 size -= len(self._rows.pop(one.id))
                 del self._ended[one.name], self.by_id[one.id]
                 self.changes[one.key] = None
@@ -160,6 +204,7 @@ class Destinations:
         for one in self.by_id.values():
             if one.start and not 0 < one.end < step.first:
                 one.start = moved(one.start)
+            one.behind = one.behind and moved(one.behind)
             one.end = one.end and step.range(one.end, one.end)[1]
             for source, (cause, since) in list(one.missing.items()):
                 earlier = since <= step.earlier[1]
@@ -173,19 +218,22 @@ class Destinations:
     def rows(self) -> dict[str, bytes]:
         return {self.by_id[id].key: data for id, data in self._rows.items()}
 
-    def _begin(self, sid: int, name: str, now: int) -> Destination:
+    def _begin(self, sid: int, name: str, now: int, declared: bool) -> Destination:
         one = self._ended.pop(name, None)
         if one is None:
             one = self.by_id[self.next_id] = Destination(self.next_id, name, now)
             self.next_id += 1
         else:
             since = min([one.end, now, *(since for _, since in one.missing.values())])
-            self._add_gap((one.id, sources.common(one.topics), NO_SESSION, UNCERTAIN), since, max(now, one.end))
+            idle = self.active.get(one.id, 0) < since - JOIN_MS
+            if declared or not idle or now - since > RESUBSCRIBE_MS:  # otherwise, it has only chosen a clean start
+                self._add_gap((one.id, sources.common(one.topics), NO_SESSION, UNCERTAIN), since, max(now, one.end))
             one.end, one.missing = 0, {}
         one.sid, self.by_sid[sid] = sid, one
         return one
 
     def _end(self, one: Destination, now: int) -> None:
+        self._leave_engine(one, SESSION_END, now)
         now = self._close_all(one, now)
         source = sources.common(one.topics)
         since = min((self._backdate(topic, now) for topic in one.topics), default=now)

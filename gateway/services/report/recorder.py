@@ -29,11 +29,13 @@ from gateway.core.model.sparkplug_nodes import BORN, DIED, FORGOTTEN, LEFT, Even
 from gateway.core.status.outcome_port import OutcomePort
 from gateway.services.report import sources
 from gateway.services.report.archive import PREFIX, Archive, row_of, stored_rows
+from gateway.services.report.closures import IGNORED_MAX, Closure, Closures, Entry
 from gateway.services.report.destinations import Destinations
 from gateway.services.report.records import ALL, DETAILS, INTERRUPTIONS, Key, Records, Step
 from gateway.services.report.replays import ReplayProgress, Unconfirmed
 from gateway.services.report.state import (
     CHECKED_REASONS,
+    ENGINE,
     NEVER,
     SAVE_MS,
     SERVICE,
@@ -49,6 +51,7 @@ from gateway.services.report.state import (
     stored_state,
 )
 from gateway.services.report.traffic import TrafficRecords
+from gateway.services.report.witness import Marks, Witness, stored_mark
 from gateway.status.drop_reasons import DROP_REASONS
 from gateway.status.report import CONNECTION, NO_RECORDS, OFFLINE, SEQ_GAP
 
@@ -96,6 +99,7 @@ class Recorder:
     def __init__(
         self, port: OutcomePort, now: Callable[[], int], rows: Iterable[tuple[str, bytes]], previous: Previous,
         era: str, on_defect: Callable[[Exception], None] | None = None,
+        write_witness: Callable[[Witness], None] = lambda witness: None,
     ) -> None:  # fmt: skip
         stored = {key: data for key, data in rows if key.startswith(PREFIX)}
         unreadable = [key for key, data in stored.items() if not is_readable(key, data)]
@@ -113,9 +117,12 @@ class Recorder:
         self._pending = Records()  # not written yet
         self.traffic = TrafficRecords(port.state.traffic, stored)
         self._drops = state.drops  # as last written
+        self._closures = Closures(stored)
+        self._marks = Marks(port, stored_mark(stored), write_witness)
         self._destinations = Destinations(
-            port, stored_destinations(stored), state.next_destination, self._add_gap, self._oldest_unpublished
-        )
+            port, stored_destinations(stored), state.next_destination, self._add_gap, self._oldest_unpublished,
+            self._closures.ignored,
+        )  # fmt: skip
         self._unconfirmed = Unconfirmed()
         self._unchecked: list[int] = []
         self._collected = min(self._utc(), previous.alive or NEVER)
@@ -132,23 +139,32 @@ class Recorder:
         state, utc = self._state, self._utc()
         alive = utc if previous.alive is None else previous.alive
         same_boot = bool(era) and era == state.era
-        before = self._archive.rows[:]
+        before, mark, witness = self._archive.rows[:], self._marks.mark, previous.witness
+        new = found is None and previous.never_recorded
+        firsts = [mark.first or state.began, witness.first if witness else 0]
+        self._marks.mark = mark._replace(
+            first=min(filter(None, firsts), default=utc if new else 0),
+            inherited=mark.inherited or (new and previous.alive is not None),
+        )
         if same_boot and (step := self._step()) is not None:
             alive, self._missed_step = step.time(alive), step
             self._apply(step)
-        if previous.alive is not None:
+            if witness is not None:
+                witness = witness._replace(alive=step.time(witness.alive), saved=step.time(witness.saved))
+        self._marks.resume(witness, alive)
+        if not new:
             replaced = bool(era and state.era) and era.split()[-1] != state.era.split()[-1]
             rebooted = not era or era.split()[:1] != state.era.split()[:1]
             clock_lost = rebooted and self._port.clock_state() == PROVISIONAL and (previous.crashed or utc < alive)
             previous = previous._replace(
-                replaced=replaced, unsynced=previous.unsynced and rebooted, clock_lost=clock_lost
+                replaced=replaced, unsynced=previous.unsynced and rebooted, clock_lost=clock_lost, witness=witness
             )
-            self._pending.update(since_last_run(found, before, previous, alive, utc))
+            self._pending.update(since_last_run(found, mark, before, previous, alive, utc))
         if not same_boot:
             state.era, state.unsynchronised, state.earlier = era, None, max(previous.alive or 0, state.earlier)
             state.began = state.began or min(alive, utc)
         complete = found is not None and not previous.unrecorded and not previous.damaged
-        since = utc if previous.alive is None else alive if complete else 0
+        since = utc if new and previous.alive is None else alive if complete else 0
         self._destinations.resume(self._outcomes.ended, alive, since, previous.damaged)
         if previous.clock_lost:
             self._destinations.clock_restarted(alive + SAVE_MS, utc)
@@ -202,6 +218,7 @@ class Recorder:
         outcomes.withdrawn, outcomes.changed = [], {}
         for sid, tally in outcomes.take_tallies().items():
             if (destination := former.get(sid) or destinations.of(sid, utc)) is not None:
+                destinations.active[destination.id] = utc
                 for hour, counts in tally.hours.items():
                     self._pending.add_totals((destination.id, hour, 1), counts)
         for loss in outcomes.take_losses():
@@ -229,6 +246,8 @@ class Recorder:
         self._pending.add(
             (ALL if destination is None else destination.id, source, loss.cause, loss.kind), first, last, loss.count
         )
+        if destination is not None and destination.is_ignored(self._closures.ignored):
+            return
         if loss.kind in (LOST, DEAD) and (node := sources.node_of(source)):
             self.on_node_loss(node, first, last, loss.cause, loss.count)
         if loss.cause in DROP_REASONS and DROP_REASONS[loss.cause].alarm and loss.kind <= UNCONFIRMED:
@@ -299,6 +318,74 @@ class Recorder:
                 self._pending.add((one.id, source, cause, UNCERTAIN), max(since, 0) or one.start, self._utc())
                 self._store_soon()
 
+    # What operators do
+
+    def is_ignored(self, client_id: str) -> bool:
+        """Tell whether a session is left out of the verdict."""
+        found = (self._destinations.by_sid.get(sid) for sid in self._outcomes.ignored)
+        return any(one is not None and one.name == client_id for one in found)
+
+    def ignore(self, client_id: str, ignored: bool) -> str:
+        """Take an undeclared session out of the verdict, or back into it. Return why that is refused, or ""."""
+        self.collect()
+        known = [one for one in self._destinations.by_id.values() if one.name == client_id]
+        if not known and client_id not in self._closures.ignored:
+            return f"{client_id} is not a known destination: forebay report lists them"
+        if ignored and any(one.declared or one.kind not in ("session", "group") for one in known):
+            return f"{client_id} is declared in the settings, so it always counts"
+        if ignored and len(self._closures.ignored) >= IGNORED_MAX:
+            return f"{IGNORED_MAX} sessions are ignored already"
+        self._closures.ignore(client_id, ignored)
+        for one in known:
+            self._destinations.check(one.sid, self._collected)
+        return ""
+
+    def close_gaps(self, gaps: list[Entry], by: str, note: str, filled: bool) -> None:
+        """Acknowledge gaps, or note that the copies that fill one destination's gaps are in its queue."""
+        self._closures.add(Closure(gaps, by, self._utc(), note, self._port.next_offset() if filled else 0))
+
+    def commit(self) -> int:
+        """Save everything at once. Return the number of that commit for ``is_saved``."""
+        self._marks.force()
+        self.save()
+        return self._port.open_commit()
+
+    def is_saved(self, commit: int) -> bool:
+        return self._port.is_durable(commit)
+
+    def _has_delivered(self, id: int, end: int) -> bool | None:
+        one = self._destinations.by_id.get(id)
+        if one is None or one.end:
+            return None
+        if (replay := self.replays.get(one.name)) is not None:
+            handled_to, unsent = replay.unsent()
+            return replay.available() and (handled_to >= end - 1 or unsent == 0)
+        return one.kind != SPARKPLUG_HOST and self._port.has_delivered(one.sid, end)
+
+    # The witness
+
+    def committed(self) -> None:
+        """Call after each event-loop iteration."""
+        if self._port.store_fails():
+            self._marks.failing(self._unsaved, self._now(), self._utc())
+        elif self._marks.awaits_commit:
+            self._marks.committed(self._utc())
+
+    def stopping(self) -> None:
+        """Call before the last save."""
+        self._marks.force()
+
+    def stopped(self) -> None:
+        """Call after the last commit."""
+        self._marks.close(self._unsaved(), self._utc())
+
+    def _unsaved(self) -> Records:
+        """Return the gaps that wait for the store, without those that the stored counters would show."""
+        self.collect()
+        found = Records()
+        found.intervals = {key: one for key, one in self._pending.intervals.items() if key[2] not in CHECKED_REASONS}
+        return found
+
     def _store_soon(self) -> None:
         self._outcomes.urgent = True
         self._port.commit_soon(self._now())
@@ -316,7 +403,7 @@ class Recorder:
     @_guarded
     def tick(self) -> bool:
         """Call once a second: first ``collect``, then pass the wall clock to the core, then this. Return True if the
-        clock was stepped, so that the records should be saved at once.
+        records should be saved at once: the clock was stepped, or the store works again.
         """
         if (step := self._step()) is not None:
             self._apply(step)
@@ -331,10 +418,16 @@ class Recorder:
         self._unchecked = self._unchecked or list(self._destinations.by_sid)
         for sid in self._unchecked[-CHECKS_PER_TICK:]:  # a rename or another user changes no subscription
             self._destinations.check(sid, self._collected)
+            self._destinations.follow_engine(sid, functools.partial(self._lags_engine, sid), self._collected)
         del self._unchecked[-CHECKS_PER_TICK:]
-        if self._destinations.changes:
+        self._closures.settle(self._has_delivered)
+        if self._destinations.changes or self._closures.changes:
             self._store_soon()
-        return step is not None
+        return step is not None or (self._marks.has_unsaved and not self._port.store_fails())
+
+    def _lags_engine(self, sid: int) -> bool:
+        writers = [one.sid for one in self._destinations.by_sid.values() if one.kind == ENGINE]
+        return any(queue.backlog for queue in self._queues([sid, *writers], True))
 
     # The clock
 
@@ -356,6 +449,7 @@ class Recorder:
         self._destinations.step(step)
         self.traffic.step(step)
         state.lapses = [(source, cause, step.time(at)) for source, cause, at in state.lapses]
+        self._marks.step(step)
         state.offline = {source: (cause, step.time(at)) for source, (cause, at) in state.offline.items()}
         outcomes.cut_off = {name: (topics, step.time(at)) for name, (topics, at) in outcomes.cut_off.items()}
         outcomes.backdated = {
@@ -415,6 +509,8 @@ class Recorder:
         self._archive.changes |= self.traffic.save(
             self._now(), port.offset_ms(), port.quota_bytes(), KEEP_MS, port.is_stopping()
         )
+        changed = bool(self._archive.changes or self._destinations.changes)
+        self._archive.changes |= self._marks.saving(changed, self._now(), self._utc())
         if self._put_rows():
             self._port.commit_now(self._now())
 
@@ -423,14 +519,17 @@ class Recorder:
         most = min(self._port.quota_bytes() // QUOTA_SHARE or BYTES_MAX, BYTES_MAX)
         archive.fold(pending, now)
         state.expired = max(state.expired, archive.expire(now - KEEP_MS))
-        archive.shrink(most - self._destinations.forget(state.expired, most // 4))
+        archive.shrink(most - self._destinations.forget(state.expired, most // 4), self._destinations.lesser)
+        state.forgotten = max(state.forgotten, self._destinations.forgotten)
         self._drops = state.drops = pending.drops
         state.rows = [(row.number, row.first, row.last) for row in archive.rows]
         state.next_row, state.next_destination = archive.next_number, self._destinations.next_id
         for sid in [sid for sid in self._outcomes.backdated if self._port.is_empty(sid)]:
             del self._outcomes.backdated[sid]
         sids, others = self._port.busiest(QUEUES_MAX, now)
-        state.queues = [queue for queue in self._queues(sids, True) if queue.waiting or queue.handled]
+        delayed = self._port.delayed(now)
+        sids += sorted(delayed.keys() - sids)[:QUEUES_MAX]
+        state.queues = [queue for queue in self._queues(sids, True, delayed) if queue.waiting or queue.handled]
         state.queues += [Queued(ALL, False, True, others, [])] if others else []
         state.exposed, state.backdated, state.cut_off = self._exposed(), self._backdated(), self._outcomes.cut_off
         self._put_state()
@@ -451,15 +550,15 @@ class Recorder:
         self._saved_state = rows
 
     def _put_rows(self) -> bool:
-        changes = self._archive.changes | self._destinations.changes
-        self._archive.changes, self._destinations.changes = {}, {}
+        changes = self._archive.changes | self._destinations.changes | self._closures.changes
+        self._archive.changes, self._destinations.changes, self._closures.changes = {}, {}, {}
         self._outcomes.urgent = False
         self._port.put_rows(changes)
         return bool(changes)
 
     # Reading
 
-    def _queues(self, sids: list[int], ends_only: bool) -> Iterator[Queued]:
+    def _queues(self, sids: list[int], ends_only: bool, delayed: dict[int, "Ranges"] | None = None) -> Iterator[Queued]:
         for sid in sids:
             if (one := self._destinations.by_sid.get(sid)) is None:
                 continue
@@ -472,6 +571,8 @@ class Recorder:
                 connected = replay is None or replay.available()
             if unsent is not None:
                 waiting, handled, backlog = *_split(waiting, handled, unsent), unsent > 0
+            if delayed and sid in delayed:
+                waiting, backlog = waiting + delayed[sid], True
             if ends_only:
                 waiting, handled = _as_one(waiting), _as_one(handled)
             if waiting and sid in self._outcomes.backdated:
@@ -492,10 +593,13 @@ class Recorder:
         self._state.cut_off = self._outcomes.cut_off
         paused = Queued(ALL, False, True, self._port.paused(self._now()), [])
         stored = {row.key: row.pack() for row in rows} | self._destinations.rows() | state_rows(self._state)
+        self._closures.settle(self._has_delivered)
+        stored |= self._closures.rows() | self._marks.row()
+        queues = self._queues(list(self._destinations.by_sid), False, self._port.delayed(self._now()))
         return {
             "now": self._collected,
             "rows": ([key, base64.b64encode(data).decode()] for key, data in stored.items()),
-            "queues": chain(self._queues(list(self._destinations.by_sid), False), [paused]),
+            "queues": chain(queues, [paused]),
         }
 
 

@@ -5,11 +5,12 @@ Records only add up, so any sets can be merged. A gap is closed by an interval o
 
 import json
 import zlib
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Final, NamedTuple, Self, final
 
 from gateway.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS, REQUEUED
 from gateway.services.report import sources
+from gateway.status.report import GATEWAY_DOWN
 
 ALL: Final = 0  # in place of a destination's id
 INTERRUPTIONS: Final = -1  # likewise
@@ -17,6 +18,19 @@ INTERRUPTIONS: Final = -1  # likewise
 Interval = list[int]  # first and last UTC ms, messages, and 1 if it was merged to save room
 Key = tuple[int, str, str, int]  # destination, source, cause, kind
 Period = tuple[int, int, int]  # destination, first hour, hours
+
+
+class Gap(NamedTuple):
+    """An interval with its key."""
+
+    id: int
+    source: str
+    cause: str
+    kind: int
+    first: int
+    last: int
+    messages: int
+    merged: int
 
 
 class Detail(NamedTuple):
@@ -53,13 +67,13 @@ class Records:
     def add(self, key: Key, first: int, last: int, messages: int = 0) -> None:
         new, known = [min(first, last), max(first, last), messages, 0], self.intervals.get(key)
         if known is not None and new[0] >= known[-1][0]:
-            known[-1:] = joined([known[-1], new], JOIN_MS)
+            known[-1:] = joined([known[-1], new], join_distance(key, JOIN_MS))
         else:
             self._add(key, [new], JOIN_MS)
 
     def _add(self, key: Key, intervals: list[Interval], join_ms: int) -> None:
         known = self.intervals.get(key)
-        self.intervals[key] = joined([*(known or ()), *intervals], join_ms)
+        self.intervals[key] = joined([*(known or ()), *intervals], join_distance(key, join_ms))
 
     def update(self, newer: "Records") -> None:
         for period, counts in newer.totals.items():
@@ -100,6 +114,15 @@ class Records:
             wider.setdefault(key, []).extend([*one[:3], one[3] | changed] for one in intervals)
         for key, intervals in wider.items():
             made._add(key, intervals, detail.join_ms)
+        return made
+
+    def thinned(self, ids: Container[int], levels: int) -> "Records":
+        """Return these records with less detail for some destinations only."""
+        made, own = Records(), Records()
+        made.totals, made.drops = self.totals, self.drops
+        for key, intervals in self.intervals.items():
+            (own if key[0] in ids else made).intervals[key] = intervals
+        made.intervals |= own.coarser(Detail(HOUR_MS, levels, 1)).intervals
         return made
 
     def stepped(self, step: "Step") -> "Records":
@@ -157,6 +180,11 @@ class Step(NamedTuple):
             times += [first, min(last, self.earlier[1])]
         times += [edge + self.ms for edge in (self.first, self.last) if first < edge < last]
         return min(times), max(times)
+
+
+def join_distance(key: Key, join_ms: int) -> int:
+    """Keep downtimes apart as long as possible: the gateway has recorded between them."""
+    return 0 if key[2] == GATEWAY_DOWN and join_ms <= HOUR_MS else join_ms
 
 
 def joined(intervals: list[Interval], join_ms: int) -> list[Interval]:

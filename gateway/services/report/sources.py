@@ -61,4 +61,14 @@ def selected_by(source: str, name: str) -> bool:
     """Tell whether a source may include a topic, a filter, a prefix, a Sparkplug group or a node of this name."""
     group, _, node = name.partition("/")
     sparkplug = of_node(f"{group}/{node.partition('/')[0] or '+'}")
-    return any(concerns(source, one) for one in (name, name.rstrip("/") + "/#", sparkplug))
+    return includes_topic(source, name) or concerns(source, sparkplug)
+
+
+def includes_topic(source: str, name: str) -> bool:
+    return concerns(source, name) or concerns(source, name.rstrip("/") + "/#")
+
+
+def collects(filter: str, name: str) -> bool:
+    """Tell whether a subscription takes the source of this name. Only GROUP and GROUP/NODE can be Sparkplug names."""
+    is_topic = name.rstrip("/").count("/") > 1 or "#" in name or "+" in name
+    return includes_topic(filter, name) if is_topic else selected_by(filter, name)

@@ -3,7 +3,7 @@
 import dataclasses
 import json
 import zlib
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -14,6 +14,7 @@ from gateway.core.model.outcomes import HOUR_MS, JOIN_MS, LATE_MS, LOST, UNCERTA
 from gateway.services.report.archive import PREFIX, Row, stored_rows
 from gateway.services.report.records import ALL, INTERRUPTIONS, Records
 from gateway.services.report.sources import ANY
+from gateway.services.report.witness import MARK_MS, Mark, Witness
 from gateway.status import drop_reasons
 from gateway.status.report import CLOCK, CRASH, GATEWAY_DOWN, NO_RECORDS, RESTORE
 from gateway.store.db.totals import FROM_BACKUP, KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
@@ -54,6 +55,13 @@ class Destination:
     topics: list[str] = field(default_factory=list)  # filters that cover all it has ever subscribed to
     restrictions: dict[str, str] = field(default_factory=dict)  # by subscription, as first accepted
     missing: dict[str, tuple[str, int]] = field(default_factory=dict)  # open gaps by source: cause and start
+    declared: bool = False  # by the settings
+    qos: int = 0  # one more than the highest QoS of its subscriptions so far; 0 = unknown
+    behind: int = 0  # an engine may hold unread messages for it that arrived since then
+
+    def is_ignored(self, ignored: Container[str]) -> bool:
+        """Tell whether it is left out of the verdict: it was promised nothing, or an operator has said so."""
+        return not self.declared and (self.qos == 1 or self.name in ignored)
 
     @property
     def key(self) -> str:
@@ -82,6 +90,7 @@ class State:
     next_row: int = 1
     next_destination: int = 1
     expired: int = 0  # records up to this time were deleted
+    forgotten: int = 0  # the highest id of a deleted destination that was not ignored
     drops: dict[str, int] = field(default_factory=dict)
     queues: list[Queued] = field(default_factory=list)
     exposed: list[int] = field(default_factory=list)
@@ -153,6 +162,8 @@ class Previous(NamedTuple):
     replaced: bool = False  # the database is another file than it was
     clock_lost: bool = False  # the machine has started again, and its clock may be behind
     unsynced: bool = False  # its commits were not synced, and the machine has started again since
+    witness: Witness | None = None
+    written: int = 0  # UTC ms of the last write to the store's files
 
     @property
     def alive(self) -> int | None:
@@ -169,37 +180,85 @@ class Previous(NamedTuple):
         """Whether a release that keeps no records has run since."""
         return self.meta.get(KEY_RECORDED) != self.alive
 
+    @property
+    def never_recorded(self) -> bool:
+        """Whether the store is new, or has only been used by releases without records."""
+        return self.witness is None and not self.damaged and KEY_RECORDED not in self.meta
 
-def since_last_run(state: State | None, rows: list[Row], previous: Previous, alive: int, now: int) -> Records:
-    """Return the gaps and the interruption between the last sign of life of the previous run and now."""
-    found = Records()
+    def is_continued_by(self, mark: Mark) -> bool:
+        """Tell whether the database is the one that the previous run has closed, wherever it was copied."""
+        witness = self.witness
+        return witness is not None and witness.stopped and witness.mark == mark.number and not self.crashed
+
+
+class _Times(NamedTuple):
+    alive: int  # the last clock stamp
+    saved: int  # the last save of the records
+    oldest: int  # the first arrival time that a later drop can have had
+    now: int
+    latest: int  # when the previous run has ended at the latest
+    end: int  # of the time without records
+    witnessed: int  # likewise, if the database is behind the witness
+
+
+def _end_of_run(state: State, mark: Mark, previous: Previous, at: _Times) -> Records:
+    """Return the downtime, and the gaps of a run that has crashed or could not save its last records."""
+    found, witness, ended, saved = Records(), previous.witness or Witness(), at.alive, at.saved
+    if previous.crashed and at.alive < previous.written <= min(at.alive + SAVE_MS, at.now):
+        ended = previous.written
+    if 0 < witness.unsaved_mark >= mark.number:
+        ended, saved = max(ended, witness.alive), min(saved, witness.saved)
+        first, last = min(at.oldest, saved - LATE_MS, at.now), witness.alive if witness.stopped else at.witnessed
+        found.add((ALL, ANY, NO_RECORDS, UNCERTAIN), first, last)
+        found.update(witness.unsaved_records())
+    for first, last in [(ended, at.now)] if ended <= at.now else [(ended, ended), (at.now, at.now)]:
+        found.add((INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN), first, last)
+    if not previous.crashed:
+        return found
+    for id in state.exposed:  # it may have run on, without being able to write anything
+        found.add((id, ANY, CRASH, UNCERTAIN), saved - 1000, at.end)
+    if previous.unsynced:
+        found.add((ALL, ANY, CRASH, UNCERTAIN), saved - 1000, min(saved + WRITEBACK_MS, at.latest))
+    # This is no interruption: it marks the hours whose totals were not saved.
+    first = min([saved - LATE_MS, *(one[0] for queue in state.queues for one in queue.waiting if one[0])])
+    hours = first // HOUR_MS * HOUR_MS, (min(saved + SAVE_MS, at.latest) // HOUR_MS + 1) * HOUR_MS - 1
+    found.add((INTERRUPTIONS, ANY, CRASH, UNCERTAIN), *hours)
+    return found
+
+
+def since_last_run(
+    state: State | None, mark: Mark, rows: list[Row], previous: Previous, alive: int, now: int
+) -> Records:
+    """Return the gaps and the interruption between the last saved records and now.
+
+    That time is a gap, unless the database and the witness agree that nothing else has happened in it.
+    """
+    found, witness = Records(), previous.witness or Witness()
 
     # A clock that may be behind does not show when the previous run has ended at the latest.
     latest = NEVER if previous.clock_lost else max(now, alive)
     end = max(now, min(alive + SAVE_MS, latest))
+    witnessed = max(end, witness.alive + (MARK_MS if previous.clock_lost and not witness.stopped else 0))
 
     def unknown(cause: str, first: int, last: int | None = None, id: int = ALL) -> None:
         found.add((id, ANY, cause, UNCERTAIN), *((min(first, now), end) if last is None else (first, last)))
 
     if state is None:
-        unknown(NO_RECORDS, 0)
+        unknown(NO_RECORDS, 0, witnessed)
         return found
     recorded = previous.meta.get(KEY_RECORDED)
     saved = recorded if isinstance(recorded, int) and previous.unrecorded else alive
     saved -= int(previous.meta.get(KEY_UNSAVED_MS, 0))
     oldest = min([saved - LATE_MS, *(one[0] for queue in state.queues for one in queue.waiting)])
-    if previous.meta.get(FROM_BACKUP) or (previous.replaced and not previous.damaged):
+    replaced = previous.replaced and not previous.is_continued_by(mark)
+    lost_commits = previous.crashed and previous.unsynced and witness.alive <= saved + WRITEBACK_MS
+    older = mark.number < witness.mark and not (lost_commits and not witness.stopped)
+    if previous.meta.get(FROM_BACKUP) or (replaced and not previous.damaged):
         unknown(RESTORE, saved)
+    elif older and not previous.damaged:
+        unknown(RESTORE, min(saved, now), witnessed)
     else:
-        found.add((INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN), alive, now)
-        for id in state.exposed if previous.crashed else ():
-            unknown(CRASH, saved - 1000, min(saved + SAVE_MS, latest), id)
-        if previous.crashed:  # no interruption: it marks the hours whose totals were not saved
-            first = min([saved - LATE_MS, *(one[0] for queue in state.queues for one in queue.waiting if one[0])])
-            hours = first // HOUR_MS * HOUR_MS, (min(saved + SAVE_MS, latest) // HOUR_MS + 1) * HOUR_MS - 1
-            found.add((INTERRUPTIONS, ANY, CRASH, UNCERTAIN), *hours)
-        if previous.crashed and previous.unsynced:
-            unknown(CRASH, saved - 1000, min(saved + WRITEBACK_MS, latest))
+        found.update(_end_of_run(state, mark, previous, _Times(alive, saved, oldest, now, latest, end, witnessed)))
     if previous.unrecorded:
         unknown(NO_RECORDS, oldest)
     if previous.damaged:

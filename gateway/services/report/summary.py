@@ -1,17 +1,37 @@
 """Build the completeness report of a period from the stored rows. It runs outside the broker."""
 
 import gc
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import Final, NamedTuple, final
 
 from gateway.core.base.name_patterns import matches
-from gateway.core.base.uplink_config import HOST_STREAM_ID, REPLAY_PREFIX, SESSION_PREFIX, STREAM_PREFIX
-from gateway.core.model.outcomes import CONFIRMED, DEAD, HOUR_MS, JOIN_MS, LOST, REQUEUED, UNCERTAIN, UNCONFIRMED
+from gateway.core.base.uplink_config import (
+    DECODED_ID,
+    HOST_STREAM_ID,
+    MAPPING_ID,
+    REPLAY_PREFIX,
+    SESSION_PREFIX,
+    STREAM_PREFIX,
+)
+from gateway.core.model.outcomes import (
+    CONFIRMED,
+    DEAD,
+    DEAD_LETTERED,
+    DROPPED,
+    HOUR_MS,
+    JOIN_MS,
+    LOST,
+    REQUEUED,
+    UNCERTAIN,
+    UNCONFIRMED,
+)
 from gateway.services.report import sources
 from gateway.services.report.archive import Row, stored_rows
-from gateway.services.report.records import ALL, INTERRUPTIONS, Interval, Key, Records, joined
+from gateway.services.report.closures import FILLING_PREFIX, Closed, Entry, entry_of, stored_ignored
+from gateway.services.report.records import ALL, INTERRUPTIONS, Gap, Interval, Key, Records, join_distance, joined
+from gateway.services.report.spans import Reach
 from gateway.services.report.state import (
     ENGINE,
     NEVER,
@@ -25,6 +45,8 @@ from gateway.services.report.state import (
     stored_destinations,
     stored_state,
 )
+from gateway.services.report.witness import stored_mark
+from gateway.status.drop_reasons import DAMAGED
 from gateway.status.report import (
     COMPLETE,
     CONNECTION,
@@ -34,6 +56,7 @@ from gateway.status.report import (
     NO_RECORDS,
     NO_SESSION,
     PENDING,
+    RESTORE,
     SENT,
     UNKNOWN,
     VERDICTS,
@@ -46,6 +69,9 @@ from gateway.status.report import (
 
 PADDING_MS: Final = 1000  # a device's own time differs a little from the arrival time
 NO_END: Final = NEVER
+RESTART_MS: Final = 900_000  # the longest downtime that is only an interruption
+# After these, not even the lifetimes of the destinations are known.
+_UNRECORDED: Final = (NO_RECORDS, RESTORE, DAMAGED)
 _QUEUED: Final = 4  # the index after the stored totals
 _DECLARED_ID: Final = 2**53  # above those of all stored destinations
 
@@ -72,6 +98,10 @@ class Query:
     hours: bool = False
     host_id: str = ""  # another name for the destination of the local Sparkplug host
     collectors: tuple[Declared, ...] = ()
+    decoded_prefix: str = ""
+    remote_hosts: tuple[tuple[str, str], ...] = ()  # the id of each uplink's primary host, and the uplink's name
+    clip: bool = False  # leave out the time before this gateway first recorded
+    fixed_start: bool = False  # ``first`` was given as a time, so all time from then on needs records
 
 
 class Stored(NamedTuple):
@@ -81,17 +111,6 @@ class Stored(NamedTuple):
     now: int
     queues: list[Queued] | None = None
     previous: Previous | None = None
-
-
-class _Gap(NamedTuple):
-    id: int
-    source: str
-    cause: str
-    kind: int
-    first: int
-    last: int
-    messages: int
-    merged: int
 
 
 def summarize(stored: Stored, query: Query) -> Report:
@@ -107,7 +126,25 @@ def summarize(stored: Stored, query: Query) -> Report:
 
 def open_gaps(stored: Stored, query: Query) -> list[GapRow]:
     """Return the gaps that count against the gateway's health."""
-    return summarize(stored, query)["gaps"]
+    return [gap for gap in summarize(stored, query)["gaps"] if gap["open"]]
+
+
+def to_acknowledge(stored: Stored, query: Query) -> list[Entry]:
+    """Return the open gaps, each with the messages that no acknowledgement has yet. Raises UnknownDestinationError."""
+    summary = _Summary(stored, query)
+    summary.report()
+    return [entry_of(gap, max(gap.messages - summary.acknowledged.messages(gap), 0)) for gap in summary.open]
+
+
+def to_fill(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
+    """Return the counted gaps of single destinations, with their names, less what a resend is filling already."""
+    summary, filling = _Summary(stored, query), Closed(stored.rows, True, FILLING_PREFIX)
+    return [
+        (summary.destinations[gap.id].name, gap._replace(messages=left))
+        for gap in summary.gaps()
+        if gap.kind != UNCERTAIN and gap.id in summary.destinations
+        if (left := gap.messages - filling.messages(gap)) > 0
+    ]
 
 
 @final
@@ -116,36 +153,43 @@ class _Summary:
         self._query, self._now, self._running = query, stored.now, stored.queues is not None
         found = stored_state(stored.rows)
         self._state = found or State()
-        self._destinations = stored_destinations(stored.rows)
+        self.destinations = stored_destinations(stored.rows)
+        self._mark, self._ignored = stored_mark(stored.rows), stored_ignored(stored.rows)
+        self._filled, self.acknowledged = Closed(stored.rows, True), Closed(stored.rows, False)
+        self.open: list[Gap] = []  # those of the last report
         self._add_declared()
         self._totals: dict[int, dict[int, list[int]]] = {}  # by destination and hour
         self._intervals: dict[Key, list[Interval]] = {}
         rows = stored_rows(stored.rows)
         self._read(rows)
-        if stored.previous is not None and stored.previous.alive is not None:
-            self._add(since_last_run(found, rows, stored.previous, stored.previous.alive, stored.now))
+        if (previous := stored.previous) is not None and (previous.alive is not None or not previous.never_recorded):
+            self._add(since_last_run(found, self._mark, rows, previous, previous.alive or stored.now, stored.now))
         self._add(self._open_gaps())
+        self._merged_sent = any(counts[1] for counts in self._totals.get(ALL, {}).values())
         coarse = [row for row in rows if row.detail and self._touches(row.first, row.last)]
         self._merged_before = min(max(row.last for row in coarse), stored.now) if coarse else None
         stopped = [queue._replace(connected=False, backlog=bool(queue.waiting)) for queue in self._state.queues]
         self._queues = {queue.id: queue for queue in (stopped if stored.queues is None else stored.queues)}
         # After a crash, the queues may hold more than was saved.
         self._queues_known = stored.previous is None or not stored.previous.crashed
-        self._upstream = [one for one in self._destinations.values() if one.kind in (SERVICE, ENGINE)]
+        self._upstream = [one for one in self.destinations.values() if one.kind in (SERVICE, ENGINE)]
         self._from_source: Callable[[int, str], bool] = cache(self._may_be_from_source)
-        self._feeds_service: Callable[[str], bool] = cache(self._is_service_input)
+        self._has_backlog: Callable[[int], bool] = cache(self._is_waiting)
 
     def _add_declared(self) -> None:
         """Add the collectors that have had no persistent session since they were declared, and so have no records."""
-        known = [one for one in self._destinations.values() if one.kind == "session"]
+        known = [one for one in self.destinations.values() if one.kind == "session"]
         for id, (user, client_id, topics) in enumerate(self._query.collectors, _DECLARED_ID):
             own = [one for one in known if one.user == user or matches(one.name, client_id)]
             if not own:
                 since = min(self._state.began, self._now)
                 missing = {sources.common(topics): (NO_SESSION, since)}
-                self._destinations[id] = Destination(id, client_id, since, user=user, topics=topics, missing=missing)
+                self.destinations[id] = Destination(
+                    id, client_id, since, user=user, topics=topics, missing=missing, declared=True
+                )
             elif all(one.end and not one.missing for one in own):
                 latest = max(own, key=lambda one: one.end)
+                latest.declared = True
                 latest.missing = {sources.common(topics): (NO_SESSION, min(latest.end, self._now))}
 
     def _touches(self, first: int, last: int) -> bool:
@@ -173,18 +217,23 @@ class _Summary:
         for key, intervals in records.intervals.items():
             self._intervals.setdefault(key, []).extend(intervals)
 
+    def _precedes_records(self) -> bool:
+        return self._query.first < self._mark.first - PADDING_MS
+
     def _open_gaps(self) -> Records:
         found = Records()
         if self._state.expired:
             found.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), 0, self._state.expired)
-        for one in self._destinations.values():
+        if (self._mark.inherited and not self._query.clip) or (self._query.fixed_start and self._precedes_records()):
+            found.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), 0, self._mark.first)
+        for one in self.destinations.values():
             for source, (cause, since) in one.missing.items():
                 found.add((one.id, source, cause, UNCERTAIN), since, self._now)
         return found
 
     # Gaps
 
-    def _gaps(self) -> Iterator[_Gap]:
+    def gaps(self) -> Iterator[Gap]:
         """Yield the gaps and interruptions of the period, less what has closed them."""
         closing: dict[tuple[int, int], dict[str, list[Interval]]] = {}
         for (id, source, _, kind), intervals in self._intervals.items():
@@ -200,9 +249,21 @@ class _Summary:
             left.setdefault((id, source, cause, LOST if kind == UNCONFIRMED else kind), []).extend(intervals)
         for key, intervals in left.items():
             if self._from_source(key[0], key[1]):
-                for first, last, messages, merged in joined(intervals, JOIN_MS):
+                for first, last, messages, merged in joined(intervals, join_distance(key, JOIN_MS)):
                     if self._touches(first, last):
-                        yield _Gap(*key, first, last, messages, merged)
+                        yield from self._unfilled(Gap(*key, first, last, messages, merged))
+
+    def _unfilled(self, gap: Gap) -> list[Gap]:
+        """Take the messages that a resend has delivered out of a gap, and out of the totals."""
+        filled = left = min(self._filled.messages(gap), gap.messages)
+        if not filled:
+            return [gap]
+        hours, index = self._totals.get(gap.id, {}), DEAD_LETTERED if gap.kind == DEAD else DROPPED
+        for hour in range(gap.first // HOUR_MS, gap.last // HOUR_MS + 1) if gap.first else hours:
+            if hour in hours:
+                own = max(min(hours[hour][index], left), 0)
+                hours[hour][index], left = hours[hour][index] - own, left - own
+        return [gap._replace(messages=gap.messages - filled)] if filled < gap.messages else []
 
     def _may_be_from_source(self, id: int, source: str) -> bool:
         """A service publishes under other topics than it reads, so its gaps can concern any source that it does not
@@ -221,44 +282,55 @@ class _Summary:
             for one in services
         )
 
-    def _is_service_input(self, source: str) -> bool:
-        services = (one for one in self._upstream if one.kind == SERVICE)
-        return any(sources.concerns(source, topic) for one in services for topic in one.topics)
+    def _outputs(self, service: Destination) -> list[str]:
+        """Return filters for all that a service publishes, itself or through another."""
+        decoded = f"{self._query.decoded_prefix}/#" if self._query.decoded_prefix else sources.ANY
+        if service.name != MAPPING_ID:
+            return [decoded if service.name == DECODED_ID else sources.ANY]
+        return [sources.SPARKPLUG + "#", *[decoded] * any(one.name == DECODED_ID for one in self._upstream)]
 
-    def _applies(self, gap: _Gap, one: Destination) -> bool:
-        """Tell whether a gap of no or another destination, or an interruption, can have cost this one messages."""
-        if gap.last < one.start or (one.end and not one.missing and gap.first > one.end):
-            return False
-        owner = self._destinations.get(gap.id)
-        if owner is not None and owner.kind == SERVICE:
-            return one.kind != SERVICE or any(topic.startswith(sources.SPARKPLUG) for topic in one.topics)
-        if owner is not None and one.kind != "session":  # only applications read from an engine
-            return False
-        return self._feeds_service(gap.source) or any(sources.concerns(gap.source, topic) for topic in one.topics)
+    def _topics_of(self, id: int, source: str) -> list[str]:
+        """Return the filters whose subscribers can lack messages because of a gap before their own queues."""
+        if (owner := self.destinations.get(id)) is not None:
+            return self._outputs(owner) if owner.kind == SERVICE else [source]
+        fed = [one for one in self._upstream if one.kind == SERVICE and _reads(one, [source])]
+        return [source, *(topic for one in fed for topic in self._outputs(one))]
+
+    def _reach(self, gaps: Iterable[Gap]) -> Reach[Gap]:
+        return Reach((topic, gap.first, gap.last, gap) for gap in gaps for topic in self._topics_of(gap.id, gap.source))
 
     def _may_get_source(self, one: Destination) -> bool:
         """Tell whether a destination subscribes to the query's source, or a service may pass that on to it."""
         name = self._query.source
-        services = [other for other in self._upstream if other.kind == SERVICE]
-        # Mapped data reaches only the readers of Sparkplug or decoded topics.
-        readers = [one, *services] if any(map(_reads_sparkplug, [one, *services])) else [one]
-        return not name or any(sources.selected_by(topic, name) for reader in readers for topic in reader.topics)
+        feeders = (other for other in self._upstream if other.kind == SERVICE and _reads(one, self._outputs(other)))
+        return not name or any(sources.collects(topic, name) for reader in (one, *feeders) for topic in reader.topics)
 
-    def _ongoing(self) -> Iterator[_Gap]:
+    def _downtime(self, interruptions: list[Gap]) -> list[Gap]:
+        """Return the downtimes that are gaps: longer than a restart or an update takes, or the whole period."""
+        first, last = self._query.first, min(self._query.last, self._now)
+        return [
+            gap._replace(id=ALL)
+            for gap in interruptions
+            if gap.cause == GATEWAY_DOWN and gap.first < last and gap.last > first
+            if gap.last - gap.first > RESTART_MS or (gap.first <= first and last <= gap.last)
+        ]
+
+    def _ongoing(self) -> Iterator[Gap]:
         offline = [(source, cause, since) for source, (cause, since) in self._state.offline.items()]
         offline += [(sources.common(topics), CONNECTION, since) for topics, since in self._state.cut_off.values()]
         for source, cause, since in (*offline, *self._state.lapses):
             if self._touches(since, self._now) and self._from_source(INTERRUPTIONS, source):
-                yield _Gap(INTERRUPTIONS, source, cause, UNCERTAIN, since, max(since, self._now), 0, 0)
+                yield Gap(INTERRUPTIONS, source, cause, UNCERTAIN, since, max(since, self._now), 0, 0)
 
     # The report
 
     def _selected(self) -> list[Destination]:
-        name, everyone = self._query.destination, list(self._destinations.values())
+        name, everyone = self._query.destination, list(self.destinations.values())
         if not name:
             return everyone
         aliases = {SESSION_PREFIX + name, REPLAY_PREFIX + name, STREAM_PREFIX + name}
         aliases |= {HOST_STREAM_ID} if name == self._query.host_id else set()
+        aliases |= {REPLAY_PREFIX + uplink for host, uplink in self._query.remote_hosts if host == name}
         exact = [one for one in everyone if one.name == name or one.name in aliases]
         found = exact
         if all(one.end for one in exact):
@@ -269,51 +341,87 @@ class _Summary:
 
     def report(self) -> Report:
         query, selected = self._query, self._selected()
-        found, ongoing = list(self._gaps()), list(self._ongoing())
+        found, ongoing = list(self.gaps()), list(self._ongoing())
         interruptions = [gap for gap in found if gap.id == INTERRUPTIONS and gap.cause != CRASH] + ongoing
-        gaps = [gap for gap in found if gap.id != INTERRUPTIONS]
-        own: dict[int, list[_Gap]] = {}
+        gaps = [gap for gap in found if gap.id != INTERRUPTIONS] + self._downtime(interruptions)
+        own: dict[int, list[Gap]] = {}
         for gap in gaps:
-            own.setdefault(gap.id if gap.id in self._destinations else ALL, []).append(gap)
-        shared = own.get(ALL, []) + [gap for one in self._upstream for gap in own.get(one.id, [])]
-        shared.sort(key=lambda gap: gap.kind == UNCERTAIN)
+            own.setdefault(gap.id, []).append(gap)
+        general = [gap for gap in own.get(ALL, []) if gap.source == sources.ANY and gap.cause in _UNRECORDED]
+        # Gaps before the queues, by their verdict and by whether they concern only sessions, which alone read engines.
+        before: dict[tuple[str, bool], list[Gap]] = {}
+        for id, engine in [(ALL, False), *((one.id, one.kind == ENGINE) for one in self._upstream)]:
+            for gap in own.get(id, []):
+                before.setdefault((_verdict_of([gap]), engine), []).append(gap)
+        shared = [(verdict, engine, self._reach(some)) for (verdict, engine), some in before.items()]
+        interrupted = self._reach(interruptions if query.strict or query.destination else [])
+
+        def concerning(some: list[Destination]) -> set[Gap]:
+            found = {*general, *(gap for one in some for gap in own.get(one.id, []))}
+            for _, engine, reach in shared:
+                found.update(reach.concerning(_life(one) for one in some if not engine or one.kind == "session"))
+            return found
+
         rows = []
         for one in selected:
-            causes = own.get(one.id, []) + _first(gap for gap in shared if self._applies(gap, one))
-            if query.strict:
-                causes += _first(gap._replace(kind=LOST) for gap in interruptions if self._applies(gap, one))
-            if (row := self._row(one, causes)) is not None:
+            causes = [_verdict_of(own[one.id])] if one.id in own else []
+            causes += [
+                verdict
+                for verdict, engine, reach in shared
+                if (not engine or one.kind == "session") and reach.concerns(*_life(one))
+            ]
+            causes += [INCOMPLETE] if query.strict and interrupted.concerns(*_life(one)) else []
+            if (row := self._row(one, causes, bool(general))) is not None:
                 rows.append(row)
-        verdicts = [row["verdict"] for row in rows]
-        if not any(query.destination or row["kind"] != SERVICE for row in rows):  # a service only passes data on
+        counted = concerning([one for one in selected if not one.is_ignored(self._ignored)])
+        judged = [row for row in rows if query.destination or not row["ignored"]]
+        verdicts = [row["verdict"] for row in judged]
+        if not any(query.destination or row["kind"] != SERVICE for row in judged):  # a service only passes data on
             verdicts.append(UNKNOWN)
         if query.destination:
-            ids = {one.id for one in selected}
-            gaps = [gap for id in ids for gap in own.get(id, [])]
-            gaps += [gap for gap in shared if gap.id not in ids and any(self._applies(gap, one) for one in selected)]
-            interruptions = [gap for gap in interruptions if any(self._applies(gap, one) for one in selected)]
-        verdicts += [_verdict_of(gaps), *([INCOMPLETE] if query.strict and interruptions else [])]
-        still = set(ongoing)
+            gaps = list(concerning(selected))
+            interruptions = list(set(interrupted.concerning(map(_life, selected))))
+        else:  # also those of unknown topics, and of destinations that are no longer known
+            counted.update(gap for gap in own.get(ALL, []) if gap.source == sources.ANY)
+            counted.update(
+                gap for gap in gaps if 0 < gap.id <= self._state.forgotten and gap.id not in self.destinations
+            )
+        verdicts.append(_verdict_of(gaps if query.destination else counted))
+        verdicts += [INCOMPLETE] if query.strict and interruptions else []
+        still, recorded_from = set(ongoing), min(self._mark.first, self._now)
+        clipped = query.clip and query.first < recorded_from <= query.last
         return {
             "verdict": min(verdicts, key=VERDICTS.index),
-            "from": query.first,
+            "from": recorded_from if clipped else query.first,
             "to": max(self._now, query.first) if query.last == NO_END else query.last,
             "running": self._running,
             "merged_before": self._merged_before,
             "totals_exact": not any(gap.id == INTERRUPTIONS and gap.cause == CRASH for gap in found),
+            "recorded_from": recorded_from if query.first < recorded_from else None,
             "destinations": sorted(rows, key=lambda row: row["name"]),
-            "gaps": [self._gap_row(gap) for gap in sorted(gaps, key=lambda gap: (gap.first, gap))],
+            "gaps": [self._gap_row(gap, gap in counted) for gap in sorted(gaps, key=lambda gap: (gap.first, gap))],
             "interruptions": [
-                self._interruption_row(gap, gap in still) for gap in sorted(interruptions, key=lambda gap: gap.first)
+                self._interruption_row(gap, gap in still)
+                for gap in sorted(interruptions, key=lambda gap: (gap.first, gap))
             ],
         }
 
-    def _has_backlog(self, id: int) -> bool:
+    def _waits_upstream(self, one: Destination) -> bool:
+        """Tell whether a service or an engine has a backlog that it may pass on to a destination."""
+        return any(
+            _reads(one, self._outputs(other)) if other.kind == SERVICE else one.kind == "session"
+            for other in self._upstream
+            if self._has_backlog(other.id)
+        )
+
+    def _is_waiting(self, id: int) -> bool:
         queue = self._queues.get(id)
         return queue is not None and queue.backlog and any(self._touches(*one[:2]) for one in queue.waiting)
 
-    def _row(self, one: Destination, gaps: list[_Gap]) -> DestinationRow | None:
-        """Return a destination's row, or None if the period or the source is not its own."""
+    def _row(self, one: Destination, causes: list[str], unrecorded: bool) -> DestinationRow | None:
+        """Return a destination's row, or None if the period or the source is not its own. ``causes`` has the verdicts
+        of the gaps that concern it.
+        """
         query, hours, queue = self._query, self._totals.get(one.id, {}), self._queues.get(one.id)
         if queue is not None:
             done = 1 if one.kind == SPARKPLUG_HOST else 0
@@ -325,16 +433,16 @@ class _Summary:
         end = one.end if one.end and not one.missing else NO_END
         backlog = self._has_backlog(one.id) or (not one.end and self._has_backlog(ALL))
         existed = one.start <= query.last and min(end, self._now + PADDING_MS) >= query.first
-        if not gaps and not ((backlog or existed) and self._may_get_source(one)):
+        if not causes and not ((backlog or existed) and self._may_get_source(one)):
             return None
         first = min(max(query.first, one.start), query.last)
         totals = _totals(first, [sum(column) for column in zip([0] * 5, *hours.values(), strict=True)])
-        verdicts = [_verdict_of(gaps)]
-        if not self._queues_known and not one.end:
+        verdicts = [COMPLETE, *causes]
+        if unrecorded or (not self._queues_known and not one.end):
             verdicts.append(UNKNOWN)
-        if backlog or any(self._has_backlog(other.id) for other in self._upstream if not one.end):
+        if backlog or (not one.end and self._waits_upstream(one)):
             verdicts.append(PENDING)
-        if totals["sent"] or any(counts[1] for counts in self._totals.get(ALL, {}).values()):
+        if totals["sent"] or self._merged_sent:
             verdicts.append(SENT)
         return {
             "name": one.name,
@@ -342,26 +450,32 @@ class _Summary:
             **totals,
             "to": max(first, min(end, self._now if query.last == NO_END else query.last)),
             "ended": bool(one.end),
+            "ignored": one.is_ignored(self._ignored),
             "connected": queue is not None and queue.connected,
             "backlog": backlog,
             "verdict": min(verdicts, key=VERDICTS.index),
             "hours": [_totals(hour * HOUR_MS, hours[hour]) for hour in sorted(hours)] if query.hours else [],
         }
 
-    def _gap_row(self, gap: _Gap) -> GapRow:
-        owner = self._destinations.get(gap.id)
+    def _gap_row(self, gap: Gap, counts: bool) -> GapRow:
+        owner, acknowledged = self.destinations.get(gap.id), self.acknowledged.acknowledgement(gap)
+        is_open = counts and acknowledged is None and gap.cause != GATEWAY_DOWN  # which leaves nothing to do
+        self.open += [gap] * is_open
+        first = gap.first or (min(self._mark.first, gap.last) if self._query.clip else 0)
         return {
             "destination": None if owner is None else owner.name,
             "source": _shown(gap.source),
-            "from": max(gap.first - PADDING_MS, 0),
+            "from": max(first - PADDING_MS, 0),
             "to": gap.last + PADDING_MS,
             "cause": gap.cause,
             "messages": None if gap.kind == UNCERTAIN else gap.messages,
             "dead_lettered": gap.kind == DEAD,
             "merged": bool(gap.merged),
+            "open": is_open,
+            "acknowledged": acknowledged,
         }
 
-    def _interruption_row(self, gap: _Gap, ongoing: bool) -> InterruptionRow:
+    def _interruption_row(self, gap: Gap, ongoing: bool) -> InterruptionRow:
         down = gap.cause == GATEWAY_DOWN and not self._running and gap.last >= self._now
         return {
             "source": _shown(gap.source), "from": max(gap.first - PADDING_MS, 0), "to": gap.last + PADDING_MS,
@@ -374,16 +488,15 @@ def _shown(source: str) -> str:
     return sources.node_of(source) or source
 
 
-def _reads_sparkplug(one: Destination) -> bool:
-    return any(sources.concerns(sources.SPARKPLUG + "#", topic) for topic in one.topics)
+def _reads(one: Destination, filters: list[str]) -> bool:
+    return any(sources.concerns(filter, topic) for filter in filters for topic in one.topics)
 
 
-def _first(gaps: Iterator[_Gap]) -> list[_Gap]:
-    found = next(gaps, None)
-    return [] if found is None else [found]
+def _life(one: Destination) -> tuple[list[str], int, int]:
+    return one.topics, one.start, one.end if one.end and not one.missing else NO_END
 
 
-def _verdict_of(gaps: list[_Gap]) -> str:
+def _verdict_of(gaps: Collection[Gap]) -> str:
     return INCOMPLETE if any(gap.kind != UNCERTAIN for gap in gaps) else UNKNOWN if gaps else COMPLETE
 
 

@@ -4,7 +4,8 @@ Each step is short, and the copies wait for room, so that live traffic continues
 """
 
 import asyncio
-from collections import deque
+import json
+from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final, final
 
@@ -16,6 +17,7 @@ from gateway.core.model.message import Segment
 from gateway.core.model.record_format import Entry
 from gateway.core.resend_port import lacks_messages
 from gateway.services.base import Context
+from gateway.services.report import sources
 from gateway.services.resend.history import History, data_topic
 from gateway.status.resend import Period, Resend
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
@@ -26,6 +28,7 @@ SLICE: Final = 25  # messages in one event-loop iteration
 POLL_S: Final = 0.005
 PATIENCE_MS: Final = 10_000  # for room, a read or a commit
 PERIODS_MAX: Final = 100  # beyond it, the last one grows
+SOURCES_MAX: Final = 40_000
 MARGIN_MS: Final = 1000  # by which a commit can follow the arrival of an acknowledged message
 _STATES: Final = ("spBv1.0/STATE/", "STATE/", "$sparkplug/certificates/")  # an old one would mislead a host
 
@@ -36,14 +39,18 @@ class StoppedError(Exception):
 
 @final
 class Job:
-    """``start`` is the first log offset of the broker's present run."""
+    """``start`` is the first log offset of the broker's present run, and ``decoded`` the prefix of decoded topics."""
 
-    def __init__(self, context: Context, id: int, queues: list[str], since: int, until: int, start: int) -> None:
+    def __init__(
+        self, context: Context, id: int, queues: list[str], since: int, until: int, start: int, decoded: str = ""
+    ) -> None:
         self.state: Resend = {
             "id": id, "queues": queues, "from": since, "to": until, "done": False, "percent": 0, "messages": 0,
             "pending": 0, "own": 0, "commands": 0, "expired": 0, "unnamed": 0, "not_stored": [], "gaps": [],
-            "error": "", "stopped_at": None,
+            "unlogged": 0, "fills": 0, "error": "", "stopped_at": None,
         }  # fmt: skip
+        self.copies: Counter[tuple[str, str]] = Counter()  # by queue and source, for the first SOURCES_MAX of them
+        self._decoded = decoded and decoded + "/"
         self._context = context
         self._turn = context.turn
         self._port = context.turn.router.resends
@@ -136,6 +143,8 @@ class Job:
             origin, since = port.origin_of(entry) if is_late(m.tail) else (0, 0)
             record = Record(m.seq, name, payload, m.received or arrived, is_late(m.tail), Origin(origin), since)
             name, (payload, unnamed) = data_topic(topic), history.take(record, topic)
+        elif targets and self._decoded and name.startswith(self._decoded):
+            payload = as_historical(payload)
         for queue, target in targets.items():
             if port.is_pending(target, entry):
                 state["pending"] += 1
@@ -172,9 +181,23 @@ class Job:
             if target is not None and not why:
                 port.queue(target, entry.message, topic, payload, self._turn.now())
                 self.state["messages"] += 1
+                if (key := (queue, sources.of_topic(topic))) in self.copies or len(self.copies) < SOURCES_MAX:
+                    self.copies[key] += 1
             return why
 
         await self._wait(obstacle)
+
+
+def as_historical(payload: bytes) -> bytes:
+    """Mark the values of a decoded message as historical, so that none is taken for the current one."""
+    try:
+        message = json.loads(payload)
+        for value in message.get("metrics", [message]):
+            if "historical" in value:
+                value["historical"] = True
+        return json.dumps(message, ensure_ascii=False, separators=(",", ":")).encode()
+    except (ValueError, AttributeError, TypeError, RecursionError):  # from before the prefix was reserved
+        return payload
 
 
 def periods(ranges: list[tuple[int, int]], since: int, until: int) -> list[Period]:

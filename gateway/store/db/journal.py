@@ -269,6 +269,8 @@ class JournalContent:
             pending.lost += max(0, lost)
             pending.add(*journal_record.decode(record.outline, record.content))
             number, total = record.number, record.total
+        if (last := self._last_damaged(position.id, number)) > number + 1:  # only one write can have been torn
+            missing, number = missing + last - number, last
         faults = [f"{missing} commit(s) in it are damaged, and their messages are lost"] if missing else []
         if bypassed:
             faults.append(f"it shows that {bypassed} message(s) were lost with a damaged write-ahead log")
@@ -288,6 +290,15 @@ class JournalContent:
         if len(self._data) < FILE_BYTES or self._unreadable or (owner != position.id and not has_records):
             return "it is damaged or missing, and the latest commits may be lost"
         return ""
+
+    def _last_damaged(self, id: bytes, number: int) -> int:
+        """Return the highest number that a record after the last intact one claims, or that one's ``number``."""
+        data, last = self._data, number
+        for offset in range(PAGE_BYTES, len(data) - _CHECK.size - _HEAD.size, PAGE_BYTES):
+            claimed = _HEAD.unpack_from(data, offset + _CHECK.size)[0]
+            if id and data.startswith(id, offset) and claimed <= number + FILE_BYTES // PAGE_BYTES:
+                last = max(last, claimed)
+        return last
 
     def _records(self, id: bytes) -> Iterator[_Record]:
         data = self._data

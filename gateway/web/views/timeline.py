@@ -56,13 +56,16 @@ def arguments(begin: date, end: date) -> dict[str, str]:
 def report(found: Report, now_ms: int) -> Values:
     since = found["from"]
     until = max(min(found["to"], now_ms), since + 1)
-    destinations = sorted(found["destinations"], key=lambda row: row["verdict"] in (COMPLETE, SENT))
+    destinations = sorted(
+        found["destinations"], key=lambda row: (bool(row.get("ignored")), row["verdict"] in (COMPLETE, SENT))
+    )
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
     return {
         "verdict": found["verdict"], "meaning": MEANINGS[found["verdict"]], "level": _level(found["verdict"]),
         "since": clock_of(since), "until": clock_of(until), "columns": COLUMNS, "legend": list(STATES.items()),
         "running": found["running"], "inexact": "" if found["totals_exact"] else INEXACT_TOTALS,
         "merged_before": found["merged_before"] and clock_of(found["merged_before"]),
+        "recorded_from": (first := found.get("recorded_from")) and clock_of(first),
         "destinations": [
             _destination(row, [gap for gap in found["gaps"] if _concerns(gap, row, upstream)], since, until)
             for row in destinations[:DESTINATIONS_MAX]
@@ -101,7 +104,8 @@ def _destination(row: DestinationRow, gaps: list[GapRow], since: int, until: int
     }  # fmt: skip
     parts = [f"{count(row['received'])} received", *(f"{count(n)} {name}" for name, n in totals.items() if n)]
     return {
-        "name": row["name"], "ended": row["ended"], "verdict": row["verdict"], "level": _level(row["verdict"]),
+        "name": row["name"], "ended": row["ended"], "ignored": row.get("ignored"),
+        "verdict": row["verdict"], "level": _level(row["verdict"]),
         "totals": ", ".join(parts), "bars": bars(spans, since, until),
     }  # fmt: skip
 
@@ -125,7 +129,9 @@ def bars(spans: Iterable[tuple[str, int, int]], since: int, until: int) -> list[
 
 
 def _gap(gap: GapRow) -> Values:
+    seen = gap.get("acknowledged")
     return {
+        "seen": f"Acknowledged by {seen['by']} at {clock_of(seen['at'])}: {seen['note']}" if seen else "",
         "destination": gap["destination"] or "any", "source": gap["source"], "cause": gap["cause"],
         "why": describe(gap["cause"]) + ", kept as dead letters" * gap["dead_lettered"],
         "since": clock_of(gap["from"]), "until": clock_of(gap["to"] + 999),

@@ -14,12 +14,16 @@ from tests.support.core.core_rig import broker, connect
 YEAR_2026_MS = 1_767_225_600_000
 
 
-def live_report(recorder, query):
-    """Build a report from a recorder's snapshot, as it passes the control socket."""
+def live_rows(recorder):
+    """Return a recorder's snapshot, as it passes the control socket."""
     parts = {key: list(value) if isinstance(value, Iterator) else value for key, value in recorder.snapshot().items()}
     live = json.loads(json.dumps(parts))
     rows = {key: base64.b64decode(data) for key, data in live["rows"]}
-    return summarize(Stored(rows, live["now"], [Queued(*one) for one in live["queues"]]), query)
+    return Stored(rows, live["now"], [Queued(*one) for one in live["queues"]])
+
+
+def live_report(recorder, query):
+    return summarize(live_rows(recorder), query)
 
 
 class Site:
@@ -27,13 +31,18 @@ class Site:
         self.b = b = broker(**limits)
         b.utc_offset_ms, b.era, b.stores_times, b.started = YEAR_2026_MS, "boot-1 1", True, self._started
         self.synchronised = self.unsynced = False
-        self.damage = []
+        self.damage, self.witness = [], None
         self.restart()
 
     def _started(self, snapshot):
         b = self.b
-        previous = Previous(snapshot.meta, snapshot.counters, bool(self.damage), unsynced=self.unsynced)
-        self.recorder = Recorder(b.router.outcomes, lambda: b.now, snapshot.bridge, previous, b.era)
+        previous = Previous(
+            snapshot.meta, snapshot.counters, bool(self.damage), unsynced=self.unsynced, witness=self.witness
+        )
+        self.recorder = Recorder(b.router.outcomes, lambda: b.now, snapshot.bridge, previous, b.era, None, self._write)
+
+    def _write(self, witness):
+        self.witness = witness
 
     @property
     def utc(self):
@@ -42,6 +51,7 @@ class Site:
     def stamp(self, running=1):
         self.recorder.save()
         self.b.pump()
+        self.recorder.committed()
         stamp = {"clock.wall_ms": self.utc, "clock.gateway_ms": self.b.now, KEY_RECORDED: self.utc}
         self.b.store.meta |= {**stamp, KEY_RUNNING: running, FROM_BACKUP: 0}
         self._stamped = self.b.now
@@ -49,7 +59,9 @@ class Site:
     def stop(self):
         self.b.router.shutdown(self.b.now)
         self.b.pump()
+        self.recorder.stopping()
         self.stamp(running=0)
+        self.recorder.stopped()
 
     def restart(self, after_ms=0):
         """Start again; without ``stop``, this is a crash."""
@@ -81,6 +93,7 @@ class Site:
         if self.recorder.tick() or self.b.now >= self._stamped + 60_000:
             self.stamp()
         self.b.pump()
+        self.recorder.committed()
 
     def reload(self):
         self.recorder.collect()
@@ -105,5 +118,5 @@ class Site:
 
     def report_from_disk(self, first=0, **query):
         snapshot = self.b.store.snapshot()
-        previous = Previous(snapshot.meta, snapshot.counters)
+        previous = Previous(snapshot.meta, snapshot.counters, witness=self.witness)
         return summarize(Stored(dict(snapshot.bridge), self.utc, None, previous), Query(first, **query))

@@ -151,7 +151,7 @@ def test_commands_queued_and_denied_messages_are_left_out(site):
     publish(plc, [3])
     (site.folder / "forebay.toml").write_text(rules % '[[acl]]\ndeny = "read"\ntopic = "line/secret"\n')
     control(site.broker, "reload")
-    found = site.resend("historian")
+    found = site.resend("historian", code=1)
     assert (found["messages"], found["pending"], found["commands"]) == (1, 1, 1)
     historian = site.connect("historian", clean=False)
     assert numbers(historian.take(2)) == [3, 2]
@@ -285,3 +285,48 @@ def test_gap_that_the_log_cannot_fill_is_named_and_an_earlier_result_stays(site)
     done = site.run("historian", "--since", "1h")
     assert (done.code, "not in the log: line/a" in done.out) == (1, True)
     assert control(site.broker, "resend_progress", id=first["id"])["done"]
+
+
+def test_acknowledged_copies_close_the_gap_that_they_fill(site, forebay):
+    def report():
+        return json.loads(forebay("report", "--json", "--data-dir", str(site.broker.data_dir)).out)
+
+    site.start()
+    site.connect("historian", "line/#").disconnect()
+    plc, since = site.connect("plc"), moment()
+    publish(plc, range(10))
+    middle = moment()
+    publish(plc, range(10, 20))
+    wait_for(lambda: not control(site.broker, "session", client_id="historian")["connected"], "offline")
+    assert control(site.broker, "discard", client_id="historian") == 20
+    assert site.resend("historian", since, "--until", middle)["fills"] == 0
+    assert site.resend("historian", since)["fills"] == 1
+    assert [gap["messages"] for gap in report()["gaps"]] == [20]
+    historian = site.connect("historian", "line/#")
+    assert set(numbers(historian.take(30))) == set(range(20))
+    site.drained("historian")
+    found = report()
+    assert (found["verdict"], found["gaps"], found["destinations"][0]["dropped"]) == ("complete", [], 0)
+
+
+def test_messages_at_qos_0_that_the_log_lacks_fail_the_resend(site):
+    site.start()
+    historian, plc = site.connect("historian", "line/#"), site.connect("plc")
+    plc.publish("line/a", b"1", qos=0)
+    publish(plc, [2])
+    assert numbers(historian.take(2)) == [1, 2]
+    site.drained("historian")
+    found = site.resend("historian", code=1)
+    assert (found["messages"], found["unlogged"]) == (1, 1)
+
+
+def test_a_device_gets_copies_only_by_force(site, forebay):
+    site.start()
+    password = site.folder / "password"
+    password.write_text("a-long-password")
+    where = ("--config", str(site.folder / "forebay.toml"), "--data-dir", str(site.broker.data_dir))
+    assert forebay("user", "add", "plc1", "--role", "device", "--password-file", str(password), *where).code == 0
+    site.connect("plc1", "line/#", username="plc1", password=b"a-long-password")
+    refused = site.run("plc1", "--since", "0")
+    assert refused.code == 1 and "role device" in refused.err and "--force" in refused.err
+    assert site.resend("plc1", "0", "--force")["queues"] == ["plc1"]

@@ -370,6 +370,7 @@ class NatsEngine:
             "sync": self._sync,
             "fallen_off": self._consumers.fallen_off,
             "streams_lost": self._consumers.streams_lost,
+            "created": self._consumers.epoch,
             "warnings": list(self._stream.warnings.values()),
         }
 

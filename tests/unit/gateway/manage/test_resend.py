@@ -9,15 +9,22 @@ from gateway.manage import audit
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.gateway import Caller
 from gateway.manage.operations import resend
+from gateway.services.report.summary import Query, Stored
 
 ARGUMENTS = {"destination": "historian", "since": "1h"}
+
+
+@pytest.fixture(autouse=True)
+def without_records(monkeypatch):
+    monkeypatch.setattr(resend, "read_stored", lambda _: Stored({}, 1, []))
+    monkeypatch.setattr(resend, "query_of", lambda *_: Query(0))
 
 
 def gateway(folder, done, error=None):
     def ask(command, **_):
         if command != "resend":
             raise error
-        return {"id": 1, "done": done, "percent": 0, "queues": ["historian"], "from": 0, "to": 1}
+        return {"id": 1, "done": done, "percent": 0, "queues": ["historian"], "from": 0, "to": 1, "fills": 0}
 
     return SimpleNamespace(ask=ask, caller=Caller("ann", OPERATOR), data_dir=folder, progress=lambda *_: None)
 
@@ -36,6 +43,6 @@ def test_resend_names_a_power_cut_that_concerns_all_destinations(tmp_path, monke
         {"destination": destination, "source": source, "cause": cause}
         for destination, source, cause in [(None, "#", "crash"), ("other", "#", "crash"), (None, "a/b", "disk")]
     ]
-    monkeypatch.setattr(resend, "report", SimpleNamespace(function=lambda *_: {"gaps": gaps}))
+    monkeypatch.setattr(resend.summary, "summarize", lambda *_: {"gaps": gaps, "destinations": []})
     assert resend.resend.run(gateway(tmp_path, True), ARGUMENTS)["gaps"] == gaps[:1]
     assert len(audit.entries(tmp_path, 10)) == 1

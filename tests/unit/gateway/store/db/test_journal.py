@@ -147,6 +147,18 @@ def test_destroyed_last_record_is_treated_as_a_torn_write(store: Opened, path: P
         assert len(after.snapshot.segments) == 9 and not after.snapshot.damage
 
 
+def test_damage_to_more_than_the_last_record_is_reported_once(store: Opened, path: Path) -> None:
+    commit(store, *map(readings, IDS))
+    copy = crashed(path)
+    data = bytearray(journal_of(copy).read_bytes())
+    for page in (8, 9, 10):
+        data[page * PAGE + 60] ^= 255
+    journal_of(copy).write_bytes(data)
+    for lines in (1, 0):
+        with closing(Opened(copy)) as after:
+            assert (len(after.snapshot.segments), len(after.snapshot.damage)) == (7, lines)
+
+
 @pytest.mark.parametrize("harm", [Path.unlink, lambda file: file.write_bytes(bytes(journal.FILE_BYTES))])
 def test_a_missing_journal_is_reported(store: Opened, path: Path, harm: Callable[[Path], object]) -> None:
     commit(store, readings(1))
