@@ -14,6 +14,7 @@ from gateway.store.admin.restore import restore
 from gateway.store.db.connection import DATABASE
 from tests.drill.plant import oracle
 from tests.drill.plant.clock import HOUR_MS, MINUTE_MS, Clock, Moment
+from tests.drill.plant.devices import Device
 from tests.drill.plant.facts import Inbox, Incident, Key
 from tests.drill.plant.oracle import Fault, Report
 from tests.drill.plant.receivers import Receiver
@@ -26,6 +27,8 @@ PAUSES_MS: Final = (5 * MINUTE_MS, 20 * MINUTE_MS, HOUR_MS, 3 * HOUR_MS)
 ERRORS_MS: Final = (-400 * 24 * HOUR_MS, -50 * HOUR_MS, -10 * MINUTE_MS, -20_000, 20_000, 2 * HOUR_MS)
 FLOOD_BYTES: Final = 1_400_000  # more than the quota
 WRITEBACK_MS: Final = 5 * MINUTE_MS
+NEVER: Final = 10**15
+FULL_DISK: Final = {"store.min_free_bytes": "900TiB", "store.error_hold_s": 0}
 PAGE: Final = 4096
 GRACE_S: Final = 20.0  # for messages at QoS 0 to reach the host
 
@@ -39,6 +42,7 @@ class Backup(NamedTuple):
     mapped: int
     confirmed: list[set[Key]]  # by receiver
     unsubscribed: list[Incident]
+    file: bytes  # the database of the stopped gateway, if it was copied instead
 
 
 @final
@@ -47,6 +51,7 @@ class Campaign:
 
     def __init__(self, seed: int, folder: Path) -> None:
         self.chance = chance = random.Random(seed)
+        self.rare = random.Random(f"rare {seed}")  # for mistakes of people and failures of the disk
         self.harmless = seed % HARMLESS_EVERY == 0
         self.story: list[str] = []
         self.seen: Counter[str] = Counter()
@@ -60,6 +65,11 @@ class Campaign:
         self._unsubscribed: list[Incident] = []  # until their collector has subscribed again
         self._denied = ""  # a client
         self._ends: list[Moment] = []  # of the runs before a reboot or a restore
+        self._drained = self.clock.moment()  # when all queues were last empty
+        self._careless = False  # the historian makes mistakes, which its declaration absorbs
+        self._has_filled_disk = False
+        self._unsaved: list[Incident] = []  # until the gateway starts with room on its disk
+        self._silent: Device | None = None
         self._configure()
 
     def _say(self, event: str, detail: object = "") -> None:
@@ -71,12 +81,18 @@ class Campaign:
         """Decide on a mishap that can lose values."""
         return self.chance.random() < probability and not self.harmless
 
+    def _rarely(self, probability: float) -> bool:
+        return self.rare.random() < probability and not self.harmless
+
     def _configure(self) -> None:
         site, causes = self.site, self.facts.causes
         if self.chance.random() < 0.5:
             site.settings["collector"] = [
                 {"name": "historian", "client_id": "historian", "product": "other", "topics": ["line/#"]}
             ]
+            if self.rare.random() < 0.5:
+                self._careless = True
+                site.settings["collector"][0] |= {"topics": list(site.historian.inbox.filters), "keep_queue": True}
         if self.harmless or self.chance.random() < 0.5:
             site.settings["mqtt.mqueue_store_qos0_persistent"] = True
         else:
@@ -127,6 +143,7 @@ class Campaign:
         site, chance, first = self.site, self.chance, self.clock.moment()
         for one in site.receivers:
             one.recent = set()
+        self._silent = self.rare.choice([site.oven, site.meter]) if self.rare.random() < 0.2 else None
         self._outages()
         self._edit_acl()
         self._note_subscriptions()
@@ -154,8 +171,11 @@ class Campaign:
             site.skip(ms)
         site.pass_replay_window()
         site.settle()
+        if not site.link.cut and all(one.wanted for one in site.receivers) and self.clock.synchronised:
+            self._drained = self.clock.moment()
         site.skip(chance.choice(PAUSES_MS))
         self._check()
+        self._check_silence()
 
     def _recover(self) -> None:
         """End all mishaps. Whatever a receiver lacks then must lie in a gap."""
@@ -179,6 +199,8 @@ class Campaign:
         site.skip(10 * MINUTE_MS)
         found = self._check(oracle.unsettled)
         assert not (self.harmless and found["gaps"]), f"nothing was lost, but there are gaps: {found['gaps']}"
+        self._say("acknowledged", site.acknowledge())
+        assert not (still := [gap for gap in site.report(since="7d")["gaps"] if gap["open"]]), f"still open: {still}"
         self.seen.update(f"gap: {gap['cause']}" for gap in found["gaps"])
         self.seen["values"] = sum(value.taken for value in self.facts.values)
         self.seen["values that a receiver lacks"] = sum(
@@ -220,7 +242,8 @@ class Campaign:
             node.skip = 2
         for _ in range(chance.randrange(4, 12)):
             for device in site.devices:
-                device.measure()
+                if device is not self._silent:
+                    device.measure()
         for device in site.devices:
             device.flush()
 
@@ -230,10 +253,21 @@ class Campaign:
         if online == one.wanted:
             return
         self._say("return" if online else "outage", one.name)
+        if one is self.site.historian and self._careless:
+            self._make_mistake(one, online)
         one.wanted = online
         if not online:
             one.close()
             self._session_may_end(one)
+
+    def _make_mistake(self, one: Receiver, returns: bool) -> None:
+        if returns:
+            one.clean, one.qos = self.rare.random() < 0.5, self.rare.choice([0, 1])
+            self.seen.update(["clean start"] * one.clean + ["subscription at QoS 0"] * (not one.qos))
+        elif one.ready and self.rare.random() < 0.5:
+            self._say("unsubscribe", one.name)
+            one.unsubscribe()
+            self.site.network.until(lambda: one.idle, "UNSUBACK")
 
     def _session_may_end(self, one: Receiver) -> None:
         if one is self.site.mes and "session_end" in self.facts.causes:
@@ -329,13 +363,14 @@ class Campaign:
         self.site.expect_births()
         self.clock.step(error_ms)
 
-    def _take_backup(self) -> None:
-        self._say("backup")
+    def _take_backup(self, file: bytes = b"") -> None:
+        self._say("copy" if file else "backup")
         confirmed = [one.inbox.got - one.recent for one in self.site.receivers]
         values = len(self.facts.values), self.site.mapped
-        before = Backup(self.clock.moment(), self.clock.provisional(), *values, confirmed, self._unsubscribed[:])
+        before = Backup(self.clock.moment(), self.clock.provisional(), *values, confirmed, self._unsubscribed[:], file)
         try:
-            backup.take(self.site.data_dir, {}, self._backup_file, "drill", "now", lambda done, total: None)
+            if not file:
+                backup.take(self.site.data_dir, {}, self._backup_file, "drill", "now", lambda done, total: None)
             self._backup = before
         except backup.BackupError:
             assert self.site.may_exit, "the backup of an intact store has failed"
@@ -355,11 +390,22 @@ class Campaign:
             one.inbox.unconfirmed |= one.recent
         if crash is not None:
             crash.last, self.facts.exact_totals = stopped_at, False
-        self.clock.skip(chance.choice([0, 10 * MINUTE_MS, 2 * HOUR_MS]))
+        down = self._incident("gateway_down")
+        if self.clock.synchronised and not site.may_exit and self._backup is None and self._rarely(0.3):
+            stopped_at = self._run_on_full_disk(crash)
+            down = self._incident("gateway_down")
+        self.clock.skip(
+            min(chance.choice([0, 10 * MINUTE_MS, 2 * HOUR_MS]), 10 * MINUTE_MS if self.harmless else NEVER)
+        )
         self.facts.now_ms = self.clock.gateway_ms()
         self._fail_on(oracle.missing(self.facts, stopped := site.report()), stopped)
         restored = self._restore() if self._backup is not None else None
         alive = stopped_at if restored is None else restored.first  # as the store knows it
+        intact = self.clock.synchronised and not site.may_exit and restored is None
+        if intact and not kill and not self._has_filled_disk and self._rarely(0.7):
+            self._take_backup((site.data_dir / DATABASE).read_bytes())
+        elif intact and self._rarely(0.25):
+            return self._lose_database(down, crash)
         if self._maybe(0.3):
             self._damage()
         boot = self.clock.boot
@@ -377,6 +423,7 @@ class Campaign:
         if not self._denied and self._maybe(0.15):
             self._deny(stopped_at)
         site.start()
+        self._note_start(down, crash)
         if restored is not None:
             restored.last = self.clock.moment()
         if restored is not None or boot != self.clock.boot:  # a clock that was behind can no longer be corrected
@@ -384,11 +431,72 @@ class Campaign:
             self.facts.incidents += [Incident("clock", end, self.clock.moment()) for end in behind]
             self._ends.append(alive)
 
+    def _note_start(self, down: Incident, crash: Incident | None) -> None:
+        down.last = self.clock.moment()
+        while self._unsaved:
+            self._unsaved.pop().last = down.last
+        if crash is not None:  # the gateway cannot know how long it ran after its last write
+            self.facts.incidents.append(Incident("crash", crash.first, down.last))
+
+    def _run_on_full_disk(self, crash: Incident | None) -> Moment:
+        """Run the gateway for some minutes on a disk that takes no messages. Return when it has ended."""
+        site, kill = self.site, self.rare.random() < 0.5
+        self._say("full disk", "ended by a kill" * kill)
+        self._has_filled_disk, self.facts.exact_totals = True, False
+        self.facts.causes |= {"disk", "seq_gap"}
+        incidents = [Incident(cause, self._drained) for cause in ("no_records", "disk", *["crash"] * kill)]
+        self.facts.incidents += incidents
+        began = self.clock.moment()
+        site.settings |= FULL_DISK
+        site.start()
+        self._note_start(self.facts.incidents[-len(incidents) - 1], crash)
+        for _ in range(3):
+            for device in site.devices:
+                device.measure()
+                device.flush()
+            site.barrier()
+            site.skip(70_000)
+        site.stop(kill, began)
+        for key in FULL_DISK:
+            del site.settings[key]
+        site.write_settings()
+        for inbox in self.facts.inboxes:  # their acknowledgements were not stored
+            inbox.unconfirmed |= inbox.got
+        self._unsaved += incidents
+        return self.clock.moment()
+
+    def _lose_database(self, down: Incident, crash: Incident | None) -> None:
+        """Destroy the database. The gateway then knows no undeclared receiver until it returns, so all do so at once."""
+        site, how = self.site, self.rare.choice(["deleted", "emptied", "zeroed"])
+        self._say("lost database", how)
+        path = site.data_dir / DATABASE
+        size = path.stat().st_size
+        for file in site.data_dir.glob(DATABASE + "*" if how == "deleted" else DATABASE + "-*"):
+            file.unlink()
+        if how != "deleted":
+            path.write_bytes(bytes(size * (how == "zeroed")))
+        lost = Incident("no_records", Moment(0))
+        self.facts.incidents.append(lost)
+        self.facts.exact_totals, self._backup, site.link.cut = False, None, False
+        for one in site.receivers:
+            self._set_online(one, True)
+            one.inbox.unconfirmed |= one.inbox.got
+        del site.settings["acl"][1:]
+        self._denied = ""
+        site.start_receivers_first()
+        self._note_start(down, crash)
+        lost.last = self.clock.moment()
+
     def _restore(self) -> Incident:
         assert self._backup is not None
-        self._say("restore")
         then, self._backup = self._backup, None
-        restore(self._backup_file, self.site.data_dir, f"old-{self._restarts}", replace=True, files=False)
+        self._say("copy back" if then.file else "restore")
+        if then.file:  # as cp does: into the same file
+            for file in self.site.data_dir.glob(DATABASE + "[-.]*"):
+                file.unlink()
+            (self.site.data_dir / DATABASE).write_bytes(then.file)
+        else:
+            restore(self._backup_file, self.site.data_dir, f"old-{self._restarts}", replace=True, files=False)
         self.clock.freeze()
         self.site.mapped = then.mapped
         for moment, ms in then.times.items():  # the backup knows no later step of the clock
@@ -418,7 +526,8 @@ class Campaign:
         with path.open("r+b") as file:
             file.seek(at)
             file.write(fill)
-        self._incident("damaged")
+        self.facts.incidents.append(Incident("damaged", self._drained))
+        self.facts.damaged_at = self.facts.damaged_at or self.clock.true_ms()
         self.site.may_exit, self.facts.exact_totals = True, False
         for inbox in self.facts.inboxes:  # a queue whose position is lost starts again
             inbox.unconfirmed |= inbox.got
@@ -442,12 +551,25 @@ class Campaign:
                 return found
             site.network.run_for(0.5)
 
+    def _check_silence(self) -> None:
+        """A source that has sent nothing in a phase must not read as complete."""
+        if self._silent is None or not self.clock.synchronised or self.facts.slack_ms:
+            return
+        first, last = (one.ms for one in self._periods[-1])
+        sent = (value.first.ms for value in self.facts.values if value.topic == self._silent.topic)
+        if first < last and not any(first - 2 * MINUTE_MS <= ms <= last + 2 * MINUTE_MS for ms in sent):
+            self._say("silence", self._silent.name)
+            found = self.site.report(first, last, source=self._silent.topic)
+            assert found["verdict"] not in oracle.GOOD, f"{self._silent.name} was silent: {found}"
+
     def _check(self, *more: Callable[..., Iterator[Fault]]) -> Report:
         """Check the report of everything, of each phase, and of one phase for one destination and source."""
         facts, site = self.facts, self.site
         site.settle()
         checks = (oracle.missing, oracle.unfounded, *more)
         whole = self._judge(lambda found: [one for check in checks for one in check(facts, found)], 0, oracle.NO_END)
+        faults = list(oracle.unhealthy(facts, whole, site.health(), site.report(since="7d")))
+        self._fail_on(faults, whole)
         periods = [sorted((first.ms, last.ms)) for first, last in self._periods]
         for period in periods if more else periods[-2:]:
             self._judge(lambda found: list(oracle.missing(facts, found)), *period)

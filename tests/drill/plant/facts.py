@@ -68,6 +68,8 @@ class Facts:
     ended: set[str] = field(default_factory=set)  # destinations whose session may have ended
     slack_ms: int = 0  # by which the steps of the clock may have widened a range
     exact_totals: bool = True  # no crash, restore or damage has cost any
+    starts: list[Moment] = field(default_factory=list)  # of the gateway
+    damaged_at: int = 0  # the true time of the first bad page
     phase: int = 0
     now_ms: int = 0  # by the gateway's clock
 

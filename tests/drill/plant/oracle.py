@@ -5,11 +5,14 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any, Final, NamedTuple
 
+from tests.drill.plant.clock import HOUR_MS
 from tests.drill.plant.facts import MAPPING, Facts, Inbox, Value
 
 WIDER_MS: Final = 70_000  # by which a range may be too wide at each end: about a minute
 LAST_VALUES: Final = 2  # of a node's devices, which a replay still knows when their messages are dropped
 GOOD: Final = ("complete", "sent")
+WEEK_MS: Final = 7 * 24 * HOUR_MS
+OPEN_GAPS: Final = "gap"
 NO_END: Final = 10**13 - 1
 
 Report = dict[str, Any]
@@ -92,11 +95,43 @@ def _damaged(facts: Facts) -> bool:
 def unfounded(facts: Facts, report: Report) -> Iterator[Fault]:
     """Check that each gap has a reason, and is neither larger nor wider than the loss."""
     for gap in report["gaps"]:
-        if _damaged(facts) and gap["cause"] in ("damaged", "no_records"):
-            continue
         check = _uncounted if gap["messages"] is None else _counted
+        if _damaged(facts) and gap["cause"] in ("damaged", "no_records"):
+            check = _of_damage
         if text := check(facts, gap):
             yield Fault(gap["destination"], f"{text}: {gap}")
+
+
+def _of_damage(facts: Facts, gap: Gap) -> str:
+    """Damage costs what was queued, and the records of any earlier time, until the start that finds it."""
+    if gap["messages"] is None and not _uncounted(facts, gap) and gap["cause"] == "no_records":
+        return ""
+    first = min(one.first.ms for one in facts.incidents if one.cause == "damaged")
+    times = [first, *(one.ms for one in facts.starts if one.true_ms >= facts.damaged_at)]
+    if gap["cause"] == "no_records":  # a row of records ends with the hour of its last totals
+        times += [0, max(times) + HOUR_MS]
+    return _too_wide(facts, gap, times)
+
+
+def unhealthy(facts: Facts, report: Report, health: dict[str, Any], week: Report) -> Iterator[Fault]:
+    """Check that health is not ok while a value of the last week is lost, and names no gap that the report lacks."""
+    rows = {row["name"]: row for row in report["destinations"]}
+    blames_gaps = any(reason["code"] == OPEN_GAPS for reason in health["reasons"])
+    if blames_gaps and not week["gaps"]:
+        yield Fault(None, f"the report has no gap, but health is {health}")
+    for inbox in facts.inboxes if not blames_gaps else ():
+        name, row = inbox.destination, rows.get(inbox.destination)
+        lost = [
+            value
+            for value in owed(facts, inbox)
+            if value.taken and value.key not in inbox.got and facts.now_ms - WEEK_MS < value.first.ms <= facts.now_ms
+        ]
+        if lost and row is not None and not row["ended"] and inbox.confirms and not _has_queued(rows, name):
+            yield Fault(name, f"{_some(lost)} are lost, but health is {health}")
+
+
+def _has_queued(rows: dict[str, Any], name: str) -> bool:
+    return any(rows[one]["queued"] for one in (name, MAPPING) if one in rows)
 
 
 def _too_wide(facts: Facts, gap: Gap, times: list[int]) -> str:

@@ -52,6 +52,8 @@ class Receiver(Client):
 
     slow = deaf = False
     session_expiry_s = 0xFFFFFFFF
+    password = ""  # of the user with its name
+    clean, qos = False, 1  # of its next connection
 
     def __init__(self, network: Network, name: str, port: int, inbox: Inbox, version: int = 4) -> None:
         super().__init__(network, name, port)
@@ -61,13 +63,19 @@ class Receiver(Client):
 
     def hello(self) -> bytes:
         props = [(mqtt.SESSION_EXPIRY, self.session_expiry_s)]
-        return mqtt.connect(self.name, self.version, clean=False, keepalive=0, props=props)
+        return mqtt.connect(
+            self.name, self.version, self.clean, 0, None, props, *(self.name, self.password) * bool(self.password)
+        )
 
     def accepted(self, present: bool) -> None:
         self.subscribe()
 
     def subscribe(self) -> None:
-        self.send(mqtt.subscribe([(one, 1) for one in self.inbox.filters], self.next_pid(), self.version))
+        self.send(mqtt.subscribe([(one, self.qos) for one in self.inbox.filters], self.next_pid(), self.version))
+
+    def unsubscribe(self) -> None:
+        self.send(mqtt.unsubscribe(self.inbox.filters, self.next_pid(), self.version))
+        self.ping()
 
     def received(self, packet: mqtt.Packet) -> None:
         if packet.type != mqtt.PUBLISH or (self.deaf and packet["qos"]):

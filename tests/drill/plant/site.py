@@ -11,7 +11,9 @@ from unittest import mock
 
 from gateway.manage.errors import NoBrokerError
 from gateway.manage.gateway import Caller, Gateway
-from gateway.manage.operations.report import report
+from gateway.manage.operations import users
+from gateway.manage.operations.health import health
+from gateway.manage.operations.report import acknowledge, report
 from gateway.settings.table import Sources
 from gateway.status.sparkplug import AWAITS_CLOCK
 from gateway.store.db.connection import DATABASE
@@ -150,6 +152,13 @@ class Site:
         """Start everything, the receivers before the devices."""
         create(self.data_dir / DATABASE)
         self.mosquitto.start()
+        if any(rule.get("keep_queue") for rule in self.settings.get("collector", ())):
+            self.settings["allow_anonymous"] = True
+            self.write_settings()
+            self.historian.password = users.add.function(self.manage, "historian", generate=True)["password"]
+        self.start_receivers_first()
+
+    def start_receivers_first(self) -> None:
         for device in self.devices:
             device.wanted = False
         self.start()
@@ -173,9 +182,13 @@ class Site:
         self.barrier()
 
     def _launch(self) -> None:
-        self._launched = self.clock.true_ms(), (self.data_dir / DATABASE).stat().st_ino
+        self._launched = self.clock.true_ms(), self._inode()
+        self.facts.starts.append(self.clock.moment())
         self.expect_births()
         self.gateway.start()
+
+    def _inode(self) -> int:
+        return path.stat().st_ino if (path := self.data_dir / DATABASE).exists() else 0
 
     def _supervise(self) -> None:
         if not self.gateway.running():
@@ -239,9 +252,15 @@ class Site:
         self.network.until(answered, "the control socket")
         return answer[0]
 
-    def report(self, since: int = 0, until: int | None = None, **selection: str) -> Report:
+    def report(self, since: int | str = 0, until: int | None = None, **selection: str) -> Report:
         with mock.patch.object(time, "time_ns", return_value=self.clock.gateway_ms() * 10**6):  # if it is not running
             return self.ask(lambda: report.function(self.manage, str(since), str(until or ""), **selection))
+
+    def health(self) -> dict[str, Any]:
+        return self.ask(lambda: health.function(self.manage))
+
+    def acknowledge(self) -> int:
+        return self.ask(lambda: acknowledge.function(self.manage, "drill"))
 
     # Waiting
 
@@ -297,7 +316,7 @@ class Site:
             return False
 
         self.network.until(drained, rows)
-        if self._launched[1] != (self.data_dir / DATABASE).stat().st_ino:  # salvaged
+        if self._launched[1] != self._inode():  # salvaged
             self.clock.freeze(self._launched[0])
         self.barrier()
         self._note_rebirths()
