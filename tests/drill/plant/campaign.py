@@ -363,11 +363,13 @@ class Campaign:
         self.site.expect_births()
         self.clock.step(error_ms)
 
-    def _take_backup(self, file: bytes = b"") -> None:
+    def _take_backup(self, file: bytes = b"", taken: Moment | None = None) -> None:
         self._say("copy" if file else "backup")
         confirmed = [one.inbox.got - one.recent for one in self.site.receivers]
         values = len(self.facts.values), self.site.mapped
-        before = Backup(self.clock.moment(), self.clock.provisional(), *values, confirmed, self._unsubscribed[:], file)
+        before = Backup(
+            taken or self.clock.moment(), self.clock.provisional(), *values, confirmed, self._unsubscribed[:], file
+        )
         try:
             if not file:
                 backup.take(self.site.data_dir, {}, self._backup_file, "drill", "now", lambda done, total: None)
@@ -403,7 +405,7 @@ class Campaign:
         alive = stopped_at if restored is None else restored.first  # as the store knows it
         intact = self.clock.synchronised and not site.may_exit and restored is None
         if intact and not kill and not self._has_filled_disk and self._rarely(0.7):
-            self._take_backup((site.data_dir / DATABASE).read_bytes())
+            self._take_backup((site.data_dir / DATABASE).read_bytes(), stopped_at)
         elif intact and self._rarely(0.25):
             return self._lose_database(down, crash)
         if self._maybe(0.3):
@@ -466,7 +468,7 @@ class Campaign:
         return self.clock.moment()
 
     def _lose_database(self, down: Incident, crash: Incident | None) -> None:
-        """Destroy the database. The gateway then knows no undeclared receiver until it returns, so all do so at once."""
+        """Destroy the database. The gateway then knows no undeclared receiver, so all return at once."""
         site, how = self.site, self.rare.choice(["deleted", "emptied", "zeroed"])
         self._say("lost database", how)
         path = site.data_dir / DATABASE
