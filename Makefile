@@ -63,7 +63,7 @@ bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto and nats-
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
 
 sparkplug-model: .venv/.peers compile  ## check 5,000 seeds of the Sparkplug model, and real hosts with 30,000 values
-	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(COMPILED) tests/property/sparkplug/test_sparkplug_model.py tests/system/sparkplug/test_sparkplug_backlog.py
+	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(COMPILED) tests/property/sparkplug/test_sparkplug_model.py tests/system/sparkplug/test_sparkplug_backlog.py tests/system/sparkplug/test_sparkplug_history.py
 
 drill: .venv/.dev compile  ## compare forebay report with what receivers got in 100 seeded plants (or SEEDS), then simulate a ten-hour collector outage
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill $(SEEDS)

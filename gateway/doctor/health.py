@@ -17,6 +17,7 @@ NEXT_STEPS: Final = {
     alarm.COLLECTOR: "start the collector, or restore its connection",
     alarm.STALLED: "read the collector's log",
     alarm.UPLINK: "forebay uplink list shows the cause",
+    alarm.DEAD_LETTERS: "forebay queue peek {subject} shows the causes; then forebay queue requeue, or queue drop",
     alarm.DISK: "replace the disk, or free up space",
     alarm.PACING: "forebay size shows the write rate; use storage with a higher endurance",
     alarm.CERTIFICATE: "renew or replace the file",

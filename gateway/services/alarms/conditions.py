@@ -6,7 +6,7 @@ from itertools import chain
 from typing import Final, NamedTuple, TypedDict, final
 
 from gateway.auth.certificates import WARN_S, kind_of
-from gateway.core.base.uplink_config import SESSION_PREFIX
+from gateway.core.base.uplink_config import SESSION_PREFIX, dead_queue_of
 from gateway.services.alarms.collectors import CollectorSession
 from gateway.settings.groups.alarms import AlarmSettings
 from gateway.status.alarms import AlarmRow
@@ -28,6 +28,7 @@ NOT_QUEUED: Final = "messages_not_queued"
 UPLINK: Final = "uplink_offline"
 TAKEOVER: Final = "uplink_taken_over"
 ORPHAN: Final = "queue_orphaned"
+DEAD_LETTERS: Final = "dead_letters"
 DISK: Final = "disk_error"
 PACING: Final = "commit_pacing"
 CERTIFICATE: Final = "certificate_expiry"
@@ -53,6 +54,7 @@ RECOVERED: Final = {
     UPLINK: "the uplink {subject} is no longer offline",
     TAKEOVER: "the uplink {subject} is no longer taken over",
     ORPHAN: "the backlog of the former uplink {subject} was moved or dropped",
+    DEAD_LETTERS: "{subject} has no more dead letters",
     DISK: "the disk works again",
     PACING: "commits are no longer paced",
     CERTIFICATE: "the certificate {subject} no longer expires soon",
@@ -106,7 +108,7 @@ class Conditions:
     def update(self, seen: Observed, settings: AlarmSettings, now: int) -> list[tuple[Key, bool, str]]:
         """Return each change: the alarm, whether it is active, and a readable text."""
         true = dict([*self._buffers(seen, settings), *self._faults(seen), *self._offline(seen, settings, now)])
-        true |= dict([*self._uplinks(seen.status, settings), *seen.delivery])
+        true |= dict([*self._uplinks(seen.status, settings), *_dead_letters(seen.status), *seen.delivery])
         true |= {key: text for key, text in seen.sources if key.alarm != UNTAKEN}
         changes = [(key, True, text) for key, text in true.items() if key not in self.active]
         self.active |= true
@@ -220,6 +222,17 @@ class Conditions:
             key, stuck_s = Key(UPLINK, name), row["no_progress_s"] or 0
             if after_s and (stuck_s >= after_s or (key in self.active and not row["has_progressed"])):
                 yield key, f"the uplink {name} has been offline for at least {span(1000 * max(stuck_s, after_s))}"
+
+
+def _dead_letters(status: Status) -> Iterator[tuple[Key, str]]:
+    counts = {SESSION_PREFIX + row["name"]: row.get("dead_letters") for row in status["uplinks"]}
+    for row in (*status["replays"], status.get("decoded"), status.get("mapping")):
+        if row is not None and row.get("dead_letters"):
+            counts[row["session"]] = row["dead_letters"]
+    for session, count in counts.items():
+        if count:
+            queue = dead_queue_of(session)
+            yield Key(DEAD_LETTERS, queue), f"{queue} has {count} undelivered message{'s' * (count > 1)}"
 
 
 def _range_in(text: str) -> tuple[int, int] | None:

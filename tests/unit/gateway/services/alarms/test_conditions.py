@@ -53,6 +53,22 @@ def run(conditions: Conditions, *minutes: Observed, start: int = 0) -> list[tupl
         (seen(uplinks=[UPLINK | {"no_progress_s": 900}]), ("uplink_offline", "cloud"), 1),
         (seen(uplinks=[UPLINK | {"takeovers": "another client"}]), ("uplink_taken_over", "cloud"), 1),
         (seen(uplinks=[UPLINK | {"state": "orphaned", "error": "5 wait"}]), ("queue_orphaned", "cloud"), 1),
+        (seen(uplinks=[UPLINK | {"dead_letters": 1}]), ("dead_letters", "$dead/cloud"), 1),
+        (
+            seen(replays=[HOST | {"session": "$sparkplug/host", "dead_letters": 2}]),
+            ("dead_letters", "$dead/$sparkplug/host"),
+            1,
+        ),
+        (
+            seen(decoded={"session": "$sparkplug/decoded", "dead_letters": 2}),
+            ("dead_letters", "$dead/$sparkplug/decoded"),
+            1,
+        ),
+        (
+            seen(mapping={"session": "$sparkplug/mapping", "dead_letters": 2}),
+            ("dead_letters", "$dead/$sparkplug/mapping"),
+            1,
+        ),
         (seen({"error": "disk I/O error"}), ("disk_error", ""), 1),
         (seen({"read_errors": True}), ("disk_error", ""), 1),
         (seen(read_only="read-only file system"), ("disk_error", ""), 1),
