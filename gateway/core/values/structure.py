@@ -191,6 +191,8 @@ class Walker:
                 own = self._typed(fields, place)
                 own.quality = BAD
                 self._scalar(None, own)
+                for field in fields:
+                    field.used = field.used or field.role.key in _QUALITIES
         own = self._typed(fields, place) if is_tag else place
         for at, field in enumerate(fields):
             self._spot = hash((spot, at))
@@ -256,6 +258,11 @@ class Walker:
             elif role.kind == QUALITY and (role.key in _QUALITIES or _is_status_code(field)):
                 failed = failed or (not _is_rate(field) and quality_of(role.key, field.content, self._options) == BAD)
         return failed
+
+    def _is_failed_tag(self, fields: list[Field], name: Field) -> bool:
+        """Likewise for an object outside a list, where "name" beside an error may also be a machine and its state."""
+        may_be_machine = name.role.key == "name" and any(field.role.kind == DATA for field in fields)
+        return not may_be_machine and self._has_failed(fields, True)
 
     def _properties(self, fields: list[Field]) -> list[Field]:
         """Take a tag's quality and unit out of its object "properties", where each may be wrapped with its type."""
@@ -328,9 +335,9 @@ class Walker:
                 field.used = field is labels[0] or field.key == "tags"
             return series_name(str(labels[0].content), [(key, str(tag)) for key, tag in tags]).split("/")
         found = [_best(labels, DEVICE)]
-        if value is not None or position != _NO_LIST:
+        name = _best(labels, NAME)
+        if value is not None or position != _NO_LIST or (name is not None and self._is_failed_tag(fields, name)):
             kinds = [field for field in fields if field.role.kind == TYPE and _is_quantity(field.content)]
-            name = _best(labels, NAME)
             found.append(name)
             if name is None or (name.role.key in _CAPTIONS and name.role.rank != 0):
                 found.append(_best(labels, ID))
