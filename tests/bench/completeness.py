@@ -1,7 +1,8 @@
 """Measure the completeness report and its records: ``python -m tests.bench.completeness``.
 
 The plant has 1,000 sources and 10 destinations, and has run for 400 days. Every 11 days, one destination has lost an
-hour of all sources. Exits with 1 if a target is missed.
+hour of all sources. A second plant has up to 3,000 devices, each with a persistent session, a lost connection and a
+gap. Exits with 1 if a target is missed.
 """
 
 import os
@@ -12,6 +13,7 @@ import sys
 import tempfile
 import time
 from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 from zlib import crc32
@@ -33,6 +35,10 @@ SOURCES: Final = 1000
 DESTINATIONS: Final = 10
 HOURS: Final = 400 * 24
 PAGE_BYTES: Final = 4096
+DEVICES: Final = (750, 3000)
+FORMS: Final = (
+    "", "--strict", "--hours --json", "--csv", "--destination collector-1 --strict", "--source plant/dev7 --strict",
+)  # fmt: skip
 
 
 def history(now_ms: int) -> Archive:
@@ -85,6 +91,29 @@ def report_seconds(folder: Path) -> tuple[int, list[tuple[float, float]], float]
     return archive.size(), seconds, longest
 
 
+def slowest_forms(folder: Path) -> list[tuple[float, str]]:
+    """Return the CPU time and the options of the slowest form of the report, for each number of devices."""
+    found = []
+    with Broker(folder / "devices") as broker:
+        for number in range(DESTINATIONS):
+            with Wire.connect(broker.port, f"collector-{number}", clean=False) as collector:
+                collector.subscribe("plant/#", qos=1)
+        for first, end in pairwise((0, *DEVICES)):
+            for number in range(first, end):
+                with Wire.connect(broker.port, f"dev{number}", clean=False) as device:
+                    device.subscribe(f"command/dev{number}/#", qos=1)
+                    device.publish(f"plant/dev{number}/dropped", b"1", qos=0)
+                    device.publish_done(f"plant/dev{number}/value", b"1", qos=1)
+            times = []
+            for form in FORMS:
+                line = [sys.executable, "-m", "gateway", "report", *form.split(), "--data-dir", str(broker.data_dir)]
+                cpu_s, done = _children_cpu_s(), subprocess.run(line, capture_output=True, env=beside_env())
+                assert done.returncode == 1 and done.stdout, done.stderr
+                times.append((_children_cpu_s() - cpu_s, form))
+            found.append(max(times))
+    return found
+
+
 def written_bytes() -> int:
     """Return the bytes that a day of traffic adds, if each save took pages of its own in journal and database."""
     site, total = Site(), 0
@@ -93,11 +122,11 @@ def written_bytes() -> int:
         site.put()
         for collector in collectors:
             collector.take()
-        before = dict(site.b.store.bridge)
+        before, witness = dict(site.b.store.bridge), site.witness
         site.b.now += 60_000
         site.tick()
         size = sum(len(key) + len(data) for key, data in site.b.store.bridge.items() if before.get(key) != data)
-        total += 2 * PAGE_BYTES * -(-size // PAGE_BYTES)
+        total += 2 * PAGE_BYTES * -(-size // PAGE_BYTES) + PAGE_BYTES * (site.witness != witness)
     return total
 
 
@@ -141,15 +170,19 @@ def core_ns() -> tuple[float, float]:
 def main() -> int:
     with tempfile.TemporaryDirectory() as folder:
         stored, seconds, longest_s = report_seconds(Path(folder))
+        forms = slowest_forms(Path(folder))
     written, (without, recorded) = written_bytes(), core_ns()
     print(f"records of 400 days: {stored / 1e6:.2f} MB")
     for days, (real_s, cpu_s) in zip((400, 7), seconds, strict=True):
         print(f"forebay report of {days} days: {real_s:.2f} s (target 2), with {cpu_s:.2f} s of CPU time")
+    for devices, (cpu_s, form) in zip(DEVICES, forms, strict=True):
+        print(f"slowest form with {devices:,} devices: {cpu_s:.2f} s of CPU time (target 2): report {form}")
+    linear = forms[1][0] <= forms[0][0] * DEVICES[1] / DEVICES[0]
     print(f"longest publish meanwhile: {1000 * longest_s:.0f} ms")
     print(f"writes: at most {written / 1e6:.1f} MB a day (target 20)")
     share = 100 * (recorded - without) / without
     print(f"core: {without:,.0f} ns for each message without recording, {recorded:,.0f} with: {share:+.1f}% (target 5)")
-    return int(seconds[0][0] >= 2 or written >= 20e6 or share >= 5)
+    return int(seconds[0][0] >= 2 or forms[1][0] >= 2 or not linear or written >= 20e6 or share >= 5)
 
 
 if __name__ == "__main__":
