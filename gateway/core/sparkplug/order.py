@@ -215,6 +215,7 @@ def on_data(core: Core, c: Channel | None, source: Source, qos: i64, dup: bool, 
             node.early = True
             node.speaker = c
             emit(core, EARLY, node, source, now, seq, 0)
+        node.peak_time = max(node.peak_time, time)
         backlog = node.backlog
         known = backlog.seq >= 0 or backlog.next_seq >= 0
         broken = known and seq >= 0 and seq != backlog.seq and seq != backlog.next_seq
