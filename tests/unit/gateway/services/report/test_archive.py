@@ -95,7 +95,16 @@ def test_records_expire_after_400_days_and_that_time_becomes_unknown():
 
 @pytest.mark.parametrize(
     ("text", "expected"),
-    [("90m", 0), ("now", 5_400_000), ("0", 0), ("2026-01-01", YEAR_2026_MS), ("2026-01-01T01:00+01:00", YEAR_2026_MS)],
+    [
+        ("90m", 0),
+        ("now", 5_400_000),
+        ("0", 0),
+        ("2026-01-01", YEAR_2026_MS),
+        ("2026-01-01T01:00+01:00", YEAR_2026_MS),
+        ("202601010001", YEAR_2026_MS + 60_000),
+        ("20260101000001", YEAR_2026_MS + 1000),
+        (str(YEAR_2026_MS), YEAR_2026_MS),
+    ],
 )
 def test_times(text, expected):
     assert parse_time(text, 5_400_000) == expected
