@@ -8,7 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
-from gateway.appliance import systemd
+from gateway.appliance import settings_gate, systemd
 from gateway.appliance.service_install import SOCKET, held
 from gateway.doctor import start_check
 from gateway.net.control_path import ShortPath
@@ -33,7 +33,9 @@ def refusal(system: System, descriptor: int, addresses: Collection[str]) -> str:
     if (content := _content(Upload(descriptor), system.config)) is None:
         return ""
     try:
-        new = check(system.config, typed_toml.repaired(content), _sources(system))
+        text = typed_toml.repaired(content)
+        new = check(system.config, text, _sources(system))
+        settings_gate.require_readable("", text)
     except (SettingsError, TextError) as error:
         return str(error)
     ports = [port for port in ports_of(new) if port not in displaced(new)]
