@@ -71,6 +71,15 @@ class OutcomePort:
             return Subscriber(g.share, "", {g.filter: REVOKED if g.suspended() else ""}, False, 2)
         return None
 
+    def declared_topics(self, sid: int) -> list[str]:
+        """Return the topics that the settings declare for a session, unless it is the primary host's."""
+        s = self._core.by_sid.get(sid)
+        if s is None or s.policy.primary_host:
+            return []
+        return [
+            topic for one in self._core.limits.declared if matches(s.client_id, one.client_id) for topic in one.filters
+        ]
+
     def lacks_session(self, name: str) -> bool:
         """Tell whether a client id is that of a declared collector which has no persistent session."""
         sessions = self._core.sessions

@@ -17,12 +17,12 @@ from gateway.services.report.sources import ANY, concerns, node_of
 from gateway.services.report.state import SPARKPLUG_HOST
 from gateway.services.report.summary import Stored
 from gateway.status.drop_reasons import ACL, CONGESTED, DISK, QOS0_OFFLINE
-from gateway.status.report import CRASH, NO_SESSION, RESTORE
+from gateway.status.report import CRASH, NO_SESSION, RESTORE, UNSUBSCRIBED
 from gateway.status.resend import Resend
 
 _POLL_S: Final = 0.05
 _GAPS_MAX: Final = 100
-_OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, CRASH, RESTORE)  # causes of gaps
+_OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, UNSUBSCRIBED, CRASH, RESTORE)  # causes of gaps
 
 
 @operation("POST", "/resend", OPERATOR, slow=True)

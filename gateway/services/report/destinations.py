@@ -12,7 +12,7 @@ from gateway.services.report import sources
 from gateway.services.report.records import Key, Step
 from gateway.services.report.state import DEAD_LETTERS, SERVICE, Destination, kind_of, pack
 from gateway.status.drop_reasons import ACL, DAMAGED, SESSION_END
-from gateway.status.report import ENGINE, NO_RECORDS, NO_SESSION
+from gateway.status.report import ENGINE, NO_RECORDS, NO_SESSION, UNSUBSCRIBED
 
 TOPICS_MAX: Final = 8  # filters of one destination; more are replaced by their common prefix
 RESTRICTIONS_MAX: Final = 32  # likewise
@@ -101,6 +101,7 @@ class Destinations:
         self._add_topics(one, list(found.filters))
         current = _restrictions(found)
         reconfigured = bool(current.keys() - one.restrictions.keys() - one.missing.keys())
+        was_missing = set(one.missing)
         for source in list(one.missing):
             restored = source in current and current[source] in ("", one.restrictions.get(source))
             if restored or (reconfigured and source not in current):
@@ -113,9 +114,24 @@ class Destinations:
                 if filter not in one.missing:
                     one.missing[filter] = (ACL, self._backdate(filter, now))
                 current[filter] = accepted
+        self._follow_declaration(one, found, current, was_missing - one.missing.keys(), now)
         # A withdrawn subscription keeps its entry, so that it can be recognised as restored.
         one.restrictions = {source: one.restrictions.get(source, "") for source in one.missing} | current
         self._save(one)
+
+    def _follow_declaration(
+        self, one: Destination, found: Subscriber, current: dict[str, str], replaced: set[str], now: int
+    ) -> None:
+        """Keep a gap open while a collector has given up a subscription to a topic that is declared for it."""
+        declared = self._port.declared_topics(one.sid) if found.declared else []
+        lacking = [topic for topic in declared if not any(covers(own, topic) for own in found.filters)]
+        for filter in one.restrictions.keys() - current.keys() - replaced:
+            needed = any(sources.concerns(filter, topic) for topic in lacking)
+            if needed and not any(covers(own, filter) for own in found.filters):
+                if filter not in one.missing:
+                    one.missing[filter] = (UNSUBSCRIBED, self._backdate(filter, now))
+            elif filter in one.missing and one.missing[filter][0] == UNSUBSCRIBED:
+                self._close(one, filter, now)
 
     def follow_engine(self, sid: int, behind: Callable[[], bool], now: int) -> None:
         """Note since when an engine may hold a session's messages, which are lost if it stops reading from there."""

@@ -266,6 +266,9 @@ class Campaign:
             self.seen.update(["clean start"] * one.clean + ["subscription at QoS 0"] * (not one.qos))
         elif one.ready and self.rare.random() < 0.5:
             self._say("unsubscribe", one.name)
+            self._unsubscribed.append(since := self._incident("unsubscribed", one.name))  # it may be a Sparkplug host
+            first = self.site.oldest_unmapped() or since.first
+            self.facts.incidents.append(Incident("unsubscribed", first, since.first, one.name))
             one.unsubscribe()
             self.site.network.until(lambda: one.idle, "UNSUBACK")
 
@@ -450,6 +453,7 @@ class Campaign:
         self.facts.incidents += incidents
         began = self.clock.moment()
         site.settings |= FULL_DISK
+        host_wanted, site.host.wanted = site.host.wanted, site.host.wanted and site.central  # its STATE needs the disk
         site.start()
         self._note_start(self.facts.incidents[-len(incidents) - 1], crash)
         for _ in range(3):
@@ -459,6 +463,7 @@ class Campaign:
             site.barrier()
             site.skip(70_000)
         site.stop(kill, began)
+        site.host.wanted = host_wanted
         for key in FULL_DISK:
             del site.settings[key]
         site.write_settings()

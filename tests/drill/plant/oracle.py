@@ -108,7 +108,8 @@ def _of_damage(facts: Facts, gap: Gap) -> str:
         return ""
     first = min(one.first.ms for one in facts.incidents if one.cause == "damaged")
     times = [first, *(one.ms for one in facts.starts if one.true_ms >= facts.damaged_at)]
-    if gap["messages"] is not None:  # the time of an unreadable message may be lost with it, and it is found later
+    # A lost subscription lasts until it is renewed. An unreadable message is found later, and may have lost its time.
+    if gap["destination"] is not None or gap["messages"] is not None:
         times.append(facts.now_ms + HOUR_MS)
     if gap["cause"] == "no_records":  # a row of records ends with the hour of its last totals
         times += [0, max(times) + HOUR_MS]

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from gateway.core.base.acl import READ, Acl, Rule
+from gateway.core.base.limits import Collector
 from gateway.services.report import sources, summary, witness
 from gateway.services.report.archive import Archive
 from gateway.services.report.closures import entry_of
@@ -278,3 +279,19 @@ def test_decoded_copies_are_marked_as_historical():
     marked = value | {"historical": True}
     for live, expected in ((value, marked), ({"metrics": [value]}, {"metrics": [marked]}), ([1], [1])):
         assert json.loads(as_historical(json.dumps(live).encode())) == expected
+
+
+def test_a_collector_that_unsubscribes_from_a_declared_topic_has_a_gap_until_it_returns():
+    site = Site(collectors=["historian"], declared=[Collector("historian", "historian", ("line/#",))])
+    collector = site.collector()
+    collector.subscribe("extra/#", qos=1)
+    collector.unsubscribe("extra/#")
+    assert site.report()["verdict"] == "complete"
+    collector.unsubscribe("line/#")
+    site.wait(10 * MINUTE)
+    at = site.put()
+    site.restart()
+    site.collector()
+    site.wait(10 * MINUTE)
+    assert causes(site.report(at, last=at)) == ["unsubscribed"]
+    assert site.report(site.utc - MINUTE)["verdict"] == "complete"
