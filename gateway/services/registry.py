@@ -50,6 +50,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
     Registration(
         "engine", "gateway.services.engine.service:EngineService",
         lambda settings: settings.application_log_engine != "sqlite", {"name": "sqlite"}, sessions=(ENGINE_ID,),
+        rows=("engine ",),
     ),
     Registration(
         "resend", "gateway.services.resend.service:Resends", lambda settings: False,

@@ -24,6 +24,8 @@ class EngineService(Service):
         self._refused = ""
         self._losses = 0
         self._created = context.take_rows(CREATED_KEY).get(CREATED_KEY, b"").decode(errors="replace")
+        if self._created and self._name == LOCAL:
+            context.turn.router.bridge.keep(CREATED_KEY, None, context.turn.now())
         self._check_at = 0
         context.turn.router.engine.configure(self._name != LOCAL, settings.application_log_capture, context.turn.now())
 

@@ -67,6 +67,9 @@ def missing(facts: Facts, report: Report, destination: str = "", source: str = "
         ]  # fmt: skip
         if row is not None and row["ended"]:  # it owes nothing after its end, unless it returns
             lacking = [value for value in lacking if value.last.ms <= row["to"]]
+        if row is None and report["verdict"] not in GOOD:  # a lost database takes the destinations' lifetimes with it
+            unrecorded = [gap for gap in report["gaps"] if gap["cause"] == "no_records"]
+            lacking = [value for value in lacking if not any(covers(gap, name, value) for gap in unrecorded)]
         if destination not in ("", name) or not lacking or (row is None and name in facts.ended):
             continue
         if report["verdict"] in GOOD or row is None or row["verdict"] in GOOD:
