@@ -30,14 +30,14 @@ NEW_KEYS: Final = frozenset(
 UNCONFIRMED: Final = "an update or rollback is not confirmed yet"
 
 
-def is_open() -> bool:
+def is_open(root: Path | None = None) -> bool:
     """Tell whether new keys may be written. While they may not, a new declaration does without its new defaults."""
-    return not slots.may_switch(ROOT)
+    return not slots.may_switch(root or ROOT)
 
 
-def require_readable(before: str, after: str) -> None:
+def require_readable(before: str, after: str, root: Path | None = None) -> None:
     """Raise SettingsError if a change of the settings text adds a new key too early."""
-    if not is_open() and (added := sorted(new_keys(after) - new_keys(before))):
+    if not is_open(root) and (added := sorted(new_keys(after) - new_keys(before))):
         raise SettingsError(
             f"{', '.join(added)}: {UNCONFIRMED}, and the other version would not start with this setting: "
             "repeat the change after the confirmation (see forebay update status)"

@@ -35,7 +35,7 @@ def refusal(system: System, descriptor: int, addresses: Collection[str]) -> str:
     try:
         text = typed_toml.repaired(content)
         new = check(system.config, text, _sources(system))
-        settings_gate.require_readable("", text)
+        settings_gate.require_readable("", text, system.root)
     except (SettingsError, TextError) as error:
         return str(error)
     ports = [port for port in ports_of(new) if port not in displaced(new)]

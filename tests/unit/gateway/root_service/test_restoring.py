@@ -196,12 +196,12 @@ def test_backup_settings_that_cannot_work_on_this_unit_are_refused(service: Syst
             assert files(service) == before and commands(service) == []
 
 
-def test_backup_with_new_settings_waits_for_the_confirmation_of_an_update(service, top, monkeypatch):
+def test_backup_with_new_settings_waits_for_the_confirmation_of_an_update(service, top):
     file = backup_with(service, top / "backup", {"store.plain_qos0_delay_ms": 5})
-    with monkeypatch.context() as unconfirmed:
-        unconfirmed.setattr("gateway.appliance.settings_gate.is_open", lambda: False)
-        with pytest.raises(PrivilegedError, match=r"not confirmed yet.*nothing was restored"):
-            restored(file)
+    (service.root / TRIAL).touch()
+    with pytest.raises(PrivilegedError, match=r"not confirmed yet.*nothing was restored"):
+        restored(file)
+    (service.root / TRIAL).unlink()
     assert restored(file)["state"] == "done"
 
 
