@@ -139,6 +139,18 @@ class Republisher:
         """Request rebirths from all online nodes, because restored births may be outdated."""
         return [action for node in self._nodes.values() if node.alive for action in self._ask(node, now)]
 
+    def ask_certified(self, topic: str, now: int) -> list[Output]:
+        """Request a rebirth from the node of a retained birth certificate that ``take`` has accepted. A certificate
+        outlives its session, so only the node's response shows that it is online.
+        """
+        try:
+            found = parse(topic.removeprefix(CERTIFICATES))
+        except TopicError:
+            return []
+        node = self._nodes.get(found.id) if isinstance(found, Topic) and found.type is MessageType.NBIRTH else None
+        birth = node and node.epochs.then(None, None)
+        return self._ask(node, now) if node and not node.alive and birth and REBIRTH in birth.metrics else []
+
     def arrived(self) -> None:
         """Record that a new message has reached the gateway, which lets one more backlog message pass
         the rate limit.
@@ -416,6 +428,8 @@ class Republisher:
         if target is None:
             target = self._new_target(topic)
             born, actions = self._own(topic, source)
+            if (nbirth := node.epochs.then(None, None)) is not None:  # it may be known only from its certificate
+                actions += self._define(topic.id, nbirth.metrics.values(), now)
             target.latest = DeviceValues(born.values(), self._budget)
             target.alive = not late
             self._out.queue(QueuedPart(Kind.BIRTH, target, None, []))

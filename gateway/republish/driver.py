@@ -20,7 +20,6 @@ from gateway.republish.state_file import SavedState, save
 from gateway.util.times import utc_ms
 from sparkplug._republish.sources import Output, ToSource
 from sparkplug.actions import Action, Disconnect, Publish, Refused, Subscribe
-from sparkplug.node import Phase
 from sparkplug.republish import Republisher
 from sparkplug.topic import CERTIFICATES
 
@@ -89,7 +88,7 @@ class RepublishDriver:
         self._commands: asyncio.Queue[ToSource] = asyncio.Queue()
         self._wake = asyncio.Event()
         self._stopping = asyncio.Event()
-        self._opened = False
+        self._opened = self._in_session = False
         self._fault: Exception | None = None
         self._waiting: deque[tuple[Hashable, Delivery]] = deque()  # to be acknowledged, in their order
         self._done: set[Hashable] = set()
@@ -113,7 +112,7 @@ class RepublishDriver:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
             self.stop()
-            await asyncio.wait(tasks[1:2], timeout=_LEAVE_S if self._machine.node.phase is not Phase.OFFLINE else 0)
+            await asyncio.wait(tasks[1:2], timeout=_LEAVE_S if self._in_session else 0)
             for task in (*tasks, counting):
                 task.cancel()
             await asyncio.gather(*tasks, counting, return_exceptions=True)
@@ -143,9 +142,10 @@ class RepublishDriver:
         self._opened = True
         self._do(self._machine.ask_all(utc_ms()))
         while True:
-            filters = [*self._filters, *(CERTIFICATES + name for name in self._filters)]
+            subscriptions = [Subscription(name, 1, retain_handling=1) for name in self._filters]
+            subscriptions += [Subscription(CERTIFICATES + name, 1) for name in self._filters]
             try:
-                await self._source.subscribe([Subscription(name, 1, retain_handling=1) for name in filters])
+                await self._source.subscribe(subscriptions)
                 await self._pass_commands()
             except LostError:
                 if not self._source.lost.is_set():
@@ -212,6 +212,8 @@ class RepublishDriver:
                 qos=int(said.get("forebay-qos") in ("1", "2")),
             )  # fmt: skip
             self._do(actions)
+            if one.retain:
+                self._do(self._machine.ask_certified(topic, utc_ms()))
             self._acknowledge()
         except Exception as error:
             self._fault = error
@@ -255,11 +257,13 @@ class RepublishDriver:
                 if self._stopping.is_set():
                     return
                 raise
+            self._in_session = True
             try:
                 await self._session(link)
             except LostError:
                 self.totals.lost += 1
             finally:
+                self._in_session = False
                 self._outbox.clear()
                 self._machine.disconnected(utc_ms())
                 self._acknowledge()
@@ -286,7 +290,10 @@ class RepublishDriver:
         return link
 
     async def _session(self, link: Client) -> None:
-        """Run one connection until it ends. Raises LostError."""
+        """Run one connection until it ends. Raises LostError.
+
+        Every disconnect asks for the will [tck-id-payloads-ndeath-will-message-publisher-disconnect-mqtt50].
+        """
         watching = asyncio.ensure_future(self._wake_when_lost(link))
         try:
             self._outbox.clear()
@@ -300,13 +307,13 @@ class RepublishDriver:
                 if self._stopping.is_set():
                     self._do(self._machine.leave(utc_ms()))
                     if await self._perform(link):
-                        await link.close()
+                        await link.close(with_will=True)
                     return
                 self._do(self._machine.tick(utc_ms()))
                 if not self._outbox:
                     await self._sleep()
         except BaseException:
-            await link.close()
+            await link.close(with_will=True)
             raise
         finally:
             watching.cancel()
@@ -335,8 +342,8 @@ class RepublishDriver:
                     self.totals.sent[topic.split("/")[2]] += 1
                 case Subscribe(filters):
                     await link.subscribe([Subscription(name) for name, _ in filters])
-                case Disconnect(with_will):
-                    await link.close(with_will=with_will)
+                case Disconnect():
+                    await link.close(with_will=True)
                     return False
         if link.lost.is_set():
             raise LostError(link.lost_reason())

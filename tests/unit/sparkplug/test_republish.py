@@ -295,6 +295,20 @@ def test_template_definitions_are_republished_with_their_source_as_prefix() -> N
     assert value.template_ref == "g:e:Axis"
 
 
+def test_source_known_only_from_certificates_is_asked_once_and_gets_its_templates() -> None:
+    rig = Rig()
+    members = [Metric("x", datatype=DataType.Int32, value=1)]
+    definition = Metric("Axis", None, T0, DataType.Template, Template("1", members, is_definition=True))
+    instance = Metric("axis 1", 4, T0, DataType.Template, Template("1", members, template_ref="Axis"))
+    name, payload = nbirth(metrics=[definition, instance, metric("speed", 1, 10)])
+    name = "$sparkplug/certificates/" + name
+    assert rig.take((name, payload)) == []
+    assert [getattr(one, "topic", "") for one in rig.machine.ask_certified(name, T0)] == ["spBv1.0/g/NCMD/e"]
+    assert rig.machine.ask_certified(name, T0) == rig.machine.ask_certified("$sparkplug/certificates/x", T0) == []
+    said = [(kind, list(values)) for kind, values, _ in rig.take(data(T0 + 1, 5, 11))]
+    assert said == [("NBIRTH", ["g:e:Axis"]), ("DBIRTH/g:e", ["axis 1", "speed"]), ("DDATA/g:e", ["speed"])]
+
+
 def test_births_survive_a_restart() -> None:
     rig = Rig()
     for message in (nbirth(T0), dbirth(T0, 1), nbirth(T0 + 9, metrics=[metric("load", 1, 5)]), dbirth(T0 + 9, 1)):

@@ -95,10 +95,20 @@ async def test_source_nodes_are_republished_and_a_death_is_sent_on_stop(
             await publish(here.port, nbirth(), data(T0 + 1, 1, 11))
             said = decode(await ears.until("DDATA/g:e"))
             assert [(one.value, one.timestamp, one.is_historical) for one in said.metrics] == [(11, T0 + 1, False)]
-        await ears.until("NDEATH")
+        await ears.until("NDEATH", 2)  # the will follows, since the DISCONNECT asks for it
         assert runner.totals.taken == 2
         assert load(tmp_path / "state").bd_seq == 0
         assert [one.topic for one in load(tmp_path / "state").births] == ["spBv1.0/g/NBIRTH/e"]
+
+
+async def test_first_start_asks_the_nodes_with_a_certificate_for_a_rebirth(
+    servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
+) -> None:
+    here, there = servers
+    async with listening(here.port) as sources:
+        await sources.link.publish("$sparkplug/certificates/" + nbirth()[0], nbirth()[1], qos=1, retain=True)
+        async with running(here.port, there.port, tmp_path / "state"):
+            assert decode(await sources.until("NCMD")).metrics[0].name == "Node Control/Rebirth"
 
 
 async def test_unconfirmed_messages_stay_at_the_source_broker(
