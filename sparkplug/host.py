@@ -49,7 +49,7 @@ class Host:
         self.connected_at: int | None = None
         self._topic = StateTopic(check_id("host id", host_id), legacy_state)
         self._state_topic = build_state(host_id, legacy=legacy_state)
-        self._groups = [check_id("group id", group) for group in groups] or ["+"]
+        self._groups = [check_id("group id", group) for group in groups]
         self._reorder_ms = reorder_ms
         self._nodes_max = nodes_max
         self._armed: set[NodeId] = set()
@@ -67,7 +67,7 @@ class Host:
         """Subscribe, publish an online STATE with the will's timestamp, then request rebirths."""
         self.connected_at = now
         filters = [(self._state_topic, 1)]
-        filters += [(f"spBv1.0/{group}/{rest}", 1) for group in self._groups for rest in _DATA]
+        filters += [(f"spBv1.0/{group}/{rest}", 1) for group in self._groups for rest in _DATA] or [("spBv1.0/#", 1)]
         for id in self._lost:
             self.rebirths.want(id)
         self._lost.clear()

@@ -49,6 +49,12 @@ def test_host_session_sets_its_will_then_subscribes_then_publishes_state() -> No
     assert birth == Publish(STATE, state.encode(State(True, T0)), 1, True)  # with the time of the will
 
 
+def test_host_of_all_groups_subscribes_to_the_whole_namespace() -> None:
+    one = Host("h")
+    one.connect(T0)
+    assert one.connected(T0)[0] == Subscribe(((STATE, 1), ("spBv1.0/#", 1)))
+
+
 def test_leave_publishes_offline_state_with_the_current_time() -> None:
     one = host()
     assert one.leave(T0 + 99) == [Publish(STATE, state.encode(State(False, T0 + 99)), 1, True), Disconnect()]
