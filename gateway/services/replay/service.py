@@ -177,14 +177,19 @@ class LocalState:
     def __init__(self, turn: Turn) -> None:
         self._turn = turn
         self.said: dict[str, bool] = {}  # the last published state, by host id
+        self._retained: dict[str, bytes] = {}  # what that left on each STATE topic
 
     def say(self, host: str, online: bool, timestamp: int) -> None:
-        """Publish a changed STATE for Sparkplug 3.0 and 2.2. Nodes ignore a timestamp older than the previous one."""
-        if self.said.get(host) is online:
+        """Publish a changed STATE for Sparkplug 3.0 and 2.2. Nodes ignore a timestamp older than the previous one.
+
+        An online STATE is also repeated if a client has replaced it with anything else
+        [tck-id-message-flow-hid-sparkplug-state-message-delivered].
+        """
+        topic, legacy = state_topics(host)
+        if self.said.get(host) is online and not (online and (self._is_denied(topic) or self._is_denied(legacy))):
             return
         self.said[host] = online
         port, now = self._turn.router.host, self._turn.now()
-        topic, legacy = state_topics(host)
         try:
             before = state.decode(self._turn.router.bridge.retained(topic))
         except state.StateError:
@@ -192,4 +197,15 @@ class LocalState:
         timestamp = max(timestamp, 0 if before is None else before.timestamp or 0)
         port.publish_state(topic, state.encode(state.State(online, timestamp)), now)
         port.publish_state(legacy, state.encode(state.State(online, None)), now)
+        self._retained |= {one: self._turn.router.bridge.retained(one) for one in (topic, legacy)}
         self._turn.touch()
+
+    def _is_denied(self, topic: str) -> bool:
+        payload = self._turn.router.bridge.retained(topic)
+        if payload == self._retained.get(topic):
+            return False
+        try:
+            found = state.decode(payload, legacy=True)
+        except state.StateError:
+            return True
+        return found is None or not found.online
