@@ -8,6 +8,7 @@ import itertools
 import json
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Final, Protocol, final
 
 from gateway.core.values.model import BAD, Scalar
@@ -22,6 +23,7 @@ from gateway.services.mapping.payloads import (
     is_tag_name,
     read,
 )
+from gateway.services.mapping.rebirth_timer import VALUES_MAX
 from gateway.settings.groups.mapping import MappingRow
 from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._metrics.metric_table import BD_SEQ
@@ -31,6 +33,7 @@ from sparkplug.topic import NodeId
 SOURCE_KEY: Final = "mapping source "  # GROUP/NODE/DEVICE follows; DEVICE is empty for the node's own metrics
 _SYNCHRONISED: Final = "synchronised"
 _SET_APART_MS_MAX: Final = 1000  # how far a value may be dated after its arrival
+_UNDATED_SLACK_MS: Final = 5000  # how far a device's clock may be behind the arrival of a value without a credible time
 _CONTROLS: Final = ("Node Control/", "Device Control/")
 
 
@@ -45,6 +48,18 @@ class Outlet(Protocol):
 
     def keep(self, key: str, data: bytes | None) -> None:
         """Store or delete a row, in one transaction with what was just published."""
+
+
+@final
+@dataclass(slots=True)
+class _Batch:
+    """The current and the historical values of a message that are yet to be published as data. Times are UTC."""
+
+    record: Record
+    arrived: int
+    published: int
+    live: list[tuple[str, Metric]] = field(default_factory=list)
+    past: list[tuple[str, Metric]] = field(default_factory=list)
 
 
 @final
@@ -67,7 +82,7 @@ class Mapper:
         self.rejected_times: Counter[str] = Counter()
         self.mixing: dict[str, str] = {}  # by mapping that puts several tags into one metric: their name field
         self._outlet = outlet
-        self._deadlines: list[tuple[int, int, Source]] = []
+        self._deadlines: list[tuple[int, int, Source | Node]] = []
         self._order = itertools.count()
 
     def restore(self, rows: Mapping[str, bytes]) -> list[str]:
@@ -111,6 +126,9 @@ class Mapper:
             for metric in source.metrics.values():
                 if metric.owner not in names:
                     metric.owner = target.row.name
+        for node in self.nodes.values():
+            node.rebirth.timed = False
+            self._watch_changes(node)
         sources = [source for node in self.nodes.values() for source in node.sources.values()]
         self.node_counts = Counter(node.owner for node in self.nodes.values())
         self.metric_counts = Counter(metric.owner for source in sources for metric in source.metrics.values())
@@ -128,8 +146,9 @@ class Mapper:
             return str(error)
         source = self._source(target, record.topic)
         self.rejected_times[target.row.name] += reading.rejected_times
+        batch = _Batch(record, arrived, self.now + self.utc_offset if requeued else arrived)
         faults: list[str] = []
-        data: list[tuple[str, Metric]] | None = None  # samples that share a message; None until one is taken
+        rounds = 0
         for samples in reading.rounds:
             metrics, unfit = self._typed(source, target.row, samples if requeued else _set_apart(samples, source))
             faults += unfit
@@ -137,35 +156,55 @@ class Mapper:
                 continue
             if not self._admit(source):
                 return f"the id {target.node} belongs to a real edge node, or there are too many nodes"
-            known = source.metrics
-            changed = {
-                name: one
-                for name, one in metrics.items()
-                if name not in known or known[name].datatype is not one.datatype
-            }
-            if changed and data:
-                self._send(source, data, {}, arrived, record)
             if target.row.values is None and target.row.name not in self.mixing:
-                self._note_mixing(target.row, metrics, known)
-            self.metric_counts.update(one.owner for name, one in changed.items() if name not in known)
-            latest = _newer(metrics, known) if requeued else metrics
-            known.update(
-                {name: _retyped(known[name], changed[name].datatype) for name in changed if name not in latest}
-            )
-            known.update(latest)
+                self._note_mixing(target.row, metrics, source.metrics)
             if not (requeued and source.alive):
                 source.topic, source.row, source.heard = record.topic, target.row, record.queued
-            if changed or data is None:
-                self._send(source, list(metrics.items()), changed, arrived, record)
-                data = []
-            else:
-                data += metrics.items()
-        if data is None:
+            self._take_round(source, metrics, {name for name in metrics if _is_dated(samples[name], target.row)}, batch)
+            rounds += 1
+        if not rounds:
             return _reason(faults) or "it has no values"
-        if data:
-            self._send(source, data, {}, arrived, record)
+        self._publish_data(source, batch)
+        if source.node.rebirth.values > VALUES_MAX:
+            self._publish_births(source.node, batch.published, record.qos)
+        if source.saved < record.offset:
+            self.unsaved.add(source)
+        elif rounds > 1:  # a restart does not recall the rounds after the save
+            self.save(source)
         self._watch(source)
         return _reason(faults)
+
+    def _take_round(self, source: Source, metrics: dict[str, Metric], dated: set[str], batch: _Batch) -> None:
+        """Take one value for each metric: into the batch, or into a birth if the host needs one first."""
+        node, known, record = source.node, source.metrics, batch.record
+        requeued = record.origin is Origin.REQUEUED
+        changed = {
+            name: one.datatype
+            for name, one in metrics.items()
+            if name not in known or known[name].datatype is not one.datatype
+        }
+        if changed:
+            self._publish_data(source, batch)
+            if not all(_can_retype(source.pending.get(name, []), changed[name]) for name in changed):
+                self._publish_births(node, batch.published, record.qos)
+            self.metric_counts.update(metrics[name].owner for name in changed if name not in known)
+        revived, source.alive = not source.alive, True
+        at_once = _await_birth(source, changed, revived)
+        for name, one in metrics.items():
+            current = _record(source, name, one, name in dated, batch.arrived, requeued)
+            if name in source.pending:
+                node.rebirth.values += not at_once
+                continue
+            (batch.live if current and not requeued else batch.past).append((name, one))
+            if current and requeued:
+                self.outdated.add(node.id)
+        if at_once:
+            self._publish_birth(source, batch.published, record.qos)
+        elif changed:
+            node.rebirth.changed(record.queued, len(node.sources))
+            self._watch_changes(node)
+        if at_once or changed or revived:
+            self.save(source)
 
     def _note_mixing(self, row: MappingRow, metrics: dict[str, Metric], known: dict[str, Metric]) -> None:
         """Note a field with a tag's name if it is in a list, or has changed: one metric then has several tags."""
@@ -192,18 +231,21 @@ class Mapper:
         requeued = record.origin is Origin.REQUEUED
         for samples in reading.rounds:
             metrics = self._typed(source, target.row, samples if requeued else _set_apart(samples, source))[0]
-            for name, metric in (_newer(metrics, source.metrics) if requeued else metrics).items():
-                if name in source.metrics and source.metrics[name].datatype is metric.datatype:
-                    source.metrics[name] = metric
+            for name, one in metrics.items():
+                if name in source.metrics and source.metrics[name].datatype is one.datatype:
+                    _record(source, name, one, _is_dated(samples[name], target.row), arrived, requeued)
         if not requeued:
             source.heard = record.queued
         self.unsaved.add(source)
 
     def expire(self, now: int) -> None:
-        """Publish the deaths that are due at a time up to which all messages have been taken."""
+        """Publish the deaths and rebirths that are due at a time up to which all messages have been taken."""
         deadlines = self._deadlines
         while deadlines and deadlines[0][0] < now:
             due, _, source = heapq.heappop(deadlines)
+            if isinstance(source, Node):
+                self._rebirth_due(source, due)
+                continue
             source.timed = False
             if source.heard + source.row.silence > due or not source.row.silence:
                 self._watch(source)
@@ -213,8 +255,7 @@ class Mapper:
     def rebirth(self, node: Node) -> None:
         """Publish a node's births, if it has a live source."""
         if any(source.alive for source in node.sources.values()) and self._holds(node):
-            utc = self.now + self.utc_offset
-            self._outlet.publish(node, node.births(utc), utc, 0)
+            self._publish_births(node, self.now + self.utc_offset, 0)
 
     def drop_displaced(self) -> None:
         """Forget the nodes whose ids real nodes have taken."""
@@ -314,33 +355,39 @@ class Mapper:
         if self.metric_counts[row.name] + added >= row.max_metrics:
             raise UnfitError(f"the mapping {row.name} has reached max_metrics = {row.max_metrics}")
 
-    def _send(
-        self,
-        source: Source,
-        metrics: list[tuple[str, Metric]],
-        changed: dict[str, Metric],
-        arrived: int,
-        record: Record,
-    ) -> None:
-        """Publish values: in a birth if the host needs one, or else as data. Requeued values are historical."""
-        node, historical = source.node, record.origin is Origin.REQUEUED
-        if historical:
-            arrived = self.now + self.utc_offset
-        messages: list[Message] = []
-        if changed or not source.alive or not node.online:
-            source.alive = True
-            whole = source.device is None or not node.online
-            messages = node.births(arrived) if whole else [node.birth(source, arrived)]
-            announced = {name for name, one in changed.items() if source.metrics[name] is one}
-            metrics = [(name, one) for name, one in metrics if historical and name not in announced]
-            self.save(source)
+    def _publish_data(self, source: Source, batch: _Batch) -> None:
+        for metrics in (batch.past, batch.live):
+            if metrics:
+                message = source.node.data(source, metrics, batch.published, metrics is batch.past)
+                self._outlet.publish(source.node, [message], batch.published, batch.record.qos)
+                metrics.clear()
+
+    def _publish_birth(self, source: Source, utc: int, qos: int) -> None:
+        node = source.node
+        if node.online:
+            self._outlet.publish(node, [node.birth(source, utc), *node.superseded(source, utc)], utc, qos)
         else:
-            self.unsaved.add(source)
-            if historical and any(source.metrics[name] is one for name, one in metrics):
-                self.outdated.add(node.id)
-        if metrics:
-            messages.append(node.data(source, metrics, arrived, historical))
-        self._outlet.publish(node, messages, arrived, record.qos)
+            self._publish_births(node, utc, qos)
+
+    def _publish_births(self, node: Node, utc: int, qos: int) -> None:
+        waiting = [source for source in node.sources.values() if source.pending]
+        self._outlet.publish(node, node.births(utc), utc, qos)
+        for source in waiting:
+            self.save(source)
+
+    def _watch_changes(self, node: Node) -> None:
+        if node.rebirth.due is not None and not node.rebirth.timed:
+            node.rebirth.timed = True
+            heapq.heappush(self._deadlines, (node.rebirth.due, next(self._order), node))
+
+    def _rebirth_due(self, node: Node, now: int) -> None:
+        timer = node.rebirth
+        timer.timed = False
+        if timer.due is None or timer.due > now:
+            self._watch_changes(node)
+        elif node.online and node.sources and self._holds(node):
+            timer.fired(now)
+            self._publish_births(node, now + self.utc_offset, 0)
 
     def _watch(self, source: Source) -> None:
         if source.alive and source.row.silence and not source.timed:
@@ -350,10 +397,12 @@ class Mapper:
     def _die(self, source: Source, now: int) -> None:
         """Publish a source's death. Its values are unknown from then on. The node dies with its last source."""
         node, utc = source.node, now + self.utc_offset
-        messages = [] if node.online else node.births(utc)  # after a restart, a death needs a session
+        if source.pending or not node.online:  # after a restart, a death needs a session
+            self._publish_births(node, utc, 0)
+        messages: list[Message] = []
         source.alive = False
         for metric in source.metrics.values():
-            metric.value, metric.at = None, utc
+            metric.value, metric.at, metric.slack = None, utc, utc - (metric.at - metric.slack)
         lives = any(other.alive for other in node.sources.values())
         if source.device is not None:
             messages.append(node.device_death(source, utc))
@@ -394,9 +443,47 @@ def _fitted(value: Scalar, datatype: DataType, quality: int) -> Scalar:
         return None
 
 
-def _newer(metrics: dict[str, Metric], known: dict[str, Metric]) -> dict[str, Metric]:
-    """Return the requeued values that are later than their metric's last value."""
-    return {name: one for name, one in metrics.items() if name not in known or one.at > known[name].at}
+def _await_birth(source: Source, changed: dict[str, DataType], revived: bool) -> bool:
+    """Apply changed types, and mark the metrics that need a birth before their next value. Return True if that birth
+    can be sent at once, because it changes nothing that the session has defined.
+    """
+    node, known, pending = source.node, source.metrics, source.pending
+    for name, datatype in changed.items():
+        pending[name] = [_retyped(one, datatype) for one in pending.get(name, ())]
+        if name in known:
+            known[name] = _retyped(known[name], datatype)
+    if node.online and (node.born.get(source.device) or not revived):
+        return False
+    for name in known:
+        pending.setdefault(name, [])
+    return not (node.online and changed and source.device in node.born)
+
+
+def _is_dated(sample: Sample, row: MappingRow) -> bool:
+    """Tell whether a sample has the device's own time."""
+    return bool(row.time_field) if row.values is None else not sample.by_arrival
+
+
+def _record(source: Source, name: str, one: Metric, dated: bool, arrived: int, requeued: bool) -> bool:
+    """Make a value its metric's last one, unless it is older than that; return whether it is.
+
+    A time from the future, like an arrival time, says nothing about the device's clock, and does not outrank later
+    readings.
+    """
+    if name in source.pending:
+        source.pending[name].append(one)
+    last, horizon = source.metrics.get(name), arrived + _SET_APART_MS_MAX
+    if last is not None and (one.at <= last.at if requeued else dated and one.at < last.at - last.slack <= horizon):
+        return False
+    if not dated or one.at > horizon:
+        credible = last is not None and not last.slack and last.at <= horizon
+        one.slack = one.at - (last.at if last is not None and credible else arrived - _UNDATED_SLACK_MS)
+    source.metrics[name] = one
+    return True
+
+
+def _can_retype(values: list[Metric], datatype: DataType) -> bool:
+    return all(one.value is None or _retyped(one, datatype).value is not None for one in values)
 
 
 def _retyped(metric: Metric, datatype: DataType) -> Metric:
@@ -408,7 +495,7 @@ def _retyped(metric: Metric, datatype: DataType) -> Metric:
         value = converted(value, datatype)
     except UnfitError:
         value = None
-    return Metric(datatype, value, metric.at, metric.owner, metric.quality, metric.unit)
+    return Metric(datatype, value, metric.at, metric.owner, metric.quality, metric.unit, metric.slack)
 
 
 def _key(id: NodeId, device: str | None) -> str:

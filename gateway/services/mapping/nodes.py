@@ -7,6 +7,7 @@ from typing import Any, Final, NotRequired, TypedDict, final
 
 from gateway.core.values.model import BAD, GOOD, Scalar
 from gateway.services.mapping.payloads import converted
+from gateway.services.mapping.rebirth_timer import RebirthTimer
 from gateway.settings.groups.mapping import TYPES, MappingRow
 from sparkplug._metrics.metric_table import BD_SEQ, QUALITY, REBIRTH
 from sparkplug._metrics.named_values import UNIT
@@ -17,6 +18,7 @@ from sparkplug.topic import NAMESPACE, NodeId
 
 Message = tuple[str, bytes]  # topic and payload
 
+_HISTORY_METRICS: Final = 1000  # in one message
 _UINT64: Final = (1 << 64) - 1
 _STALE: Final = 500  # the only quality that Sparkplug has between good and bad
 
@@ -24,7 +26,10 @@ _STALE: Final = 500  # the only quality that Sparkplug has between good and bad
 @final
 @dataclass(slots=True)
 class Metric:
-    """A metric's last value and its time in UTC ms. The mapping named ``owner`` counts it towards its limit."""
+    """A metric's last value and its time in UTC ms. The mapping named ``owner`` counts it towards its limit.
+
+    A reading that is more than ``slack`` ms older than this value does not replace it.
+    """
 
     datatype: DataType
     value: Scalar
@@ -32,6 +37,7 @@ class Metric:
     owner: str
     quality: int = GOOD
     unit: str = ""
+    slack: int = 0
 
 
 class SavedSource(TypedDict):
@@ -41,12 +47,16 @@ class SavedSource(TypedDict):
     saved: int
     metrics: list[tuple[str, str, Any, int, str]]  # name, datatype, value, timestamp and owner
     properties: NotRequired[dict[str, tuple[int, str]]]  # quality and unit by name; earlier releases ignore them
+    slack: NotRequired[list[int]]  # in the order of the metrics
+    pending: NotRequired[dict[str, list[tuple[Any, int, int, str]]]]  # value, timestamp, quality and unit
 
 
 @final
 class Source:
     """A device, or with ``device`` None the node's own metrics. ``topic`` and ``row`` are those of its last message,
     which arrived at the monotonic time ``heard``.
+
+    ``pending`` has the metrics that wait for the source's next birth, each with its unpublished values.
     """
 
     def __init__(self, node: "Node", device: str | None, topic: str, row: MappingRow) -> None:
@@ -55,6 +65,7 @@ class Source:
         self.topic = topic
         self.row = row
         self.metrics: dict[str, Metric] = {}
+        self.pending: dict[str, list[Metric]] = {}
         self.alive = False
         self.heard = 0
         self.saved = 0  # its stored state has the messages up to this offset
@@ -68,6 +79,13 @@ class Source:
         }
         if notable:
             state["properties"] = notable
+        if any(slack := [one.slack for one in self.metrics.values()]):
+            state["slack"] = slack
+        if self.pending:
+            state["pending"] = {
+                name: [(one.value, one.at, one.quality, one.unit) for one in values]
+                for name, values in self.pending.items()
+            }
         return json.dumps(state, separators=(",", ":")).encode()
 
     def restore(self, state: SavedSource) -> None:
@@ -79,6 +97,14 @@ class Source:
             self.metrics[str(name)] = Metric(datatype, converted(value, datatype), int(at), str(owner))
         for name, (quality, unit) in dict(state.get("properties", {})).items():
             self.metrics[name].quality, self.metrics[name].unit = int(quality), str(unit)
+        for metric, slack in zip(self.metrics.values(), state.get("slack", ()), strict=False):
+            metric.slack = int(slack)
+        for name, values in dict(state.get("pending", {})).items():
+            last = self.metrics[name]
+            self.pending[name] = [
+                Metric(last.datatype, converted(value, last.datatype), int(at), last.owner, int(quality), str(unit))
+                for value, at, quality, unit in values
+            ]
 
 
 @final
@@ -96,22 +122,41 @@ class Node:
         self.sources: dict[str | None, Source] = {}
         self.online = False
         self.birth_topic = self._topic("BIRTH", None)
+        self.born: dict[str | None, bool] = {}  # the sources with a birth since the NBIRTH; False after a DDEATH
+        self.rebirth = RebirthTimer()
         self._seq = 0
 
     def births(self, now: int) -> list[Message]:
-        """Return the NBIRTH, and the DBIRTH of each live device. An offline node begins a new session."""
+        """Return the NBIRTH, the DBIRTH of each live device, and the values that were superseded while they waited for
+        these. An offline node begins a new session.
+        """
         if not self.online:
             self.online, self.bd_seq = True, (self.bd_seq + 1) % SEQ_COUNT
-        self._seq = 0
+        self._seq, self.born = 0, {None: True}
+        self.rebirth.cancel()
         own = self.sources.get(None)
         payload = self._payload(own.metrics.items() if own else (), now)
         payload.metrics.add(name=BD_SEQ, timestamp=now, datatype=DataType.Int64, long_value=self.bd_seq)
         payload.metrics.add(name=REBIRTH, timestamp=now, datatype=DataType.Boolean, boolean_value=False)
         devices = [self.birth(one, now) for one in self.sources.values() if one.alive and one is not own]
-        return [(self.birth_topic, payload.SerializeToString()), *devices]
+        history = [message for one in self.sources.values() if one.pending for message in self.superseded(one, now)]
+        return [(self.birth_topic, payload.SerializeToString()), *devices, *history]
 
     def birth(self, device: Source, now: int) -> Message:
+        self.born[device.device] = True
         return self._topic("BIRTH", device.device), self._payload(device.metrics.items(), now).SerializeToString()
+
+    def superseded(self, source: Source, now: int) -> list[Message]:
+        """End a source's wait for its birth. Return the pending values that the birth lacks, as history."""
+        pending, source.pending = source.pending, {}
+        past = [
+            (name, one)
+            for name, values in pending.items()
+            for one in values
+            if (one.value, one.at) != (source.metrics[name].value, source.metrics[name].at)
+        ]
+        starts = range(0, len(past), _HISTORY_METRICS)
+        return [self.data(source, past[at : at + _HISTORY_METRICS], now, True) for at in starts]
 
     def data(self, source: Source, metrics: Iterable[tuple[str, Metric]], now: int, historical: bool) -> Message:
         payload = self._payload(metrics, now)
@@ -120,6 +165,7 @@ class Node:
         return self._topic("DATA", source.device), payload.SerializeToString()
 
     def device_death(self, device: Source, now: int) -> Message:
+        self.born[device.device] = False
         return self._topic("DEATH", device.device), self._payload((), now).SerializeToString()
 
     def death(self, now: int) -> Message:

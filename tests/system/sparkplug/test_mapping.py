@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from gateway.client import Client, Subscription
 from gateway.core.base.identity import MONITOR_PREFIX
 from gateway.manage.control import ControlConnection
 from gateway.system.clock import ntp_synchronised
@@ -294,7 +295,7 @@ async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
                     with collector(gateway) as local:  # it ends the wait for the clock, and gets only stored output
                         local.subscribe("spBv1.0/g/DDATA/#", qos=1)
                         await asyncio.to_thread(publish, range(300, 320), "count", "state", "on")
-                        while (await asyncio.to_thread(read, local, 1))[0][1]["count"] != -319:
+                        while (await asyncio.to_thread(read, local, 1))[0][1].get("count") != -319:
                             pass
                     wan.mend()
                     await until(lambda: not missing())
@@ -310,3 +311,58 @@ async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
     # The failed link swallowed CONNECTs, so bdSeq jumps. Data has datatypes, as that of Tahu's own nodes does.
     expected = ("will-message-payload-bdSeq", "nbirth-bdseq-increment", "metric-datatype-not-req")
     assert [one for one in checker.findings() if one.outcome is Outcome.FAIL and not one.id.endswith(expected)] == []
+
+
+async def test_tahu_gets_few_births_when_400_devices_gain_a_field_live_and_in_a_backlog(tmp_path):
+    if why := tahu.missing() or ("" if shutil.which("mosquitto") else "mosquitto is not installed"):
+        pytest.skip(why)
+
+    async def births_for(field, outage):
+        def publish():
+            with Wire.connect(gateway.port) as plc:
+                for n in range(400):
+                    plc.publish(f"line/d{n}/data", json.dumps({field: n}).encode())
+                plc.publish_done("line/d0/data", json.dumps({field: 0}).encode())
+
+        def current():
+            events = host.of("birth", "data", since=mark)
+            return {one.value for one in events if one.name == field and not one.historical} >= set(range(400))
+
+        mark, before = len(host.events), len(births)
+        if outage:
+            wan.fail()
+        await asyncio.to_thread(publish)
+        if outage:
+            await asyncio.to_thread(read_until_born, field)
+            wan.mend()
+        await until(current)
+        return len(births) - before
+
+    def read_until_born(field):
+        while field not in read(local, 1)[0][1]:
+            pass
+
+    def count(one):
+        births.append(one.topic)
+        one.ack()
+
+    births = []
+    with Mosquitto(tmp_path / "central") as central:
+        async with Wan(central.port) as wan:
+            uplink = {"name": "wan", "addresses": [f"mqtt://127.0.0.1:{wan.port}"], "sparkplug": {"primary_host": "h"}}
+            counter = Client("127.0.0.1", central.port, deliver=count)
+            await counter.open()
+            await counter.subscribe([Subscription("spBv1.0/g/DBIRTH/#")])
+            host = await tahu.Tahu(tmp_path / "host.log", "HostDriver", central.port, "h").start()
+            settings = {"mapping": f"[{ROW}]", "uplink": json.dumps([uplink])}
+            try:
+                with Broker(tmp_path / "gateway", settings) as gateway, collector(gateway) as local:
+                    local.subscribe("spBv1.0/g/DBIRTH/n/d399")
+                    await births_for("x", False)
+                    counts = [await births_for("y", False), await births_for("z", True)]
+            finally:
+                await host.kill()
+                await counter.close()
+    print("DBIRTHs, live and after an outage:", counts)
+    assert counts[0] <= 1200
+    assert counts[1] <= 2000  # two of these rounds belong to the new session

@@ -1,6 +1,7 @@
 """Plain payloads become typed Sparkplug metrics in conforming sessions, or are refused with a reason."""
 
 import json
+from collections import Counter
 
 import pytest
 from hypothesis import given, settings
@@ -48,6 +49,10 @@ class Rig:
         record = Record(len(self.records) + 1, topic, json.dumps(document).encode(), origin=origin)
         self.records.append(record._replace(arrived=T + at, queued=at))
         return self.mapper.take(self.records[-1])
+
+    def wait(self, until=3000):
+        self.mapper.expire(until)
+        return self.take()
 
     def restart(self):
         now, self.mapper = self.mapper.now, Mapper(self, self.rows)
@@ -140,20 +145,104 @@ def test_missing_topic_level_is_refused():
     assert "level 2" in sample(b"1", "line", topic="line/#")["dead_letter"]
 
 
-def test_new_field_and_first_fraction_cause_a_birth_and_other_type_changes_are_refused():
+def test_new_field_and_first_fraction_share_a_rebirth_and_other_type_changes_are_refused():
     rig = Rig()
     assert [rig.put("a", one, at) for at, one in enumerate([{"x": 1}, {"x": 2}, {"y": True}, {"x": 2.5}])] == [""] * 4
     assert rig.put("a", {"x": "ERR", "y": False}, 4) == "metric 'x': its String value does not fit the type Double"
     assert rig.put("a", {"x": 3, "y": None}, 5) == ""
-    assert rig.take() == [
+    assert rig.wait() == [
         ("NBIRTH/n", {}),
         ("DBIRTH/n/a", {"x": (1, 0)}),
         ("DDATA/n/a", {"x": (2, 1)}),
-        ("DBIRTH/n/a", {"x": (2, 1), "y": (True, 2)}),
-        ("DBIRTH/n/a", {"x": (2.5, 3), "y": (True, 2)}),
-        ("DDATA/n/a", {"y": (False, 4)}),
-        ("DDATA/n/a", {"x": (3.0, 5), "y": (None, 5)}),
+        ("NBIRTH/n", {}),
+        ("DBIRTH/n/a", {"x": (3.0, 5), "y": (None, 5)}),
+        ("DDATA/n/a", {"y": (False, 4), "x": (2.5, 3)}),  # and y = True before it
     ]
+
+
+class Counting(Rig):
+    """Counts messages by type, without decoding them."""
+
+    def __init__(self, **keys):
+        super().__init__(**keys)
+        self.kinds = Counter()
+
+    def publish(self, node, messages, at, qos):
+        self.kinds.update(topic.split("/")[2] for topic, _ in messages)
+
+    def keep(self, key, data):
+        pass
+
+
+@pytest.mark.parametrize(("spread_ms", "rebirths"), [(1000, 1), (60_000, 7), (400_000, 41)])
+def test_changes_of_many_devices_are_batched(spread_ms, rebirths):
+    rig = Counting(silence="never")
+    for n in range(400):
+        rig.put(f"d{n}", {"x": 0})
+    rig.kinds.clear()
+    for n in range(400):
+        rig.put(f"d{n}", {"x": 1, "y": n}, 1 + n * spread_ms // 400)
+    rig.mapper.expire(10**6)
+    assert rig.kinds == {"NBIRTH": rebirths, "DBIRTH": rebirths * 400, "DDATA": 400}  # x does not wait
+
+
+def test_values_that_wait_for_a_rebirth_survive_a_restart():
+    rig = Rig()
+    for at, document in enumerate([{"x": 1}, {"y": 1}, {"y": 2}, {"y": 3}]):
+        rig.put("a", document, at)
+    rig.take()
+    assert rig.restart() == []
+    rig.mapper.rebirth(*rig.mapper.nodes.values())
+    sent = [(one.value, one.is_historical) for _, payload in rig.sent for one in payload.metrics if one.name == "y"]
+    assert sent == [(3, False), (1, True), (2, True)]
+    rig.take()
+    rig.restart()
+    rig.mapper.rebirth(*rig.mapper.nodes.values())
+    assert [topic for topic, _ in rig.take()] == ["NBIRTH/n", "DBIRTH/n/a"]
+
+
+def test_too_many_waiting_values_bring_the_rebirth_forward(monkeypatch):
+    monkeypatch.setattr("gateway.services.mapping.mapper.VALUES_MAX", 2)
+    rig = Rig()
+    for at, document in enumerate([{"x": 1}, {"y": 1}, {"y": 2}, {"y": 3}]):
+        rig.put("a", document, at)
+    assert [topic for topic, _ in rig.take()[2:]] == ["NBIRTH/n", "DBIRTH/n/a", "DDATA/n/a"]
+    assert rig.wait() == []
+
+
+HOUR = 3_600_000
+
+
+@pytest.mark.parametrize("values", [True, False])
+@pytest.mark.parametrize("restarts", [True, False])
+@pytest.mark.parametrize(
+    ("skews", "current"),
+    [
+        ([0, -HOUR, 0], [0, 2]),
+        ([0, HOUR, -100, -HOUR], [0, 1, 2]),
+        ([HOUR, -100, -HOUR], [0, 1]),
+        ([HOUR, HOUR, -HOUR, HOUR], [0, 1, 3]),
+        ([-HOUR, HOUR, -HOUR, -2 * HOUR], [0, 1, 2]),
+    ],
+)
+def test_old_reading_is_history_and_one_from_the_future_blocks_nothing(skews, current, restarts, values):
+    rig, sent = Rig(time_field="ts", values=values), {}
+    for n, skew in enumerate(skews):
+        assert rig.put("a", {"x": n, "ts": T + n * 1000 + skew}, n * 1000) == ""
+        if restarts:
+            rig.mapper.save(rig.mapper.nodes[NodeId("g", "n")].sources["a"])
+            rig.restart()
+        rig.mapper.rebirth(*rig.mapper.nodes.values())
+        sent |= {one.value: one.is_historical for _, payload in rig.sent for one in payload.metrics if one.name == "x"}
+        assert rig.take()[-1][1]["x"][0] == max(one for one in current if one <= n)
+    assert sent == {n: n not in current for n in range(len(skews))}
+
+
+def test_arrival_time_does_not_outrank_a_device_time_in_whole_seconds():
+    rig = Rig(values=True)
+    rig.put("a", {"x": 1}, 300)
+    rig.put("a", {"x": 2, "ts": T // 1000}, 600)
+    assert [(one.value, one.is_historical) for one in rig.sent[-1][1].metrics] == [(2, False)]
 
 
 def test_fixed_types_apply_from_the_first_value():
@@ -181,7 +270,7 @@ def test_silent_node_metrics_become_null_while_a_device_lives():
     rig = Rig(ROW | {"silence": "never"}, ROW | {"name": "own", "topic": "own/x", "device": ""})
     rig.put("a", 1)
     rig.put("own/x", 2)
-    rig.take()
+    rig.wait()
     rig.mapper.expire(10**9)
     assert rig.take() == [("NDATA/n", {"x": (None, 10_000)})]
 
@@ -190,7 +279,7 @@ def test_limits_refuse_only_what_is_new_also_after_a_restart():
     rig = Rig(node="{2}", device="", max_nodes=2, max_metrics=3)
     assert [rig.put(name, {"x": 1}) for name in "ab"] == ["", ""]
     assert "max_metrics = 3" in rig.put("a", {"x": 2, "y": 2, "z": 2})
-    assert rig.take()[-1] == ("NBIRTH/a", {"x": (2, 0), "y": (2, 0)})
+    assert rig.wait()[-1] == ("NBIRTH/a", {"x": (2, 0), "y": (2, 0)})
     rig.restart()
     assert "max_nodes = 2" in rig.put("c", {"x": 1})
     assert "max_metrics = 3" in rig.put("b", {"y": 1})
@@ -238,7 +327,7 @@ def test_requeued_value_of_a_new_type_does_not_replace_a_later_one(datatype, old
     rig.take()
     rig.mapper.configure([mapping_of(ROW | {"types": {"x": datatype}})])
     assert rig.put("a", {"x": old}, 100, Origin.REQUEUED) == ""
-    assert rig.take() == [("DBIRTH/n/a", {"x": (current, 500)}), ("DDATA/n/a", {"x": (old, 100)})]
+    assert rig.wait()[1:] == [("DBIRTH/n/a", {"x": (current, 500)}), ("DDATA/n/a", {"x": (old, 100)})]
     assert not rig.mapper.outdated
 
 
@@ -267,14 +356,18 @@ def test_every_value_is_published_in_sequence_or_its_message_is_refused(steps):
         at += pause
         if not rig.put(device, document, at):
             expected |= {(device, name, value, T + at) for name, value in document.items() if value is not None}
-    got, born, seq = set(), {}, 0
+    rig.mapper.expire(at + 20_000)
+    got, born, seq, defined = set(), {}, 0, {}
     for topic, payload in rig.sent:
         kind, _, *device = topic.split("/")
         if kind[0] == "N":
-            born, seq = {}, 0
+            born, seq, defined = {}, 0, {}
             continue
         assert payload.seq == (seq := seq + 1)
         if kind == "DBIRTH":
+            shape = {one.name: one.datatype for one in payload.metrics}
+            assert device[0] not in born
+            assert defined.setdefault(device[0], shape) == shape
             born[device[0]] = {one.name for one in payload.metrics}
         assert {one.name for one in payload.metrics} <= (born.pop if kind == "DDEATH" else born.get)(device[0])
         got |= {(device[0], one.name, one.value, one.timestamp) for one in payload.metrics}
@@ -343,13 +436,14 @@ def test_tags_keep_their_names_times_and_qualities_also_after_a_restart():
     assert properties(rig.sent[1][1]) == expected
 
 
-def test_each_sample_of_a_message_is_published_once_and_in_order():
+def test_each_sample_of_a_message_is_published_once():
     rig = Rig(values=True)
     numbers = [1, 2, 3, 2**60, 5, 6]
     assert rig.put("a", {"name": "x", "samples": [[T + at, one] for at, one in enumerate(numbers)][::-1]}) == ""
-    sent = [(one.value, one.timestamp - T) for _, payload in rig.sent[1:] for one in payload.metrics]
-    assert sent == [(one, at) for at, one in enumerate(numbers)]
-    assert [topic[:6] for topic, _ in rig.sent] == ["NBIRTH", "DBIRTH", "DDATA/", "DBIRTH", "DDATA/"]
+    rig.mapper.expire(3000)
+    sent = [(one.timestamp - T, one.value) for _, payload in rig.sent for one in payload.metrics if one.name == "x"]
+    assert sorted(sent) == list(enumerate(numbers))
+    assert [topic[:6] for topic, _ in rig.sent] == ["NBIRTH", "DBIRTH", "DDATA/", "NBIRTH", "DBIRTH", "DDATA/"]
 
 
 def test_list_of_2000_tags_is_mapped_and_an_uptime_is_counted():
@@ -381,7 +475,7 @@ def test_placeholder_in_a_first_bad_reading_does_not_make_a_metric_text():
     rig = Rig(values=True)
     rig.put("a", tags(("Temp", "???", False, T), ("Speed", 1, True, T)))
     assert rig.put("a", tags(("Temp", 21.5, True, T + 1))) == ""
-    assert rig.take()[-1][1]["Temp"] == (21.5, 1)
+    assert rig.wait()[-1][1]["Temp"] == (21.5, 1)
 
 
 def test_trial_judges_a_time_as_a_running_gateway_does():
