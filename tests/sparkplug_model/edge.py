@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from gateway.mqtt.packets import Will
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
+from tests.sparkplug_model.naming import Naming
 from tests.sparkplug_model.peer import Peer
 
 NAMES = {None: ("speed", "load"), "plc": ("a", "b")}
@@ -37,7 +38,7 @@ class Edge:
         self.birth_qos = self.qos and self.random.choice([0, 1])
         self.stores = not self.qos and self.random.random() < 0.6
         self.queue_first = self.random.random() < 0.3
-        self.peer = None
+        self.peer, self.born, self.naming = None, False, Naming()
         self.skew = self.bd_seq = self.seq = self.changes = 0
         self.skews = {0}
         self.device_alive = True
@@ -71,6 +72,10 @@ class Edge:
         death = Pb(timestamp=self.clock(), metrics=[Pb.Metric(name="bdSeq", datatype=4, long_value=self.bd_seq)])
         will = Will(self.topic("DEATH", None).encode(), death.SerializeToString(), 1, False)
         self.peer = Peer(self.world.broker, self.name, self.topic("CMD", None), will=will)
+        self.born = False
+        self.resume()
+
+    def resume(self):
         queue, self.queue = self.queue, []
         if not self.queue_first:
             self.births(queue)
@@ -131,6 +136,7 @@ class Edge:
             return
         self.skew += self.random.choice([-3_600_000, -3_600_000, -20_000, 20_000, 3_600_000])
         self.skews.add(self.skew)
+        self.naming.clock_was_set = True
 
     def listen(self):
         """Answer rebirth requests. By now the node's messages have been acknowledged."""
@@ -165,18 +171,19 @@ class Edge:
         truth = self.world.truth
         value = self.current[self.source(device), metric] = len(truth) + 1
         truth[value] = Truth(self.source(device), metric, self.clock(), self.world.utc())
+        self.naming.made(value, self.changes)
         return Pb.Metric(alias=self.alias(device, metric), timestamp=self.clock(), long_value=value, **more)
 
     def topic(self, kind, device):
         return f"spBv1.0/g/{'D' if device else 'N'}{kind}/{self.source(device)}"
 
-    def send(self, kind, device, metrics, at=0):
+    def send(self, kind, device, metrics, at=0, early=False):
         payload = Pb(timestamp=at or self.clock(), seq=self.seq, metrics=metrics).SerializeToString()
         self.seq = (self.seq + 1) % 256
         values = tuple(metric.long_value for metric in metrics if metric.alias)
         message = Message(self.topic(kind, device), payload, self.birth_qos if kind == "BIRTH" else self.qos, values)
         if self.online:
-            self.transmit(message, False)
+            self.transmit(message, early)
         elif message.qos:
             self.left()
             self.queue.append(message)
@@ -187,4 +194,43 @@ class Edge:
         if message.qos:
             self.unacknowledged = [*self.unacknowledged[-2:], message]
         self.world.published(self, message, queued)
+        device, utc = "plc" if "/plc" in message.topic else None, self.world.utc()
+        if "BIRTH" in message.topic:
+            self.born |= not queued
+            self.naming.birth_arrived(utc, device, message.values[0], not queued)
+        for value in message.values if "DATA" in message.topic else ():
+            self.naming.data_arrived(utc, value, self.born, self.born and not queued and value not in self.world.old)
         self.peer.publish(message.topic, message.payload, message.qos, message.dup)
+
+
+class PahoEdge(Edge):
+    """A QoS 0 node that was upgraded to QoS 1 data. Like paho-mqtt, it sends the values that it makes before the
+    CONNACK first, then its births, and then its queue.
+    """
+
+    def __init__(self, world, name):
+        super().__init__(world, name)
+        self.qos, self.birth_qos, self.stores, self.queue_first = 1, 0, False, False
+
+    def resume(self):
+        for _ in range(self.random.choice([0, 1, 3]) if self.naming.births else 0):
+            self.world.broker.now += 1
+            device = "plc" if self.device_alive and self.random.random() < 0.7 else None
+            self.send("DATA", device, [self.metric(device, self.random.choice(NAMES[device]))], early=True)
+        early = self.unacknowledged
+        if early and self.random.random() < 0.5:
+            self.world.wait(self.random.choice([20, 400]))
+        if early and not self.world.ordinary and self.random.random() < 0.1:  # the link fails again
+            return self.disconnect()
+        super().resume()
+
+    def births(self, queue=()):
+        if self.online:
+            self.seq = 0
+            self.birth(None)
+            if self.device_alive:
+                self.birth("plc")
+
+    def change_aliases(self):
+        if self.online:
+            super().change_aliases()

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections import Counter
 
 from gateway.mqtt.packets import V5, Will
 from gateway.mqtt.user_properties import encode_pair
@@ -12,16 +13,19 @@ from sparkplug.republish import Republisher
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import NodeId
 from tests.sparkplug_model.peer import Peer
+from tests.sparkplug_model.plain import MappedView
 from tests.support.sparkplug.replay_rig import StrictHost, rebirth_request
 
 LATE = encode_pair(b"forebay-late", b"1")
 REPEATED = encode_pair(b"forebay-repeated", b"1")
+BURST_S = 0.1
 STATE = "spBv1.0/STATE/scada"
 
 
 class Receiver:
     def __init__(self, world, name):
         self.world, self.name, self.got, self.peer = world, name, set(), None
+        self.mapped = MappedView(world)
 
     def record(self, source, name, value, timestamp, historical):
         truth = self.world.truth[value]
@@ -136,15 +140,23 @@ class JsonReader(Receiver):
         for packet in self.peer.receive() if self.peer else ():
             row = json.loads(packet.payload)
             source = "/".join(filter(None, (row["node"], row["device"])))
-            self.record(source, row["name"], row["value"], row["timestamp"], row["historical"])
+            if row["group"] == "g":
+                self.record(source, row["name"], row["value"], row["timestamp"], row["historical"])
+            elif row["device"] and row["value"] is not None:
+                self.mapped.record(source, row["name"], row["value"], row["historical"])
 
 
 class Host(Receiver):
-    """A Sparkplug host. ``offline`` has the source and time of each death or null value that it received."""
+    """A Sparkplug host. ``offline`` has the source and time of each death or null value that it received.
+
+    ``births`` counts the NBIRTHs by node, and ``live_values`` has the values that came as live data.
+    """
 
     def __init__(self, world, name):
         super().__init__(world, name)
         self.strict, self.offline = StrictHost(), set()
+        self.births, self.live_values = Counter(), set()
+        self.in_pass = Counter()  # the same, since the replay last went back
 
     def take(self, topic, payload):
         strict = self.strict
@@ -152,28 +164,52 @@ class Host(Receiver):
         strict.live_data.clear()
         strict.take(topic, payload)
         message, source = strict.messages.pop()[1], topic.split("/", 3)[3]
+        self.births[source] += "/NBIRTH/" in topic
+        self.in_pass[source] = 0 if "/NDEATH/" in topic else self.in_pass[source] + ("/NBIRTH/" in topic)
+        assert self.in_pass[source] <= self.world.causes, f"{self.name} got too many births of {source}"
+        if topic.startswith("spBv1.0/m/"):
+            self.mapped.take(topic, message)
         if "DEATH" in topic:
             self.offline.add((source, message.timestamp))
         self.offline |= {(one.source, one.timestamp) for one in strict.nulls}
         for value in strict.got:
             self.record(*value, strict.live.get(value[:2]) != value or value.value in self.got)
         for value in strict.live_data:
+            assert value.value not in self.live_values, f"{self.name}: {value} arrived as live twice"
+            self.live_values.add(value.value)
             assert value.value not in self.world.old, f"{self.name}: {value} is old, but arrived as live"
             assert self.world.utc() - self.world.truth[value.value].made <= LIVE_MS + 1000, f"{self.name}: {value}"
 
 
 class DirectHost(Host):
+    """A host that is connected to the gateway. It checks the rate of history, with a leaky bucket for a burst."""
+
+    level = level_at = 0
+
     def connect(self):
         if self.peer is None or not self.peer.open:
             state = b'{"online":%%s,"timestamp":%d}' % self.world.utc()
             will = Will(STATE.encode(), state % b"false", 1, True)
-            self.peer, self.strict = Peer(self.world.broker, self.name, "spBv1.0/g/#", will=will), StrictHost()
+            self.peer, self.strict = (
+                Peer(self.world.broker, self.name, "spBv1.0/g/#", "spBv1.0/m/#", will=will),
+                StrictHost(),
+            )
+            self.in_pass.clear()
             self.peer.publish(STATE, state % b"true", 1, retain=True)
 
     def read(self):
         for packet in self.peer.receive() if self.peer else ():
             if b"CMD/" not in packet.topic:
                 self.take(packet.topic.decode(), packet.payload)
+                if b"/g/" in packet.topic and b"DATA/" in packet.topic and self.world.host_rate:
+                    self.check_rate(self.world.host_rate)
+
+    def check_rate(self, rate):
+        """Count the last message, unless it is live or repeats current values."""
+        if any(self.strict.live.get(value[:2]) != value for value in self.strict.got):
+            now = self.world.broker.now
+            self.level, self.level_at = max(self.level - (now - self.level_at) * rate / 1000, 0) + 1, now
+            assert self.level <= 1.01 + rate * BURST_S, "the history exceeds max_rate"
 
 
 class CentralHost(Host):
@@ -248,9 +284,11 @@ class CentralHost(Host):
 
     def restart(self):
         self.close(True)
+        self.in_pass.clear()
         self.strict, self.deaf_since = StrictHost(), None
 
     def ask(self):
+        self.in_pass.clear()
         for node in self.pump.replay.nodes.values():
             if node.connected and not node.finished and self.deaf_since is None:
                 assert node.command(None, rebirth_request(), self.world.utc()) is None

@@ -12,15 +12,16 @@ from types import SimpleNamespace
 
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.services.base import Context
-from gateway.services.decoded.publisher import POSITION_KEY, Decoding
+from gateway.services.decoded.publisher import BIRTH_WAIT_MS, POSITION_KEY, Decoding
 from gateway.services.nodes.bridge import Bridge
 from gateway.services.replay.checkpoint import prefix_of
 from gateway.services.replay.direct import Direct
 from gateway.services.replay.pump import Options, Pump
 from gateway.settings.table import Sources, load
 from sparkplug._cache.late_messages import AMBIGUOUS
+from sparkplug._replay import node_replay
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from tests.sparkplug_model.edge import Edge
+from tests.sparkplug_model.edge import Edge, PahoEdge
 from tests.sparkplug_model.receivers import CentralHost, Collector, DirectHost, JsonReader
 from tests.support.core.memory import UTC_OFFSET_MS, DictStore, MemoryBroker
 
@@ -30,8 +31,11 @@ ACTIONS = 45
 
 
 @functools.cache
-def _templates():
-    return MemoryBroker(SETTINGS), load(Sources(sets=tuple(f"{k}={v}" for k, v in SETTINGS.items())), {})
+def _templates(more):
+    settings = SETTINGS | dict(more)
+    broker = MemoryBroker(settings)
+    broker.stores_times = bool(more)
+    return broker, load(Sources(sets=tuple(f"{k}={v}" for k, v in settings.items())), {})
 
 
 class Log:
@@ -59,18 +63,20 @@ class World:
     """
 
     recorder = None
+    more_settings = ()
+    host_rate = 0  # the direct host's max_rate; 0 = the default
     stream_bytes = 0  # the limit of each replay's queue
 
     def __init__(self, seed, ordinary=False):
         self.ordinary = ordinary
         self.random = random.Random(seed)
         self.live_first = {"uplink": seed % 2 == 0, "host": seed % 4 < 2}
-        template, self.settings = _templates()
+        template, self.settings = _templates(self.more_settings)
         self.broker = copy.copy(template)  # loading the settings takes longer than a seed
         self.broker.store, self.broker.links = DictStore(), {}
         self.broker.started = getattr(self, "broker_started", None)
         self.broker.crash()
-        self.crashes = 0
+        self.causes = 0  # of births at a host: all that happens, other than data
         self.truth = {}  # by value
         self.old = set()  # values that reached the gateway only after a later birth, or from the node's store
         self.arrived = set()
@@ -78,7 +84,7 @@ class World:
         self.stream = {}  # the messages that reached the gateway, in order
         self.deaths = []  # source, node, and the times that a host may be told
         self.refused = {name: set() for name in ("uplink", "host", "decoded", "republish")}
-        self.edges = [Edge(self, f"n{n}") for n in range(1 + (seed % 5 == 0))]
+        self.edges = [self.new_edge(f"n{n}") for n in range(1 + (seed % 5 == 0))]
         self.collector, self.reader = Collector(self), JsonReader(self, "decoded")
         self.central, self.direct = CentralHost(self), DirectHost(self, "host")
         self.receivers = [self.collector, self.reader, self.central, self.direct]
@@ -87,6 +93,9 @@ class World:
             one.connect()
         self.bridge.run(self.broker.now)
         self.broker.advance(2500)  # the real bridge stores its rows in the commit of the births
+
+    def new_edge(self, name):
+        return Edge(self, name)
 
     def utc(self):
         return self.broker.now + UTC_OFFSET_MS
@@ -104,9 +113,11 @@ class World:
         self.pumps = {}
         for name, live_first in self.live_first.items():
             own = {key: data for key, data in rows.items() if key.startswith(prefix_of(name))}
+            rate = self.host_rate if name == "host" else 0
             options = Options(
-                live_first, WINDOW_MS, max_bytes=self.stream_bytes, default_rate=True, relayed=name == "uplink"
-            )
+                live_first, WINDOW_MS, max_rate=rate, max_bytes=self.stream_bytes, default_rate=not rate,
+                relayed=name == "uplink",
+            )  # fmt: skip
             self.pumps[name] = Pump(context, name, options, own)
         self.central.pump = self.pumps["uplink"]
         self.central.pump.destination = self.central
@@ -117,13 +128,17 @@ class World:
             service.stream.dead_letter = functools.partial(self.dead_letter, name)
 
     def dead_letter(self, name, record, why, keep=True):
-        edge = next(edge for edge in self.edges if record.topic.split("/")[3] == edge.name)
+        assert record.topic.startswith("spBv1.0/g/"), f"{name} refused {record.topic}: {why}"
         unseen = self.unsent and why.startswith("the birth does not define alias")
         retired = why.startswith("no known birth") and record.late and "plc" in record.topic  # two NBIRTHs ago
-        uncertain = edge.changes or self.unsent or (self.crashes and edge.queue_first)
-        assert retired or (uncertain and (why == AMBIGUOUS or unseen)), f"{name} refused {record.topic}: {why}"
+        assert retired or unseen or why == AMBIGUOUS, f"{name} refused {record.topic}: {why}"
         self.refused[name].update(metric.long_value for metric in Pb.FromString(record.payload).metrics)
         return []
+
+    def is_decidable(self, value, wait_ms):
+        node, _, device = self.truth[value].source.partition("/")
+        edge = next(edge for edge in self.edges if edge.name == node)
+        return edge.naming.is_decidable(value, device or None, wait_ms)
 
     def commit(self):
         """Commit pending QoS 0 messages so that a crash cannot lose them; the store's own tests cover that case."""
@@ -158,7 +173,6 @@ class World:
         self.central.close()
         self.broker.now += self.random.choice([500, 8000])
         self.broker.crash()
-        self.crashes += 1
         self.start_services()
         if self.central.deaf_since is not None:
             self.central.restart()
@@ -169,6 +183,7 @@ class World:
     # The truth
 
     def published(self, edge, message, queued):
+        self.causes += "BIRTH" in message.topic
         if queued:
             self.old.update(set(message.values) - self.arrived)
         if "DDEATH" in message.topic and (message.topic, message.payload) not in self.stream:
@@ -189,16 +204,20 @@ class World:
             self.random.choice(self.edges),
             self.random.choice([*self.receivers, self.central, self.direct]),
         )
-        actions = [
+        self.broker.now += self.random.randint(1, 40)
+        action = self.random.choices(*zip(*self.actions(edge, receiver), strict=True))[0]
+        self.causes += action not in (edge.data, self.step)
+        action()
+        self.bridge.run(self.broker.now)
+
+    def actions(self, edge, receiver):
+        return [
             (edge.data, 26), (self.step, 8), (self.wait, 10), (edge.disconnect, 5), (edge.connect, 9),
             (edge.device_changes_state, 3), (edge.change_aliases, 3), (edge.births, 1), (edge.step_clock, 2),
             (functools.partial(self.reconfigure, edge), 0.4), (functools.partial(self.flood, edge), 0.02),
             (receiver.leave, 8), (receiver.connect, 7), (self.central.hang, 1), (self.central.restart, 1),
             (self.central.ask, 1), (self.crash, 2),
         ]  # fmt: skip
-        self.broker.now += self.random.randint(1, 40)
-        self.random.choices(*zip(*actions, strict=True))[0]()
-        self.bridge.run(self.broker.now)
 
     def reconfigure(self, edge):
         """Change the births more times than the birth cache can hold."""
@@ -217,7 +236,11 @@ class World:
             self.act()
         if self.central.deaf_since is not None:
             self.central.restart()
-        for _ in range(200):
+        self.settle()
+        self.check()
+
+    def settle(self):
+        for _ in range(400):
             self.broker.now += 1
             for one in (*self.receivers, *self.edges):
                 one.connect()
@@ -225,7 +248,7 @@ class World:
             if self.settled():
                 self.wait(1500)
                 if self.settled():
-                    return self.check()
+                    return
         raise AssertionError("the gateway does not catch up")
 
     def settled(self):
@@ -239,7 +262,13 @@ class World:
 
     def check(self):
         assert list(self.collector.stream) == list(self.stream), "the collector's stream differs"
-        assert not (self.ordinary and any(self.refused.values())), f"an ordinary plant lost {self.refused}"
+        early = any(isinstance(edge, PahoEdge) for edge in self.edges)  # republish does not wait for a new birth
+        lost = {name: values for name, values in self.refused.items() if values and not (early and name == "republish")}
+        assert not (self.ordinary and lost), f"an ordinary plant lost {lost}"
+        replay_wait_ms = node_replay.BIRTH_WAIT_MS
+        for name, wait_ms in {"uplink": replay_wait_ms, "host": replay_wait_ms, "decoded": BIRTH_WAIT_MS}.items():
+            needless = [self.truth[value] for value in sorted(self.refused[name]) if self.is_decidable(value, wait_ms)]
+            assert not needless, f"{name} refused {needless}, whose names are certain"
         for receiver in (*self.receivers, self.collector.republished):
             missing = self.arrived - receiver.got - self.refused.get(receiver.name, set())
             assert not missing, f"{receiver.name} lacks {[self.truth[value] for value in sorted(missing)]}"
