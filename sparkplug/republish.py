@@ -18,6 +18,7 @@ from sparkplug._metrics.metric_table import BD_SEQ, REBIRTH, Source, bd_seq_of
 from sparkplug._republish.destination import Destination, encodable
 from sparkplug._republish.device_names import is_definition, own_device, to_own, to_source
 from sparkplug._republish.device_values import DeviceValues
+from sparkplug._republish.early_data import Early, EarlyData
 from sparkplug._republish.sequences import Sequence
 from sparkplug._republish.sources import Kind, Node, Output, QueuedPart, StoredBirth, Target, ToSource, shape
 from sparkplug.actions import Command, Connect, Publish
@@ -80,6 +81,7 @@ class Republisher:
         self._definitions: dict[str, Metric] = {}
         self._defined_at: int | None = None  # the last NBIRTH for new definitions
         self._scan = Scan()
+        self._early = EarlyData()
         self._backlog_at = 0
         self._behind = False  # the last message was backlog, so newer values may wait at the gateway
 
@@ -199,6 +201,7 @@ class Republisher:
     def tick(self, now: int) -> list[Output]:
         """Drain the backlog, time out devices without a new birth, and refresh births after the backlog."""
         actions: list[Output] = [*self.node.tick(now), *self._publish_definitions(now)]
+        actions += self._take_early(self._early.expired(now), now)
         for target in self._out.targets.values():
             if target.doubt_since is not None and due(target.doubt_since, _BORN_AGAIN_MS, now):
                 self._die(target, None)
@@ -272,13 +275,29 @@ class Republisher:
                 sequence.sources[topic.device] = next(
                     one.source for one in births if one.data == data and one.source.device == topic.device
                 )
+                if not (late or kept):
+                    actions += self._take_early(self._early.born(topic), now)
             case MessageType.NDATA | MessageType.DDATA:
+                if sequence.unseen and self._early.hold(Early(key, topic, data, received, sequence, now)):
+                    self._out.postpone(key)
+                    return []
                 actions = self._data(key, topic, data, now, late, received, sequence, in_order)
             case MessageType.NDEATH | MessageType.DDEATH:
                 actions = [] if late else self._death(key, topic, data)
             case _:
                 return []
         return [*actions, *self._out.advance(now)]
+
+    def _take_early(self, messages: list[Early], now: int) -> list[Output]:
+        actions: list[Output] = []
+        for key, topic, data, received, sequence, _ in messages:
+            self._scan.read(data, False)
+            try:
+                actions += self._data(key, topic, data, now, True, received, sequence, False)
+            except PayloadError as error:
+                actions.append(self._out.refuse(str(topic), str(error)))
+            self._out.done(key)
+        return actions
 
     def _sequence(self, topic: Topic, data: bytes, late: bool, qos: int) -> tuple[Sequence, bool]:
         """Return a message's sequence, and whether it is the next one of the live stream."""

@@ -61,6 +61,10 @@ class Destination:
         self._open[key] = 1
         return True
 
+    def postpone(self, key: Hashable) -> None:
+        """Keep a message in progress until one more ``done``."""
+        self._open[key] += 1
+
     def done(self, key: Hashable | None) -> None:
         """Finish one part of a message. After the last part, the message can be acknowledged."""
         if key is None:

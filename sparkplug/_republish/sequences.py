@@ -22,11 +22,12 @@ class Sequence:
     follow a birth that never arrived, and that no birth has arrived since for comparison.
     """
 
-    __slots__ = ("at", "next", "proven", "sources", "times", "unseen", "until")
+    __slots__ = ("at", "next", "proven", "sources", "times", "unseen", "until", "waited")
 
     def __init__(self, unseen: bool = False) -> None:
         self.sources: dict[str | None, Source] = {}
         self.unseen = unseen
+        self.waited = False  # in vain, for that birth
         self.proven = False  # it has had data; until then, it looks like the sequence of any birth that was lost
         self.next = self.at = -1
         self.until = -1  # the timestamp of the next NBIRTH

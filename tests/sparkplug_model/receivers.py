@@ -8,6 +8,7 @@ from gateway.mqtt.packets import V5, Will
 from gateway.mqtt.user_properties import encode_pair
 from sparkplug._replay.node_replay import LIVE_MS
 from sparkplug._replay.outbound_session import node_death
+from sparkplug._republish import early_data
 from sparkplug.actions import Publish, Refused
 from sparkplug.republish import Republisher
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -87,12 +88,15 @@ class Republished(Receiver):
     def __init__(self, world):
         super().__init__(world, "republish")
         self.machine, self.stored, self.names, self.connections = None, [], {}, 0
+        self.taken = {}  # the values of the data messages, by topic
 
     def connect(self):
         if self.peer is not None and self.peer.open:
             return
         self.peer = Peer(self.world.broker, self.name, "spBv1.0/g/#", version=V5, clean=False)
         if self.connections % 3 == 0:
+            if self.machine is not None:  # the gateway would redeliver the messages that it holds
+                self.hear(self.machine.tick(self.world.utc() + early_data.WAIT_MS))
             self.machine, utc = Republisher(NodeId("own", "node")), self.world.utc()
             self.machine.restore(self.stored, utc)
             self.machine.connect(utc)
@@ -102,19 +106,20 @@ class Republished(Receiver):
     def read(self):
         for packet in self.peer.receive() if self.peer else ():
             said = dict(re.findall(rb"forebay-(\w+)\0.(\d+)", packet.props, re.DOTALL))
+            values = {metric.long_value for metric in Pb.FromString(packet.payload).metrics if metric.alias}
+            if b"BIRTH" in packet.topic:
+                self.got |= values  # it does not pass on those of late births
+            self.taken.setdefault(packet.topic.decode(), set()).update(values)
             actions = self.machine.take(
                 said.get(b"id", packet.payload), packet.topic.decode(), packet.payload, self.world.utc(),
                 late=LATE in packet.props, received=int(said.get(b"received", 0)) or None,
                 repeated=REPEATED in packet.props, qos=int(said.get(b"qos", 0)),
             )  # fmt: skip
             self.hear(actions)
-            values = {metric.long_value for metric in Pb.FromString(packet.payload).metrics if metric.alias}
-            if b"BIRTH" in packet.topic:
-                self.got |= values  # it does not pass on those of late births
-            elif any(isinstance(action, Refused) for action in actions):
-                self.world.refused[self.name] |= values
             if self.machine.births_changed:
                 self.stored, self.machine.births_changed = self.machine.snapshot(), False
+        if self.peer is not None:
+            self.hear(self.machine.tick(self.world.utc()))
 
     def hear(self, actions):
         for action in actions:
@@ -127,6 +132,9 @@ class Republished(Receiver):
                         name = self.names[metric.alias]
                         historical = metric.is_historical or metric.long_value in self.got
                         self.record(source, name, metric.long_value, metric.timestamp, historical)
+        for action in actions:
+            if isinstance(action, Refused):
+                self.world.refused[self.name] |= self.taken[action.topic] - self.got
 
 
 class JsonReader(Receiver):

@@ -21,7 +21,7 @@ from gateway.settings.table import Sources, load
 from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug._replay import node_replay
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
-from tests.sparkplug_model.edge import Edge, PahoEdge
+from tests.sparkplug_model.edge import Edge
 from tests.sparkplug_model.receivers import CentralHost, Collector, DirectHost, JsonReader
 from tests.support.core.memory import UTC_OFFSET_MS, DictStore, MemoryBroker
 
@@ -256,15 +256,14 @@ class World:
         return (
             all(edge.online for edge in self.edges)
             and all(node.live and not node.backlog for node in nodes)
+            and not self.collector.republished.machine._early._messages
             and not self.bridge._rebirths._doubts
             and not self.bridge._rebirths._rebirths.waiting
         )
 
     def check(self):
         assert list(self.collector.stream) == list(self.stream), "the collector's stream differs"
-        early = any(isinstance(edge, PahoEdge) for edge in self.edges)  # republish does not wait for a new birth
-        lost = {name: values for name, values in self.refused.items() if values and not (early and name == "republish")}
-        assert not (self.ordinary and lost), f"an ordinary plant lost {lost}"
+        assert not (self.ordinary and any(self.refused.values())), f"an ordinary plant lost {self.refused}"
         replay_wait_ms = node_replay.BIRTH_WAIT_MS
         for name, wait_ms in {"uplink": replay_wait_ms, "host": replay_wait_ms, "decoded": BIRTH_WAIT_MS}.items():
             needless = [self.truth[value] for value in sorted(self.refused[name]) if self.is_decidable(value, wait_ms)]

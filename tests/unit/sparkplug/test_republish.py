@@ -514,13 +514,26 @@ def test_backlog_keeps_the_aliases_of_its_birth_when_it_overlaps_the_live_seq() 
 
 
 @pytest.mark.parametrize(("seq", "qos", "named"), [(9, 1, True), (1, 1, False), (1, 0, True)])
-def test_queued_data_out_of_sequence_before_a_new_birth_is_refused(seq: int, qos: int, named: bool) -> None:
+def test_queued_data_out_of_sequence_is_refused_if_no_birth_follows(seq: int, qos: int, named: bool) -> None:
     rig = Rig()
     rig.take(nbirth(T0, seq=7))
     rig.take(data(T0, 8, 10))
     rig.take(ndeath())
     actions = rig.machine.take("late", *data(T0 + 500, seq, 42), T0, late=True, qos=qos)
-    assert refused(actions) == ([] if named else [AMBIGUOUS])
+    assert refused(actions) == []
+    assert refused(rig.machine.tick(T0 + 5000)) == ([] if named else [AMBIGUOUS])
+
+
+@pytest.mark.parametrize("changed", [False, True])
+def test_data_before_a_new_birth_is_named_if_that_birth_agrees(changed: bool) -> None:
+    rig = Rig()
+    rig.take(nbirth(T0, seq=7))
+    rig.take(data(T0, 8, 10))
+    rig.take(ndeath())
+    assert rig.machine.take("early", *data(T0 + 500, 1, 42), T0, late=True, qos=1) == []
+    assert "early" not in rig.machine.settled()
+    actions = rig.machine.take("birth", *(swapped if changed else nbirth)(T0 + 1000), T0)
+    assert refused(actions) + refused(rig.machine.tick(T0 + 5000)) == [AMBIGUOUS] * changed
 
 
 def test_historical_data_uses_the_aliases_of_the_sequence_that_it_continues() -> None:
