@@ -138,7 +138,7 @@ class Marks:
         return self.row()
 
     def committed(self, utc: int) -> None:
-        if self._commit and self._port.is_durable(self._commit):
+        if self._commit and self._port.is_durable(self._commit) and not self._port.store_fails():
             self._commit, witness = 0, self._witness
             if not self.has_unsaved:
                 witness, self._unsaved_due = Witness(), 0
@@ -146,6 +146,7 @@ class Marks:
 
     def failing(self, unsaved: Callable[[], Records], now: int, utc: int) -> None:
         """Note that the store does not take the records."""
+        self._commit = 0  # a part of that commit may succeed without the mark
         if now >= self._unsaved_due or not self.has_unsaved:
             self._unsaved_due = now + UNSAVED_MS
             self._put(self._with_unsaved(unsaved()), utc)
@@ -153,7 +154,7 @@ class Marks:
     def close(self, unsaved: Records, utc: int) -> None:
         """Note the end of the run, after its last commit."""
         self.committed(utc)
-        lacking = self._commit or self._forced or self.has_unsaved
+        lacking = self._commit or self._forced or self.has_unsaved or self._port.store_fails()
         self._put((self._with_unsaved(unsaved) if lacking else self._witness)._replace(stopped=True), utc)
 
     def resume(self, witness: Witness | None, alive: int) -> None:

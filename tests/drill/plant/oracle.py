@@ -110,6 +110,7 @@ def _of_damage(facts: Facts, gap: Gap) -> str:
     if gap["messages"] is None and not _uncounted(facts, gap) and gap["cause"] == "no_records":
         return ""
     first = min(one.first.ms for one in facts.incidents if one.cause == "damaged")
+    first -= first % HOUR_MS  # of a queue with backdated messages, only the hours are known
     times = [first, *(one.ms for one in facts.starts if one.true_ms >= facts.damaged_at)]
     # A lost subscription lasts until it is renewed. An unreadable message is found later, and may have lost its time.
     if gap["destination"] is not None or gap["messages"] is not None:
@@ -176,6 +177,8 @@ def _counted(facts: Facts, gap: Gap) -> str:
     if not lost:
         return ""
     times = [ms for value in lost for ms in (value.first.ms, value.last.ms)]
+    if gap["destination"] is None and gap["source"] == "#":  # only a counter shows it, since its record was not saved
+        times += [at.ms for one in facts.incidents if one.cause == "no_records" for at in (one.first, one.last) if at]
     if gap["cause"] == "seq_gap":  # it begins with the node's previous message
         times.append(gap["from"])
     return _too_wide(facts, gap, times)

@@ -68,6 +68,7 @@ class Receiver(Client):
         )
 
     def accepted(self, present: bool) -> None:
+        self.clean = False
         self.subscribe()
 
     def subscribe(self) -> None:
