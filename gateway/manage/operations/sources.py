@@ -59,7 +59,7 @@ def list_(gateway: Gateway, suggest: bool = False) -> SourceList:
     """List the declared sources. `suggest` adds the undeclared ones that have sent in the last 24 hours."""
     rules, seen, states = gateway.settings.source, {}, {}
     with contextlib.suppress(NoBrokerError):
-        seen = seen_in(traffic_rows(gateway), read_clocks().wall_ms - 24 * HOUR_MS, NEVER)
+        seen = seen_in(traffic_rows(gateway), read_clocks().wall_ms - 24 * HOUR_MS, NEVER, suggest)
         facts: HealthFacts = gateway.ask("health")
         states = {rule.name: "ok" for rule in rules}
         for alarm, state in _STATES.items():

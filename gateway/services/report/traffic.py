@@ -9,7 +9,8 @@ import json
 import struct
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import islice, pairwise
+from itertools import accumulate, islice, pairwise
+from operator import add, sub
 from typing import Final, NamedTuple, final
 
 from gateway.core.model.outcomes import HOUR_MS
@@ -19,12 +20,12 @@ from gateway.services.report.records import Step
 
 ROW_PREFIX: Final = PREFIX + "traffic "
 QUOTA_SHARE: Final = 256  # the rows take one part in so many of the quota,
-BYTES_MAX: Final = 2_097_152  # but no more than this
+BYTES_MAX: Final = 1_048_576  # but no more than this
 ROWS_MAX: Final = 400
 ROW_NAMES_MAX: Final = 3 * NAMES_MAX
 ROW_RUNS: Final = 12_000  # shared among a row's sources, within these bounds for each:
 RUNS_MIN, RUNS_MAX = 2, 8
-WRITE_MS_PER_BYTE: Final = 50  # the current row is rewritten at 1.7 MB a day at most
+WRITE_MS_PER_BYTE: Final = 70  # the current row is rewritten at 1.3 MB a day at most
 _HEAD: Final = struct.Struct(">qq")
 
 Run = tuple[int, int, int, int]  # first and last UTC ms, messages, and the longest pause between them
@@ -44,15 +45,27 @@ class Row(NamedTuple):
     def pack(self) -> bytes:
         return _HEAD.pack(self.first, self.last) + self.data
 
-    def runs(self) -> Runs:
-        """Decode the row. A damaged one has no runs."""
+    def _columns(self) -> tuple[list[str], list[list[int]]]:
+        """Return the names, and the columns of ``row_of``. A damaged row is empty."""
         try:
-            names, sizes, starts, lengths, counts, pauses = json.loads(zlib.decompress(self.data))
-            firsts = [self.first + start for start in starts]
-            flat = zip(firsts, map(int.__add__, firsts, lengths), counts, pauses, strict=True)
-            return {name: list(islice(flat, size)) for name, size in zip(names, sizes, strict=True)}
-        except (zlib.error, ValueError, TypeError):
-            return {}
+            names, *numbers = json.loads(zlib.decompress(self.data))
+        except (zlib.error, ValueError):
+            return [], [[]] * 5
+        return names, numbers
+
+    def runs(self) -> Runs:
+        names, (sizes, starts, lengths, counts, pauses) = self._columns()
+        firsts = [self.first + start for start in starts]
+        flat = zip(firsts, map(add, firsts, lengths), counts, pauses, strict=True)
+        return {name: list(islice(flat, size)) for name, size in zip(names, sizes, strict=True)}
+
+    def totals(self) -> tuple[list[str], list[int], list[int]]:
+        """Return the sources, their counts and the times of their last messages. This is much faster than ``runs``."""
+        names, (sizes, starts, lengths, counts, _) = self._columns()
+        sums, ends = [0, *accumulate(counts)], list(accumulate(sizes))
+        totals = [sums[end] for end in ends]
+        lasts = [self.first + starts[end - 1] + lengths[end - 1] for end in ends]
+        return names, list(map(sub, totals, [0, *totals])), lasts
 
 
 def row_of(number: int, runs: Runs) -> Row:

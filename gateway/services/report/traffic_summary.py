@@ -1,9 +1,10 @@
 """Add the counts by source to a report. It runs outside the broker."""
 
-import gc
-from collections.abc import Callable, Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from functools import cache
+from itertools import repeat
+from operator import add
 
 from gateway.core.base.acl import covers
 from gateway.core.base.decoded_topics import sources_of
@@ -23,7 +24,7 @@ class Seen:
     messages: int = 0
     estimated: bool = False
     last: int = 0
-    pause: int = 0  # the longest between two messages of the period
+    pause: int = 0  # the longest between two messages of the period, if asked for
     _latest: int = 0
 
     def add(self, run: Run, first: int, last: int) -> None:
@@ -40,22 +41,26 @@ class Seen:
             self.messages += max(1, round(count * (min(end, last) - max(start, first)) / (end - start)))
 
 
-def seen_in(rows: Iterable[Row], first: int, last: int, wanted: Callable[[str], bool] = bool) -> dict[str, Seen]:
-    """Return every recorded source that is wanted."""
-    found: dict[str, Seen] = {}
-    collects = gc.isenabled()
-    gc.disable()  # the many runs have no cycles
-    try:
-        for row in rows:
-            for name, runs in row.runs().items():
-                if wanted(name):
-                    seen = found.get(name) or found.setdefault(name, Seen())
-                    for run in runs:
-                        seen.add(run, first, last)
-    finally:
-        if collects:
-            gc.enable()
-    return found
+def seen_in(rows: Iterable[Row], first: int, last: int, with_pauses: bool = False) -> dict[str, Seen]:
+    """Return every recorded source. Only the rows that the period divides are read run by run."""
+    found: defaultdict[str, Seen] = defaultdict(Seen)
+    messages: dict[str, int] = {}
+    latest: dict[str, int] = {}
+    for row in sorted(rows, key=lambda row: row.last):
+        inside, outside = first <= row.first and row.last <= last, row.last < first or row.first > last
+        if outside or (inside and not with_pauses):
+            names, counts, lasts = row.totals()
+            latest.update(zip(names, lasts, strict=True))
+            if inside:
+                messages.update(zip(names, map(add, counts, map(messages.get, names, repeat(0))), strict=True))
+            continue
+        for name, runs in row.runs().items():
+            for run in runs:
+                found[name].add(run, first, last)
+    for name, time in latest.items():
+        seen = found[name]
+        seen.messages, seen.last = seen.messages + messages.get(name, 0), max(seen.last, time)
+    return dict(found)
 
 
 def members(rules: Iterable[SourceRule], names: Iterable[str]) -> dict[str, list[str]]:
@@ -78,8 +83,9 @@ def with_sources(
     """Add the sources. A selected ``source`` is ``unknown`` unless it has sent something, and all to a destination."""
     decoded = sources_of(settings.decoded_prefix, source.rstrip("/#") + "/#") if settings.decoded_enabled else []
     names = [source, *decoded] if source.startswith(settings.decoded_prefix + "/") else [source]
-    selected: Callable[[str], bool] = cache(lambda name: any(sources.selected_by(name, one) for one in names))
-    seen = seen_in(rows, report["from"], last, selected if source else bool)
+    seen = seen_in(rows, report["from"], last)
+    if source:
+        seen = {name: one for name, one in seen.items() if any(sources.selected_by(name, wanted) for wanted in names)}
     reported = {row["name"] for row in report["destinations"] if row["kind"] != SERVICE and not row.get("ignored")}
     destinations = (one for one in stored_destinations(stored).values() if one.name in reported)
     coverage = Coverage((Taken(topic) for one in destinations for topic in one.topics), settings)

@@ -30,7 +30,8 @@ class Watched(Plant):
             self.b.advance(5000)
             sessions = self.b.router.all_sessions()
             own = sessions_by_collector([(one.name, one.client_id) for one in self.settings.collector], sessions)
-            self.active = self.watch.check(self.settings, sessions, own, self.active, self.b.now)
+            cleaned = self.b.router.outcomes.take_cleaned()
+            self.active = self.watch.check(self.settings, sessions, own, self.active, self.b.now, cleaned)
         return {key.alarm: text for key, text in self.active.items()}
 
     def subscribed(self, filter="line/#", qos=1, **options):
@@ -124,3 +125,13 @@ def test_mistakes_of_an_old_collector_name_their_cure(collector, mistake):
         plant.subscribed(clean=True)
     found = plant.alarms()
     assert found["messages_not_queued"].endswith(CURE) if collector is OLD else found == {}
+
+
+@pytest.mark.parametrize(("qos", "raised"), [(1, True), (0, False)])
+def test_undeclared_client_that_discards_its_backlog_raises_an_alarm(qos, raised):
+    plant = Watched(None)
+    plant.subscribed(qos=qos).disconnect()
+    plant.publish(qos=1, count=3)
+    plant.connect(clean=True).disconnect()
+    assert ("discarded 3 queued messages" in plant.alarms().get("messages_not_queued", "")) == raised
+    assert plant.alarms() == {}

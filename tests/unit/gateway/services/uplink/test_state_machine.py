@@ -152,3 +152,15 @@ def test_paused_uplink_makes_no_connection_attempts() -> None:
     assert made.tick(20) == 0
     made.resume(21)
     assert made.state == DIALLING
+
+
+def test_an_outage_is_timed_from_its_start_not_from_the_last_attempt() -> None:
+    course = UplinkStateMachine(1, 60_000, 0)
+    course.connected(0, 1000)
+    course.lost("closed", 50_000, 0.5)
+    for now in (60_000, 100_000):
+        assert course.tick(now) == 0
+        course.failed("refused", now, 0.5)
+    assert course.since == 50_000
+    course.connected(0, 200_000)
+    assert course.since == 200_000
