@@ -25,6 +25,7 @@ def collect(
     settings: Settings,
     nodes: Iterable[NodeRow],
     alarms: AlarmsStatus | None = None,
+    ignored: Iterable[str] = (),
 ) -> dict[str, Any]:
     """Build the response. Lists are iterators that can be consumed over many event-loop iterations."""
     gateway = gateway_of(settings, status, facts)
@@ -44,6 +45,7 @@ def collect(
         ),
         "flows_left_out": facts.routes_left_out,
         "revoked": ({"client_id": name, "user": user} for name, user in facts.revoked),
+        "ignored": iter(ignored),
         "nodes": iter(nodes),
         "host_id": settings.bridge_host_id,
         "store": status["store"],

@@ -70,6 +70,7 @@ class Snapshot:
     routes: tuple[Route, ...] = ()
     routes_left_out: int = 0
     revoked: Mapping[str, str] = field(default_factory=dict)  # persistent session -> its removed user
+    ignored: frozenset[str] = frozenset()  # the client ids that the report leaves out of its verdict
     nodes: tuple[Node, ...] = ()
     certificates: tuple[CertificateRow, ...] = ()
     settings_faults: tuple[SettingsFault, ...] = ()

@@ -44,6 +44,10 @@ class Case:
         for route in snapshot.routes:
             self._note_sparkplug(route)
         self.sessions = {**snapshot.sessions, **{session.client_id: session for session in self._ended()}}
+        self._has_destination = bool(self.gateway.collectors) or any(
+            one.persistent and one.subscriptions and name not in snapshot.ignored
+            for name, one in snapshot.sessions.items()
+        )
         chosen = self._stands_by if bystanders else self._collects
         self.collectors = [session for session in self.sessions.values() if chosen(session)]
         self.names = {session.client_id for session in self.collectors}
@@ -191,7 +195,8 @@ class Case:
     def _collects(self, session: Session) -> bool:
         """Identify collectors: uplinks, declared ones, and other subscribers except devices that await commands.
 
-        Once collectors are declared, an undeclared subscriber counts only if its session is persistent.
+        Once collectors are declared, an undeclared subscriber counts only if its session is persistent. One that the
+        report ignores counts only if there is no other destination.
         """
         if self.rule(session.client_id) is not None or (session.application and session.subscriptions):
             return True
@@ -199,6 +204,8 @@ class Case:
             return True
         if session.client_id.startswith(SESSION_PREFIX) or session.client_id == MAPPING_ID:
             return bool(session.subscriptions)
+        if self._has_destination and session.client_id in self.snapshot.ignored:
+            return False
         if self.gateway.collectors and (not session.persistent or session.client_id.startswith(STREAM_PREFIX)):
             return False
         client = self.clients.get(session.client_id)
