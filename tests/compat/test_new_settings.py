@@ -8,7 +8,7 @@ import pytest
 from gateway.appliance import settings_gate
 from gateway.appliance.slots import TRIAL
 from gateway.cli.common.target import gateway_at
-from gateway.manage.operations import collectors, mappings
+from gateway.manage.operations import collectors, mappings, sources
 from gateway.provisioning.applying import apply
 from gateway.provisioning.effects import Places
 from gateway.settings.table import SettingsError, Sources, load
@@ -44,6 +44,8 @@ def test_rollback_reads_what_was_declared_before_the_confirmation(released, tmp_
     with pytest.raises(SettingsError, match="not confirmed yet"):
         gateway.call(mappings.add, mapping | {"values": True})
     gateway.call(mappings.add, mapping)
+    with pytest.raises(SettingsError, match="not confirmed yet"):
+        gateway.call(sources.add, "press", "line4/press/#")
     (error,) = boot_with(COLLECTOR.format("explicit") + "keep_queue = true\n")
     assert "not confirmed yet" in error
     boot(released, tmp_path)
@@ -54,6 +56,7 @@ def test_rollback_reads_what_was_declared_before_the_confirmation(released, tmp_
     (tmp_path / TRIAL).unlink()
     assert boot_with(COLLECTOR.format("late") + UPLINK.format("late")) == []
     gateway_at(settings, None).call(mappings.add, mapping | {"name": "late", "topic": "late/+"})
+    gateway_at(settings, None).call(sources.add, "press", "line4/press/#")
     now = load(Sources(settings))
     assert {row.name for row in now.mapping if row.values} == {"late"}
     assert {rule.name for rule in now.collector if rule.queue_qos0} == {"explicit", "late"}, (
