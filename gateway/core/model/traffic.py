@@ -43,7 +43,7 @@ UNRESOLVED: Final = _unresolved()
 
 def source_name(topic: str) -> str:
     """Return the filter that names a topic's source, or "" if its messages are no source's data."""
-    if topic.startswith(("$", "STATE/")):
+    if topic.startswith(("$", "STATE/", "forebay/heartbeat/")):
         return ""
     if topic.startswith("spBv1.0/"):
         levels = topic.split("/", 4)

@@ -37,6 +37,7 @@ def test_each_source_is_counted_at_every_qos_and_across_a_restart():
     site.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(), qos=0)
     site.put("spBv1.0/g/NCMD/n", qos=0)
     site.put("$SYS/denied")
+    site.put("forebay/heartbeat/line-3")
     site.stop()
     site.restart(5000)
     last = site.put("line/a", count=2)
