@@ -119,7 +119,9 @@ class Commands:
         now = self._turn.now()
         known = self._bridge.nodes() if self.settings.bridge_enabled else ()
         status, alarms = self._reporter.status(now), self._services.status_of("alarms")
-        return collect(self._turn.router.facts(now), status, self.settings, known, alarms)
+        recorder = self._services.context.recorder
+        ignored = () if recorder is None else recorder.ignored()
+        return collect(self._turn.router.facts(now), status, self.settings, known, alarms, ignored)
 
 
 def _confirm(action: Callable[[], None], _request: Request) -> bool:

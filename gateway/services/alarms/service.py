@@ -126,11 +126,13 @@ class Alarms(Service):
         sessions = self._turn.router.all_sessions()
         own = sessions_by_collector(declared, sessions)
         collectors = {name: [summary(s) for s in found] for name, found in own.items()}
+        recorder = self.context.recorder
+        ignored = set() if recorder is None else recorder.ignored()
+        sessions = [s for s in sessions if s.client_id not in ignored]
         if periodic:
-            cleaned = self._turn.router.outcomes.take_cleaned()
+            cleaned = {name: n for name, n in self._turn.router.outcomes.take_cleaned().items() if name not in ignored}
             self._delivery_alarms = self._delivery.check(settings, sessions, own, self._conditions.active, now, cleaned)
         delivery = tuple(self._delivery_alarms.items())
-        recorder = self.context.recorder
         sources = () if self._sources is None else tuple(self._sources.check(settings, sessions, now).items())
         dropped = recorder and recorder.take_dropped_range()
         seen = Observed(self.context.broker_status(), collectors, dropped, delivery, sources)

@@ -320,10 +320,12 @@ class Recorder:
 
     # What operators do
 
-    def is_ignored(self, client_id: str) -> bool:
-        """Tell whether a session is left out of the verdict."""
-        found = (self._destinations.by_sid.get(sid) for sid in self._outcomes.ignored)
-        return any(one is not None and one.name == client_id for one in found)
+    def ignored(self) -> set[str]:
+        """Return the client ids that are left out of the verdict."""
+        self.collect()
+        known = self._destinations.by_sid
+        counted = {one.name for sid, one in known.items() if sid not in self._outcomes.ignored}
+        return (self._closures.ignored | {one.name for one in known.values()}) - counted
 
     def ignore(self, client_id: str, ignored: bool) -> str:
         """Take an undeclared session out of the verdict, or back into it. Return why that is refused, or ""."""
