@@ -18,7 +18,7 @@ from tests.support.sparkplug import spb_bytes
 from tests.unit.gateway.cli.conftest import forebay as forebay
 
 PASSWORD = "correct horse"
-PATIENCE_S = 90
+PATIENCE_S = 60
 SETTINGS = """
 listen = ["127.0.0.1:{port}"]
 data_dir = "data"
@@ -73,7 +73,7 @@ class Plant:
         for name, qos in (("press", 1), ("meter", 0)):
             with self.connect(name) as device:
                 self.sent.append(b"%d" % len(self.sent))
-                device.publish_done(f"line/{name}/value", self.sent[-1], qos=qos)
+                (device.publish_done if qos else device.publish)(f"line/{name}/value", self.sent[-1], qos=qos)
                 device.ping()
                 device.disconnect()
         with self.connect("oven") as node:
@@ -169,7 +169,8 @@ def test_a_harmless_fortnight_stays_green_and_one_command_settles_a_power_cut(re
         plant.collect()
         assert [(one["level"], one["code"]) for one in plant.health()["reasons"]] == [("attention", "gap")]
         plant.run("report --acknowledge 'power cut'", (0, 1))
-        assert plant.health()["verdict"] == "ok"
+        assert plant.health()["reasons"] == []
         restart()
-        assert plant.health()["verdict"] == "ok"
+        plant.collect()
+        assert plant.health()["reasons"] == []
     assert "Traceback" not in plant.gateway.log()

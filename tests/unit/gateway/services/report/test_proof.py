@@ -186,7 +186,7 @@ def test_an_undeclared_session_at_qos_0_was_promised_nothing():
     site.collector("laptop", qos=0).disconnect()
     site.collector("other", "hall/#")
     site.put()
-    assert (site.report()["verdict"], open_gaps(site), site.recorder.is_ignored("laptop")) == ("complete", [], True)
+    assert (site.report()["verdict"], open_gaps(site), "laptop" in site.recorder.ignored()) == ("complete", [], True)
     assert site.report(destination="laptop")["verdict"] == "incomplete"
     site.collector("declared", qos=0).disconnect()
     site.put()
