@@ -173,4 +173,5 @@ def test_a_harmless_fortnight_stays_green_and_one_command_settles_a_power_cut(re
         restart()
         plant.collect()
         assert plant.health()["reasons"] == []
+        plant.leave()
     assert "Traceback" not in plant.gateway.log()
