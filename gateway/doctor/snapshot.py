@@ -93,3 +93,4 @@ class Ask:
     outage_s: int = 8 * 3600
     unacked_s: float = 60  # a message without its acknowledgement
     keep_alive_s: int = 120
+    with_qos0: bool = True  # also check the undeclared sessions that subscribe only at QoS 0

@@ -44,10 +44,6 @@ class Case:
         for route in snapshot.routes:
             self._note_sparkplug(route)
         self.sessions = {**snapshot.sessions, **{session.client_id: session for session in self._ended()}}
-        self._has_destination = bool(self.gateway.collectors) or any(
-            one.persistent and one.subscriptions and name not in snapshot.ignored
-            for name, one in snapshot.sessions.items()
-        )
         chosen = self._stands_by if bystanders else self._collects
         self.collectors = [session for session in self.sessions.values() if chosen(session)]
         self.names = {session.client_id for session in self.collectors}
@@ -196,7 +192,7 @@ class Case:
         """Identify collectors: uplinks, declared ones, and other subscribers except devices that await commands.
 
         Once collectors are declared, an undeclared subscriber counts only if its session is persistent. One that the
-        report ignores counts only if there is no other destination.
+        report ignores does not, unless none is declared and it may be a collector that subscribes at QoS 0 by mistake.
         """
         if self.rule(session.client_id) is not None or (session.application and session.subscriptions):
             return True
@@ -204,7 +200,8 @@ class Case:
             return True
         if session.client_id.startswith(SESSION_PREFIX) or session.client_id == MAPPING_ID:
             return bool(session.subscriptions)
-        if self._has_destination and session.client_id in self.snapshot.ignored:
+        may_be_meant = self.ask.with_qos0 and not self.gateway.collectors and not any(session.subscriptions.values())
+        if session.client_id in self.snapshot.ignored and not may_be_meant:
             return False
         if self.gateway.collectors and (not session.persistent or session.client_id.startswith(STREAM_PREFIX)):
             return False

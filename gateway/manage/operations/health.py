@@ -15,5 +15,5 @@ def health(gateway: Gateway) -> Health:
     from gateway.manage.operations.report import open_gaps
 
     facts: HealthFacts = gateway.ask("health")
-    findings = report(gateway.ask("doctor"), Ask()).findings
+    findings = report(gateway.ask("doctor"), Ask(with_qos0=False)).findings
     return judge(facts["alarms"], findings, open_gaps(gateway), facts["restart_pending"])
