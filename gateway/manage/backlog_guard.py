@@ -1,8 +1,8 @@
 """Find the queued messages that lower limits in the settings would delete."""
 
-import contextlib
 from collections.abc import Callable, Iterator
-from typing import cast
+from pathlib import Path
+from typing import NamedTuple, cast
 
 from gateway.core.base.limits import UNSET
 from gateway.core.base.uplink_config import SESSION_PREFIX
@@ -12,16 +12,32 @@ from gateway.manage.gateway import Gateway
 from gateway.settings.table import Settings
 from gateway.status.broker import Status
 from gateway.status.sessions import SessionRow
+from gateway.store.admin.queue_reader import QueueError, queue_users, waiting
 from gateway.store.db.connection import DATABASE
+from gateway.system.clock import read_clocks
 from gateway.util.units import size, span
 
 
+class Owner(NamedTuple):
+    client_id: str
+    user: str
+
+
+class Backlog(NamedTuple):
+    owner: Owner
+    messages: int
+    size: int
+    oldest_ms: int
+
+
 def deletions(gateway: Gateway, old: Settings, new: Settings) -> list[str]:
-    """Describe what a change of the settings would delete. Of a stopped broker, only the store's size is known."""
+    """Describe what a change of the settings would delete."""
     found = list(_quota(gateway, old, new))
     if _queue_settings(old) != _queue_settings(new):
-        with contextlib.suppress(NoBrokerError):
-            found += _queues(cast(list[SessionRow], gateway.ask("sessions")), old, new)
+        try:
+            found += _queues(gateway, old, new)
+        except QueueError as error:
+            gateway.warn(f"the queues were not compared with the new limits: {error}")
     return found
 
 
@@ -51,27 +67,50 @@ def _queue_settings(settings: Settings) -> tuple[object, ...]:
     )  # fmt: skip
 
 
-def _queues(rows: list[SessionRow], old: Settings, new: Settings) -> Iterator[str]:
-    before, after = _limits(old), _limits(new)
+def _backlogs(gateway: Gateway, is_lowered: Callable[[Owner], bool]) -> Iterator[Backlog]:
+    """Yield the persistent queues whose limits are lowered. Raises QueueError."""
+    try:
+        rows = cast(list[SessionRow], gateway.ask("sessions"))
+    except NoBrokerError:
+        database = gateway.data_dir / DATABASE
+        owners = map(Owner._make, queue_users(database).items()) if database.exists() else ()
+        yield from (_stored(database, owner) for owner in owners if is_lowered(owner))
+        return
     for row in rows:
-        if not row["queue_messages"] or not row["persistent"]:
+        if row["persistent"] and is_lowered(owner := Owner(row["client_id"], row.get("user") or "")):
+            yield Backlog(owner, row["queue_messages"], row["queue_bytes"], row["oldest_ms"])
+
+
+def _stored(database: Path, owner: Owner) -> Backlog:
+    """Measure a queue of a stopped broker. A message without an arrival time may have any age."""
+    messages = total = 0
+    oldest = now = read_clocks().wall_ms
+    for one in waiting(database, owner.client_id):
+        messages, total, oldest = messages + 1, total + one.message.size, min(oldest, one.arrived)
+    return Backlog(owner, messages, total, now - oldest)
+
+
+def _queues(gateway: Gateway, old: Settings, new: Settings) -> Iterator[str]:
+    before, after = _limits(old), _limits(new)
+    for one in _backlogs(gateway, lambda owner: any(map(_is_lower, after(owner), before(owner)))):
+        if not one.messages:
             continue
-        (old_bytes, old_age_s), (most_bytes, age_s) = before(row), after(row)
-        queue = f"the {row['queue_messages']} messages queued for {row['client_id']}"
-        if _is_lower(most_bytes, old_bytes) and most_bytes < row["queue_bytes"]:
-            yield f"a limit of {size(most_bytes)} deletes {size(row['queue_bytes'] - most_bytes)} of {queue}"
-        if _is_lower(age_s, old_age_s) and 1000 * age_s < row["oldest_ms"]:
+        (old_bytes, old_age_s), (most_bytes, age_s) = before(one.owner), after(one.owner)
+        queue = f"the {one.messages} messages queued for {one.owner.client_id}"
+        if _is_lower(most_bytes, old_bytes) and most_bytes < one.size:
+            yield f"a limit of {size(most_bytes)} deletes {size(one.size - most_bytes)} of {queue}"
+        if _is_lower(age_s, old_age_s) and 1000 * age_s < one.oldest_ms:
             yield f"a maximum age of {span(1000 * age_s)} deletes the older ones of {queue}"
 
 
-def _limits(settings: Settings) -> Callable[[SessionRow], tuple[int, int]]:
+def _limits(settings: Settings) -> Callable[[Owner], tuple[int, int]]:
     """Return a function that gives the size and age above which a queue loses its oldest messages; 0 = none."""
     limits, uplinks = settings.limits(), {SESSION_PREFIX + row.name: row for row in settings.uplink}
 
-    def of(row: SessionRow) -> tuple[int, int]:
-        if uplink := uplinks.get(row["client_id"]):
+    def of(owner: Owner) -> tuple[int, int]:
+        if uplink := uplinks.get(owner.client_id):
             return uplink.max_bytes if uplink.when_full == "drop_oldest" else 0, uplink.max_age_s
-        rule = None if row["client_id"].startswith("$") else rule_of(limits, row["client_id"], row.get("user"))
+        rule = None if owner.client_id.startswith("$") else rule_of(limits, owner.client_id, owner.user or None)
         if rule is None or not rule.application:
             return 0, 0
         return (

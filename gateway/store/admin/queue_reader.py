@@ -81,12 +81,18 @@ def waiting(
 
 def queue_names(database: Path) -> list[str]:
     """List the stored sessions and shared groups. Raises QueueError."""
+    return list(queue_users(database))
+
+
+def queue_users(database: Path) -> dict[str, str]:
+    """Return the user of each stored session and shared group; "" = none. Raises QueueError."""
     if not database.is_file():
         raise QueueError(f"{database}: there is no database")
     try:
         journal = retrying(lambda: JournalContent(database))
         with closing(retrying(lambda: connect_read_only(database))) as db:
-            return [row[1] for row in retrying(lambda: _read_state(db, journal))[0].sessions]
+            state = retrying(lambda: _read_state(db, journal))[0]
+        return {row[1]: _state(state.cursors[row[0]]).user if row[0] in state.cursors else "" for row in state.sessions}
     except (sqlite3.Error, OSError) as error:
         raise QueueError(f"{database}: {one_line(error)}") from error
 

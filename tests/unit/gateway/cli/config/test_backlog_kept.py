@@ -33,11 +33,14 @@ def site(tmp_path, forebay):
         yield broker, run, file
 
 
-def test_limit_below_the_backlog_needs_discard(site, tmp_path):
+@pytest.mark.parametrize("stopped", [False, True])
+def test_limit_below_the_backlog_needs_discard(site, tmp_path, stopped):
     broker, run, file = site
     with Wire.connect(broker.port, "plc") as plc:
         for _ in range(30):
             plc.expect(mqtt.PUBACK, pid=plc.publish("line/a", random.randbytes(100_000), 1))
+    if stopped:
+        broker.kill9()
     before, wanted = file.read_text(), tmp_path / "wanted.toml"
     wanted.write_text(SETTINGS + 'max_bytes = "1MiB"\n')
     for words, said in (
@@ -49,6 +52,7 @@ def test_limit_below_the_backlog_needs_discard(site, tmp_path):
         assert (refused.code, said in refused.err, "--discard" in refused.err) == (1, True, True), refused.err
     assert file.read_text() == before
     assert run("config", "set", "store.max_bytes=64MiB", "application_log.max_bytes=32MiB").code == 0
+    assert run("config", "set", "application_log.max_age=1h").code == 0
     allowed = run("config", "set", "application_log.max_bytes=1MiB", "--discard")
     assert (allowed.code, "deletes" in allowed.err) == (0, True)
 
