@@ -21,6 +21,7 @@ from gateway.util.units import span
 PERIODS: Final = 3  # in which a backlog must have grown
 HELD_MS: Final = 30_000  # for all of them, if a full window that cannot grow is the cause
 NAMES_MAX: Final = 3
+FRUITLESS_MAX: Final = 3  # the first may have ended right after its progress
 GROW: Final = ("grow_window", "max_inflight=0")
 UPGRADE_QOS: Final = "forebay config set mqtt.upgrade_qos=true"
 
@@ -45,21 +46,31 @@ class Trend:
 
 @final
 class Progress:
-    """A collector's connected time without progress, measured as for an uplink. Reconnecting does not restart it."""
+    """A collector's connected time without progress, measured as for an uplink. Reconnecting does not restart it.
+    After several connections without progress, the time between connections counts too: the collector may crash on its
+    first message.
+    """
 
     def __init__(self, now: int) -> None:
         self._health = Health(now)
         self._inflight: set[int] = set()  # log offsets, or negative packet ids of messages that have none
         self._acknowledged = 0  # a session's own count includes QoS 0, which proves nothing
+        self._connected = False
+        self._fruitless = 0  # connections that have ended since the last progress
 
     def sample(self, own: list[Session], now: int) -> Health:
         inflight = {d.message.seq or -packet_id for s in own for packet_id, d in s.inflight.by_id.items()}
-        connected = any(s.client is not None for s in own)
+        connected = any(s.client is not None and not s.client.subscribe_by for s in own)
+        self._fruitless += self._connected and not connected
+        self._connected = connected
         if connected:
+            if self._inflight - inflight or not inflight:
+                self._fruitless = 0
             self._acknowledged += len(self._inflight - inflight)
             self._inflight = inflight
         activity = Activity(delivered=self._acknowledged, waiting=bool(inflight), pongs=1)
-        self._health.observe(now, activity, Traffic() if connected else None, beat_missing=False, paused=not connected)
+        paused = not connected and self._fruitless < FRUITLESS_MAX
+        self._health.observe(now, activity, Traffic() if connected else None, beat_missing=False, paused=paused)
         return self._health
 
 

@@ -135,3 +135,16 @@ def test_undeclared_client_that_discards_its_backlog_raises_an_alarm(qos, raised
     plant.connect(clean=True).disconnect()
     assert ("discarded 3 queued messages" in plant.alarms().get("messages_not_queued", "")) == raised
     assert plant.alarms() == {}
+
+
+def test_collector_that_crashes_on_its_first_message_is_stalled():
+    plant = Watched(NEW)
+    plant.publish(qos=1)
+    for _ in range(6):  # never offline for long enough to raise that alarm
+        client = plant.subscribed()
+        found = plant.alarms()
+        client.drop()
+        plant.alarms(7)
+    assert "collector_stalled" in found
+    plant.drain(plant.connect())
+    assert plant.alarms() == {}
