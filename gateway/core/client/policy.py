@@ -25,6 +25,7 @@ from gateway.core.model.session import Channel, Session
 from gateway.core.model.sparkplug_nodes import COMMAND, parse
 from gateway.core.outbound.permissions import of_session, rights_for, rule_of
 from gateway.core.outbound.scheduler import pump
+from gateway.core.session.stored_state import set_unchecked
 from gateway.core.sparkplug.birth_repeats import missing_births
 from gateway.core.sparkplug.primary_host import identify_host
 from gateway.mqtt.packets import Connect, Publish
@@ -98,6 +99,7 @@ class ClientPolicy(Policy):
         s.rights = rights_for(core, s.client_id, s.user, s.proof, s.realm)
         if self.keeps_queue and s.proof == UNVERIFIED and s.user not in limits.users.removed:
             s.rights = None  # its user does not exist yet; the ACL applies at delivery
+            set_unchecked(core, s)
         if self._kept is not None:
             self._kept.changed()
         if s.client is not None:

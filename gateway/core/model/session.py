@@ -113,6 +113,7 @@ class Session(Owner):
         self.ranks: list[PriorityQueue] | None = None  # highest first; None = one queue for all topics
         self.aside: Backlog | None = None  # messages that were set aside to wait for a subscription; needs ``ranks``
         self.aside_until: int = 0  # end of a pass over ``aside`` that has begun to reorder it, 0 = none
+        self.unchecked: bool = False  # it has queued messages without an ACL, which therefore applies at delivery
         self.stage: int = 0  # number of priority barriers passed
         self.inflight = Inflight()
         self.packet_ids = PacketIds()

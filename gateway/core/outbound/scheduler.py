@@ -12,7 +12,6 @@ from gateway.core.model.connection import APPLICATION, DEVICE
 from gateway.core.model.policy import PASS, SET_ASIDE
 from gateway.core.model.session import Channel, Session
 from gateway.core.outbound.flush_policy import add_to_batch, beyond_limits
-from gateway.core.outbound.permissions import withholds
 from gateway.core.outbound.send import (
     drop,
     expire_inflight,
@@ -222,7 +221,7 @@ def send_head(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> bool:
         return False
     elif s.policy.keeps_queue and (verdict := s.policy.screen(b, d, now)) != PASS:
         return verdict == SET_ASIDE
-    elif b is s.aside and not s.policy.keeps_queue and withholds(s, d.message.topic.decode()):
+    elif (s.unchecked or b is s.aside) and not s.policy.keeps_queue and is_denied(s, d):
         drop(core, s, pop(b), ACL, now)  # it can no longer wait for a permission
     elif d.qos == 0:
         pop(b)
@@ -237,6 +236,10 @@ def send_head(core: Core, s: Session, c: Channel, b: Backlog, now: i64) -> bool:
         if s.limits.drain is not None:
             s.limits.drain.spend(d.message.size)
     return True
+
+
+def is_denied(s: Session, d: Delivery) -> bool:
+    return s.rights is not None and s.rights.withholds(d.message.topic.decode())
 
 
 def throttled(core: Core, s: Session, now: i64) -> bool:

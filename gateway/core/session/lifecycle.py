@@ -199,7 +199,7 @@ def admit(core: Core, c: Channel, p: Connect, now: i64) -> None:
         return
     s = core.sessions.get(client_id)
     if s is None and c.proof != UNVERIFIED:
-        s = claim(core, c, client_id, p.username or "")
+        s = claim(core, c, client_id, p.username or "", now)
     rival = ""
     if s is not None and s.client is not None:
         if s.client.order > c.order:  # a later CONNECT was authenticated first [MQTT-3.1.4-3]
@@ -256,25 +256,37 @@ def start_afresh(core: Core, s: Session, now: i64) -> None:
     stored_state.set_incomplete(core, s, True, now)
 
 
-def claim(core: Core, c: Channel, client_id: str, user: str) -> Session | None:
+def claim(core: Core, c: Channel, client_id: str, user: str, now: i64) -> Session | None:
     """If this client is a declared collector, give it the session that is stored under the collector's client id
-    pattern.
+    pattern, or the kept queue that it has left under an earlier id.
     """
     for collector in core.limits.declared:
         if collector.user == user and matches(client_id, collector.client_id):
             if collector.failover and matches(client_id, collector.failover):
                 continue  # it has a clean start, which would delete the shared queue
-            s = core.sessions.get(collector.client_id)
-            if s is None or not s.incomplete or s.client is not None or s.user != user:
+            s = core.sessions.get(failover.session_id(core, collector))
+            if s is None or s.client is not None or s.user != user:
+                continue
+            unused = s.incomplete and s.client_id == collector.client_id
+            if not (unused or is_left_behind(core, c, s)):
                 continue
             rights = rights_for(core, client_id, user, c.proof, c.realm)
             if s.realm == c.realm or may_change_realm(core, s, c.proof, c.realm, rights):
+                if not unused:
+                    core.log_lines.append(f"{client_id} takes the queue of {s.client_id}")
+                    start_afresh(core, s, now)
                 del core.sessions[s.client_id]
                 s.client_id = client_id
                 core.sessions[client_id] = s
                 core.trie.generation += 1  # rights can depend on the client id
                 return s
     return None
+
+
+def is_left_behind(core: Core, c: Channel, s: Session) -> bool:
+    """Tell whether an offline session can follow its collector to a new client id. An engine's queue cannot."""
+    p = c.connect
+    return s.policy.keeps_queue and not core.engine.on and p is not None and expiry_of(core, p)[0] > 0
 
 
 def log_clean_start(core: Core, c: Channel, s: Session, p: Connect) -> None:

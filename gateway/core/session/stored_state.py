@@ -20,6 +20,7 @@ from gateway.status.drop_reasons import DAMAGED
 
 VERSION_COUNTER: Final = "session.version"
 ASIDE_COUNTER: Final = "session.aside_until"
+UNCHECKED_COUNTER: Final = "session.unchecked"
 INFLIGHT_KEY: Final = "session.inflight"
 
 
@@ -40,6 +41,13 @@ def set_incomplete(core: Core, s: Session, incomplete: bool, now: i64) -> None:
         s.incomplete = incomplete
         core.commit.put_counter(s.sid, DAMAGE_COUNTER, int(incomplete))
         core.commit_lazily(now)
+
+
+def set_unchecked(core: Core, s: Session) -> None:
+    """Store that messages enter the session's queue without an ACL check."""
+    if not s.unchecked:
+        s.unchecked = True
+        core.commit.put_counter(s.sid, UNCHECKED_COUNTER, 1)
 
 
 def save_inflight(core: Core) -> None:
@@ -68,6 +76,8 @@ def restore_counters(core: Core, snapshot: Snapshot) -> None:
             s.realm = value
         elif name == ASIDE_COUNTER:
             s.aside_until = value
+        elif name == UNCHECKED_COUNTER:
+            s.unchecked = value != 0
         elif name == DAMAGE_COUNTER:
             s.incomplete = value != 0
     awaiting_content.restore(core, snapshot)

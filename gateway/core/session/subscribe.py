@@ -5,7 +5,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.core.base.acl import Rights
-from gateway.core.base.topics import SHARE, Subscription, check_filter, split_share
+from gateway.core.base.topics import SHARE, Subscription, check_filter, overlap, split_share
 from gateway.core.log import outcomes
 from gateway.core.log.durable_queue import end
 from gateway.core.log.history import begin
@@ -52,13 +52,13 @@ def on_subscribe(core: Core, c: Channel, s: Session, p: Subscribe, now: i64) -> 
     if properties is not None and properties.subscription_identifiers:
         identifier = properties.subscription_identifiers[0]
     known = len(s.groups)
-    filters = p.filters
+    filters = [unshare(core, s, f) for f in p.filters]
     if c.connect is not None and c.connect.bridge:  # no echo of its own messages, and RETAIN as published
         filters = [Filter(f.filter, f.qos, not f.filter.startswith(SHARE), True, 0) for f in filters]
     reasons = [subscribe(core, c.version, s, f, identifier) for f in filters]
     if c.seen is not None:
         most = names_each(core.seen)
-        for f, reason in zip(p.filters, reasons, strict=True):
+        for f, reason in zip(filters, reasons, strict=True):
             c.seen.subscribed(f.filter, reason, most)
     suback = encode(Suback(p.packet_id, reasons), c.version)
     if s.policy.keeps_queue:
@@ -75,6 +75,24 @@ def on_subscribe(core: Core, c: Channel, s: Session, p: Subscribe, now: i64) -> 
         send_retained(core, s, now)
     for g in s.groups[known:]:
         pump_group(core, g, now)  # messages queued while no member was connected
+
+
+def unshare(core: Core, s: Session, f: Filter) -> Filter:
+    name = own_filter(core, s, f.filter)
+    return f if name == f.filter else Filter(name, f.qos, f.no_local, f.retain_as_published, 2)  # without retained
+
+
+def own_filter(core: Core, s: Session, filter: str) -> str:
+    """Turn an undeclared shared subscription to a collector's declared topics into an ordinary one. Their messages are
+    in its own queue, which a group would never empty.
+    """
+    if not s.policy.keeps_queue or filter in s.subscriptions or is_declared(core, s, filter):
+        return filter
+    try:
+        plain = split_share(filter)[1]
+    except ValueError:
+        return filter
+    return plain if any(overlap(plain, one) for one in s.policy.declared_filters()) else filter
 
 
 def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) -> int:
@@ -182,7 +200,7 @@ def on_unsubscribe(core: Core, c: Channel, s: Session, p: Unsubscribe, now: i64)
     check_request(c, p.filters)
     reasons = [
         0 if is_kept_share(core, s, filter) or unsubscribe(core, s, filter, now) else NO_SUBSCRIPTION_EXISTED
-        for filter in p.filters
+        for filter in [own_filter(core, s, one) for one in p.filters]
     ]
     unsuback = encode(Unsuback(p.packet_id, reasons), c.version)
     if s.durable:
@@ -193,8 +211,10 @@ def on_unsubscribe(core: Core, c: Channel, s: Session, p: Unsubscribe, now: i64)
 
 def is_kept_share(core: Core, s: Session, filter: str) -> bool:
     """Tell whether this is a collector's declared shared subscription. It stays, as its queue would end with it."""
-    if not s.policy.keeps_queue or filter not in core.groups or filter not in s.subscriptions:
-        return False
+    return s.policy.keeps_queue and filter in core.groups and filter in s.subscriptions and is_declared(core, s, filter)
+
+
+def is_declared(core: Core, s: Session, filter: str) -> bool:
     return any(one.user == s.user and filter in one.filters for one in core.limits.declared)
 
 

@@ -313,3 +313,61 @@ def test_window_stays_for_a_collector_that_is_merely_slow():
 def test_window_stays_within_its_limits(options, window):
     plant, client = backlogged(**options)
     assert acknowledge_every(plant, client, 10_000, 10) == window
+
+
+@pytest.mark.parametrize("after", [OLD, None], ids=["rule off", "declaration removed"])
+@pytest.mark.parametrize("restart", [False, True])
+def test_messages_from_before_the_user_existed_are_still_checked_without_the_rule(after, restart):
+    plant = Plant(users=())
+    plant.publish("line/secret", qos=1, count=2)
+    plant.publish("line/a", qos=1, count=2)
+    rules = [Rule(True, READ, "line/#", "historian"), Rule(False, READ, "line/secret", "historian")]
+    plant.declare(after, acl=Acl([], rules, {}))
+    if restart:
+        plant.b.advance(2000)
+        plant.b.crash()
+    client = plant.connect()
+    plant.subscribe(client, "line/#")
+    plant.drain(client, 5)
+    assert (plant.received(), plant.row()["drops"]) == ({"line/a": [3, 4]}, {"acl": 2})
+
+
+@pytest.mark.parametrize("first_is_persistent", [False, True])
+def test_persistent_client_with_a_new_id_at_each_start_keeps_one_queue(first_is_persistent):
+    plant = Plant(NEW._replace(client_id="agent_*"))
+    for number in range(4):
+        plant.publish(count=2)
+        client = plant.connect(f"agent_{number}", 4, persistent=first_is_persistent or number > 0)
+        assert not client.connack["present"]
+        plant.subscribe(client, "line/#")
+        plant.drain(client)
+        plant.b.crash() if number % 2 else client.disconnect()
+    assert plant.received() == plant.sent
+    assert list(core_of(plant.b).sessions) == ["agent_3"]
+
+
+def test_second_client_of_a_pattern_leaves_a_connected_one_its_queue():
+    plant = Plant(NEW._replace(client_id="agent_*"))
+    first = plant.connect("agent_1")
+    plant.subscribe(first, "line/#")
+    plant.connect("agent_2")
+    plant.publish(count=2)
+    plant.drain(first)
+    assert plant.received() == plant.sent
+
+
+@pytest.mark.parametrize("persistent", [False, True])
+def test_undeclared_shared_subscription_takes_the_queue(persistent):
+    plant = Plant()
+    for _ in range(3):
+        plant.publish(count=2)
+        client = plant.connect(persistent=persistent, clean=not persistent)
+        plant.subscribe(client, "$share/g/line/#")
+        plant.publish(count=2)
+        plant.drain(client)
+        plant.unsubscribe(client, "$share/g/line/#")
+        plant.publish()
+        assert plant.read(client) == []
+        client.disconnect()
+    assert plant.got == {"line/a": plant.sent["line/a"][:-1]}
+    assert plant.row()["queue_messages"] == 1
