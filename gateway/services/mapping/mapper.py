@@ -34,6 +34,7 @@ SOURCE_KEY: Final = "mapping source "  # GROUP/NODE/DEVICE follows; DEVICE is em
 _SYNCHRONISED: Final = "synchronised"
 _SET_APART_MS_MAX: Final = 1000  # how far a value may be dated after its arrival
 _UNDATED_SLACK_MS: Final = 5000  # how far a device's clock may be behind the arrival of a value without a credible time
+_SET_BACK_MS: Final = 30_000  # of nothing but old readings, before they can count as a clock that was set back
 _CONTROLS: Final = ("Node Control/", "Device Control/")
 
 
@@ -473,13 +474,29 @@ def _record(source: Source, name: str, one: Metric, dated: bool, arrived: int, r
     if name in source.pending:
         source.pending[name].append(one)
     last, horizon = source.metrics.get(name), arrived + _SET_APART_MS_MAX
-    if last is not None and (one.at <= last.at if requeued else dated and one.at < last.at - last.slack <= horizon):
-        return False
+    if last is not None:
+        is_old = one.at <= last.at if requeued else dated and one.at < last.at - last.slack <= horizon
+        if is_old and (requeued or not _is_set_back(last, one.at, arrived)):
+            return False
     if not dated or one.at > horizon:
         credible = last is not None and not last.slack and last.at <= horizon
         one.slack = one.at - (last.at if last is not None and credible else arrived - _UNDATED_SLACK_MS)
     source.metrics[name] = one
     return True
+
+
+def _is_set_back(last: Metric, at: int, arrived: int) -> bool:
+    """Note an old reading, and tell whether the device's clock was set back. The times of its readings then keep pace
+    with their arrival, within a tenth. Those of a backlog run faster, or alternate with current ones.
+    """
+    if last.behind is not None:
+        advanced, waited = at - last.behind[0], arrived - last.behind[1]
+        if 0 <= waited < _SET_BACK_MS:
+            return False
+        if abs(advanced - waited) * 10 <= waited:
+            return True
+    last.behind = at, arrived
+    return False
 
 
 def _can_retype(values: list[Metric], datatype: DataType) -> bool:

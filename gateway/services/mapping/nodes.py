@@ -28,7 +28,8 @@ _STALE: Final = 500  # the only quality that Sparkplug has between good and bad
 class Metric:
     """A metric's last value and its time in UTC ms. The mapping named ``owner`` counts it towards its limit.
 
-    A reading that is more than ``slack`` ms older than this value does not replace it.
+    A reading that is more than ``slack`` ms older than this value does not replace it. ``behind`` has the time and
+    the arrival time of such a reading, from which the pace of the device's clock is measured.
     """
 
     datatype: DataType
@@ -38,6 +39,7 @@ class Metric:
     quality: int = GOOD
     unit: str = ""
     slack: int = 0
+    behind: tuple[int, int] | None = None
 
 
 class SavedSource(TypedDict):
@@ -48,6 +50,7 @@ class SavedSource(TypedDict):
     metrics: list[tuple[str, str, Any, int, str]]  # name, datatype, value, timestamp and owner
     properties: NotRequired[dict[str, tuple[int, str]]]  # quality and unit by name; earlier releases ignore them
     slack: NotRequired[list[int]]  # in the order of the metrics
+    behind: NotRequired[dict[str, tuple[int, int]]]
     pending: NotRequired[dict[str, list[tuple[Any, int, int, str]]]]  # value, timestamp, quality and unit
 
 
@@ -81,6 +84,8 @@ class Source:
             state["properties"] = notable
         if any(slack := [one.slack for one in self.metrics.values()]):
             state["slack"] = slack
+        if behind := {name: one.behind for name, one in self.metrics.items() if one.behind}:
+            state["behind"] = behind
         if self.pending:
             state["pending"] = {
                 name: [(one.value, one.at, one.quality, one.unit) for one in values]
@@ -99,6 +104,8 @@ class Source:
             self.metrics[name].quality, self.metrics[name].unit = int(quality), str(unit)
         for metric, slack in zip(self.metrics.values(), state.get("slack", ()), strict=False):
             metric.slack = int(slack)
+        for name, (at, arrived) in dict(state.get("behind", {})).items():
+            self.metrics[name].behind = int(at), int(arrived)
         for name, values in dict(state.get("pending", {})).items():
             last = self.metrics[name]
             self.pending[name] = [

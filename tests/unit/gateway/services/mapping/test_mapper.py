@@ -238,6 +238,29 @@ def test_old_reading_is_history_and_one_from_the_future_blocks_nothing(skews, cu
     assert sent == {n: n not in current for n in range(len(skews))}
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(
+    ("time_of", "current"),
+    [
+        pytest.param(lambda n: n * 10_000 - 3_600_000, [4, 5, 6, 7, 8], id="set back"),
+        pytest.param(lambda n: n * 20_000 - 3_600_000, [], id="backlog"),
+        pytest.param(lambda n: -3_600_000, [], id="repeated"),
+        pytest.param(lambda n: n * 10_000 - n % 2 * 3_600_000, [2, 4, 6, 8], id="backlog beside current readings"),
+    ],
+)
+def test_old_readings_become_current_only_if_the_clock_was_set_back(time_of, current, restarts):
+    rig, live = Rig(time_field="ts"), set()
+    rig.put("a", {"x": 0, "ts": T}, 0)
+    for n in range(1, 9):
+        assert rig.put("a", {"x": n, "ts": T + time_of(n)}, n * 10_000) == ""
+        live |= {one.value for one in rig.sent[-1][1].metrics if not one.is_historical}
+        if restarts:
+            rig.mapper.save(rig.mapper.nodes[NodeId("g", "n")].sources["a"])
+            rig.restart()
+            rig.mapper.rebirth(*rig.mapper.nodes.values())
+    assert sorted(live) == current
+
+
 def test_arrival_time_does_not_outrank_a_device_time_in_whole_seconds():
     rig = Rig(values=True)
     rig.put("a", {"x": 1}, 300)
