@@ -39,6 +39,10 @@ class HostPort:
         self._core.nodes.stray_state = b""
         return payload
 
+    def take_foreign_state(self, topic: str) -> bytes | None:
+        """Return and clear the last message that a client published on the STATE topic of a host behind an uplink."""
+        return self._core.nodes.foreign_states.pop(topic, None)
+
     def take_requests(self) -> list[tuple[str, bytes]]:
         """Return the topic and payload of the host's node commands. They were also routed as usual."""
         requests = self._core.nodes.host_requests

@@ -112,6 +112,7 @@ class Settings(
         limits.stands_in = self.primary_host_stand_in
         for row, sparkplug in self.sparkplug_uplinks:
             limits.withheld[SESSION_PREFIX + row.name] = [NODE_TOPICS, *state_topics(sparkplug.primary_host)]
+            limits.mirrored_topics += state_topics(sparkplug.primary_host)
         for row in self.uplink:
             if rules := inbound_only(row):
                 limits.inbound_only[SESSION_PREFIX + row.name] = [rule.here for rule in rules]

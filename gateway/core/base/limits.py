@@ -109,6 +109,7 @@ class Limits:
         self.inbound_only: dict[str, list[str]] = {}  # by uplink session: filters that it does not send
         self.host_topics: list[str] = []  # the STATE topics of the primary host that connects to this gateway
         self.stands_in: bool = False  # only that host receives what it publishes on them
+        self.mirrored_topics: list[str] = []  # the STATE topics of the primary hosts behind uplinks
         self.repeat_births: bool = True
         self.decoded_prefix: str = ""  # the first level of the decoded topics; "" = decoding is off
         self.bridge_elide: bool = False  # QoS 0 may reach persistent sessions before the disk

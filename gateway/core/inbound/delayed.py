@@ -22,7 +22,7 @@ from gateway.core.model.message import PROVISIONAL, UNSYNCHRONISED, Message
 from gateway.core.model.record_format import Corrupt, delayed_publisher, pack_delayed, unpack_delayed
 from gateway.core.model.session import Route, Session
 from gateway.core.routing.authorize import is_uplink_status, may_publish_now
-from gateway.core.routing.fanout import deliver_all, retain
+from gateway.core.routing.fanout import deliver_all, note_state, retain
 from gateway.core.routing.route_cache import is_closed, route_of
 from gateway.core.sparkplug.ingest import command_deadline
 from gateway.mqtt.packets import Publish
@@ -140,6 +140,8 @@ def publish(core: Core, m: Message, s: Session | None, now: i64) -> None:
     m.deadline = command_deadline(core, route, m.deadline, now)
     if m.retain:
         retain(core, route, m)
+    else:
+        note_state(core, route, m)
     if not deliver_all(core, route, m, s, False, now):
         core.ledger.no_subscriber += 1
 

@@ -310,6 +310,7 @@ class Nodes:
         self.host_states: dict[str, bytes] = {}
         self.stray_state: bytes = b""  # the last STATE, if no host was connected then
         self.host_requests: list[tuple[str, bytes]] = []
+        self.foreign_states: dict[str, bytes] = {}  # by topic: a client's last STATE for a host behind an uplink
         # ingest ids, which are log offsets
         self.ids_wanted: i64 = 0
         self.ingested: bool = False  # a message was ingested since ALIVE_KEY was last set

@@ -229,9 +229,11 @@ def retain(core: Core, route: Route, m: Message) -> None:
 
 
 def note_state(core: Core, route: Route, m: Message) -> bool:
-    """Pass a message to the Sparkplug replay if it is the primary host's STATE, retained or not; return
-    whether it is.
+    """Pass a message to the Sparkplug replay if it is a primary host's STATE, retained or not. Return whether it is
+    that of the directly connected host.
     """
+    if route.name in core.limits.mirrored_topics:
+        core.nodes.foreign_states[route.name] = m.payload
     topics = core.limits.host_topics
     if len(topics) == 0 or route.name not in topics:
         return False

@@ -208,6 +208,7 @@ def find_targets(core: Core, route: Route) -> None:
             core.alarms.append("too many Sparkplug nodes or topics: new ones are not tracked or upgraded to QoS 1")
     route.special = bool(route.groups) or core.limits.upgrade_qos or route.closed or route.source is not None
     route.special = route.special or route.upgraded is not None or name in core.limits.host_topics
+    route.special = route.special or name in core.limits.mirrored_topics
 
 
 def intern_targets(core: Core, route: Route) -> None:

@@ -10,7 +10,7 @@ from gateway.core.model.message import Message
 from gateway.core.model.record_format import pack_will
 from gateway.core.model.session import Session
 from gateway.core.routing.authorize import is_bridge_state, may_publish_now
-from gateway.core.routing.fanout import deliver_own, retain
+from gateway.core.routing.fanout import deliver_own, note_state, retain
 from gateway.core.routing.route_cache import route_of
 from gateway.core.sparkplug.ingest import command_deadline
 from gateway.mqtt.packets import Will
@@ -77,6 +77,8 @@ def publish_will(
     core.arrivals.date(m, now)
     if w.retain:
         retain(core, route, m)
+    else:
+        note_state(core, route, m)
     if not ingest_will(core, s, route, m, now):
         deliver_own(core, route, m, s, now)
     core.will_row(client_id, None)

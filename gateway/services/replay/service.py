@@ -182,30 +182,32 @@ class LocalState:
     def say(self, host: str, online: bool, timestamp: int) -> None:
         """Publish a changed STATE for Sparkplug 3.0 and 2.2. Nodes ignore a timestamp older than the previous one.
 
-        An online STATE is also repeated if a client has replaced it with anything else
+        An online STATE is also repeated if a client has published anything else, retained or not
         [tck-id-message-flow-hid-sparkplug-state-message-delivered].
         """
         topic, legacy = state_topics(host)
-        if self.said.get(host) is online and not (online and (self._is_denied(topic) or self._is_denied(legacy))):
+        port, now = self._turn.router.host, self._turn.now()
+        others = [*self._published_by_others(topic), *self._published_by_others(legacy)]
+        found = [_decoded(payload) for payload in others]
+        if self.said.get(host) is online and (not online or all(one and one.online for one in found)):
             return
         self.said[host] = online
-        port, now = self._turn.router.host, self._turn.now()
-        try:
-            before = state.decode(self._turn.router.bridge.retained(topic))
-        except state.StateError:
-            before = None
-        timestamp = max(timestamp, 0 if before is None else before.timestamp or 0)
+        found.append(_decoded(self._turn.router.bridge.retained(topic)))
+        timestamp = max(timestamp, *(one.timestamp or 0 if one else 0 for one in found))
         port.publish_state(topic, state.encode(state.State(online, timestamp)), now)
         port.publish_state(legacy, state.encode(state.State(online, None)), now)
         self._retained |= {one: self._turn.router.bridge.retained(one) for one in (topic, legacy)}
         self._turn.touch()
 
-    def _is_denied(self, topic: str) -> bool:
-        payload = self._turn.router.bridge.retained(topic)
-        if payload == self._retained.get(topic):
-            return False
-        try:
-            found = state.decode(payload, legacy=True)
-        except state.StateError:
-            return True
-        return found is None or not found.online
+    def _published_by_others(self, topic: str) -> list[bytes]:
+        """Return the last message of a client since the previous call, and a retained one that is not the gateway's."""
+        last, retained = self._turn.router.host.take_foreign_state(topic), self._turn.router.bridge.retained(topic)
+        return ([] if last is None else [last]) + ([] if retained == self._retained.get(topic) else [retained])
+
+
+def _decoded(payload: bytes) -> state.State | None:
+    """Read a STATE in either format. Return None for anything else."""
+    try:
+        return state.decode(payload, legacy=True)
+    except state.StateError:
+        return None

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import json
 import shutil
 import subprocess
@@ -168,6 +169,33 @@ async def test_node_that_disconnects_without_a_death_is_reported_offline(site: S
     host = await site.live()
     site.wire.disconnect()
     await until(lambda: not host.online)
+
+
+async def test_stand_in_corrects_an_offline_state_of_another_client(site: Site) -> None:
+    site.configure("stand_in = true")
+    await site.start()
+    seen: list[Delivery] = []
+    node = Client("127.0.0.1", site.gateway.port, deliver=seen.append)
+    await node.open()
+    await node.subscribe([Subscription(STATE, 0), Subscription("STATE/scada", 0)])
+    await until(lambda: len(seen) == 2)
+    for n, (legacy, retain, as_will) in enumerate(itertools.product([False, True], repeat=3)):
+        at = utc_ms() + 60_000 * (n + 1)  # nodes ignore a correction that is older
+        topic, offline, online = STATE, *(b'{"online":%s,"timestamp":%d}' % (one, at) for one in (b"false", b"true"))
+        if legacy:
+            topic, offline, online = "STATE/scada", b"OFFLINE", b"ONLINE"
+        seen.clear()
+        with contextlib.closing(
+            Wire.connect(site.gateway.port, "laptop", will=wire_format.Will(topic, offline, retain=retain))
+            if as_will
+            else Wire.connect(site.gateway.port, "laptop")
+        ) as laptop:
+            if not as_will:
+                laptop.publish(topic, offline, retain=retain)
+                laptop.ping()
+        await until(lambda: len(seen) == 3)
+        assert [one.payload for one in seen if one.topic == topic] == [offline, online]
+    await node.close()
 
 
 async def test_a_rebirth_request_is_answered_from_the_cache(site: Site) -> None:
