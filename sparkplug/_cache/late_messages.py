@@ -114,6 +114,8 @@ def _candidates(epoch: Birth, record: Record, at: int) -> list[Birth]:
         return [birth, *(one for one in since if birth.at < one.at <= at)]
     if not then and (forgets or record.origin is Origin.EARLIER):
         return []
+    if at and record.unborn_until in (record.offset, *map(_offset, since)):
+        then = []  # an NBIRTH had ended it, and it was not repeated
     by_time = [dated[-1], max(dated, key=_at)] if dated else known  # these two differ if the clock was set back
     set_back = [birth for birth, following in pairwise(known) if max(following.at, at) < birth.at]  # in its time
     return then + since + (by_time + set_back if at else [])

@@ -1,7 +1,7 @@
 """A stored message of an edge node."""
 
 from enum import Enum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 
 class Origin(Enum):
@@ -13,6 +13,9 @@ class Origin(Enum):
     UNSURE = 3  # that birth or any later one
     UNSEEN = 4  # possibly a birth that never arrived; ``Record.next_birth`` can show that nothing changed
     REQUEUED = 5  # a former dead letter, of which only the timestamp can tell
+
+
+UNCERTAIN: Final = (Origin.UNSURE, Origin.UNSEEN)
 
 
 class Record(NamedTuple):
@@ -32,3 +35,4 @@ class Record(NamedTuple):
     queued: int = 0  # monotonic ms at which it reached this gateway; ``arrived`` may be from an earlier one
     qos: int = 1
     next_birth: bytes = b""  # the source's first birth after an ``UNSEEN`` message, if the reader has found it
+    unborn_until: int = 0  # for a device without a birth at ``since``: its next birth's offset, at most ``offset``

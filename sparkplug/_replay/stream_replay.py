@@ -9,7 +9,7 @@ from typing import Any, Final, final
 
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug._cache.last_values import Budget, NodeCache
-from sparkplug._cache.stored_message import Origin, Record
+from sparkplug._cache.stored_message import UNCERTAIN, Origin, Record
 from sparkplug._codec.compression import read
 from sparkplug._metrics.birth import Birth
 from sparkplug._metrics.merge import mark_historical
@@ -30,7 +30,7 @@ class Replay:
     once. ``burst`` means that so much history is being sent that the broker may drop some.
 
     ``touched`` collects the nodes that may have output or refusals, or need a session. The caller empties ``touched``,
-    ``refused``, ``failed``, ``forgotten`` and ``unknown``. ``with_next_birth`` completes an ``UNSEEN`` record, or
+    ``refused``, ``failed``, ``forgotten`` and ``unknown``. ``with_next_birth`` completes an uncertain record, or
     returns None while its next birth may still arrive. ``stored_births`` returns a device's last births before an
     offset.
     """
@@ -90,6 +90,8 @@ class Replay:
             node = node or self._add(topic.id)
             if record.late and topic.type is MessageType.DDATA:
                 self._readmit(node, topic, record.offset)
+            if record.origin is Origin.UNSURE:
+                record = self.with_next_birth(record) or record
             node.take(record, topic.type, topic.device, now, self.expecting)
         self.touched.add(node)
         return node
@@ -113,8 +115,8 @@ class Replay:
             if topic is None or node is None:
                 continue
             try:
-                unseen = record.origin is Origin.UNSEEN and node.position < record.offset <= node.backlog_end
-                ready = self.with_next_birth(record) if unseen else record
+                uncertain = record.origin in UNCERTAIN and node.position < record.offset <= node.backlog_end
+                ready = self.with_next_birth(record) if uncertain else record
                 if ready is None:
                     self.touched.add(takers.pop(node.id))
                     node.wait_for_birth(record)

@@ -129,7 +129,10 @@ class Edge:
             if all(message.dup for message in self.queue):
                 return  # no trace of this birth would precede its data: a documented limit
         self.changes += 1
+        seq = self.seq
         self.births()
+        if not self.online and not self.birth_qos and self.seq == seq:
+            self.seq = (seq + 1) % 256  # without a break in the sequence, nothing would show these births either
 
     def step_clock(self):
         if self.world.ordinary:

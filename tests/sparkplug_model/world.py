@@ -76,6 +76,7 @@ class World:
         self.broker.store, self.broker.links = DictStore(), {}
         self.broker.started = getattr(self, "broker_started", None)
         self.broker.crash()
+        self.alive_ms = 0  # as the gateway finds it at a start, before its own first commit
         self.causes = 0  # of births at a host: all that happens, other than data
         self.truth = {}  # by value
         self.old = set()  # values that reached the gateway only after a later birth, or from the node's store
@@ -106,7 +107,7 @@ class World:
         broker = self.broker
         rows = dict(broker.store.bridge)
         turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
-        self.bridge = Bridge(broker.router.bridge, rows.items(), broker.store.meta.get(ALIVE_KEY, 0), self.recorder)
+        self.bridge = Bridge(broker.router.bridge, rows.items(), self.alive_ms, self.recorder)
         self.bridge.configure(self.settings, broker.now)
         self.bridge.run(broker.now)  # as after the gateway's first turn
         context = Context(turn, Log(), self.bridge.want_birth, recorder=self.recorder)
@@ -172,6 +173,7 @@ class World:
         self.direct.read()
         self.central.close()
         self.broker.now += self.random.choice([500, 8000])
+        self.alive_ms = self.broker.store.meta.get(ALIVE_KEY, 0)
         self.broker.crash()
         self.start_services()
         if self.central.deaf_since is not None:

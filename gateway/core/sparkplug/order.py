@@ -223,7 +223,10 @@ def on_data(core: Core, c: Channel | None, source: Source, qos: i64, dup: bool, 
             backlog.origin = UNSEEN  # this queue loses nothing but what the node publishes at QoS 0: its births
         return on_backlog(core, source, now)
     if dup and not node.born_dup:  # it was first sent on an earlier connection
-        return on_backlog(core, source, now)
+        verdict = on_backlog(core, source, now)
+        if core.nodes.origin == UNSURE and time > node.birth_time + STEP_MS:
+            core.nodes.since = 0  # it is from before the clock was set back, which may be several births ago
+        return verdict
     if seq < 0 or node.expected < 0:
         if qos and 0 < time < node.birth_time and (is_resuming(node, now) or was_away(node, time)):
             return on_backlog(core, source, now)
@@ -291,7 +294,11 @@ def continues_backlog(core: Core, c: Channel | None, source: Source, qos: i64, n
         backlog.origin = UNSURE
         doubt(core, source, now)
         return True
-    return time >= backlog.time and (old or (ahead and qos > 0))
+    if time < backlog.time or not (old or (ahead and qos > 0)):
+        return False
+    if not old:  # the clock may have been set forward instead
+        doubt(core, source, now)
+    return True
 
 
 def on_expected(core: Core, source: Source, qos: i64, now: i64) -> i64:
@@ -310,6 +317,8 @@ def on_expected(core: Core, source: Source, qos: i64, now: i64) -> i64:
     else:
         running = backlog.running and (both or not node.in_sequence)
         set_back = running or node.peak_time > node.birth_time + (0 if both else STEP_MS)
+        if node.reconnected and now - node.born_at < JITTER_MS and is_ahead(node, time - STEP_MS, now):
+            set_back = True  # while the node was offline; a library sends its queue right after the births
         suspect = qos > 0 and set_back and is_ahead(node, time, now) and (both or is_resuming(node, now))
     if suspect:  # a backlog, or the node's clock was set
         backlog.origin = UNSURE if qos or both else CURRENT

@@ -35,6 +35,19 @@ def test_plant_with_stable_aliases_and_clocks_has_no_dead_letters(first):
             raise
 
 
+@pytest.mark.parametrize(
+    "seed",
+    [
+        *(392, 1130, 2358, 4374),  # a backlog or a retransmission, and a clock that was set
+        *(854, 2394, 2712, 4863),  # a device that returns with other aliases in a backlog
+        *(945, 2566),  # births that were made offline
+        1510,  # a crash right after a node was lost
+    ],
+)
+def test_rare_histories(seed):
+    HistoryWorld(seed).run()
+
+
 @pytest.mark.parametrize("seed", [17, 40])
 def test_retransmissions_from_before_a_restart_and_rebirth_resolve_aliases(seed):
     World(seed, ordinary=True).run()
