@@ -108,7 +108,12 @@ def serves(s: Session, collector: Collector) -> bool:
 
 
 def filters_of(core: Core, collector: Collector, proof: int) -> list[str]:
-    """Return the filters to queue. A Sparkplug host gets its data from the replay instead."""
+    """Return the filters to queue. A Sparkplug host gets its data from the replay instead.
+
+    The permission to write STATE only suggests a host. A kept queue needs the proof, which is the client's will.
+    """
+    if collector.keep_queue:
+        return list(collector.filters)
     rights = rights_for(core, collector.client_id, collector.user, proof)
     is_host = rights is not None and any(rights.may_write(topic) for topic in core.limits.host_topics)
     return [filter for filter in collector.filters if not (is_host and filter.startswith("spBv1.0/"))]
