@@ -53,7 +53,7 @@ def uses_shared_session(core: Core, collector: Collector, p: Connect) -> bool:
 def session_id(core: Core, collector: Collector) -> str:
     """Return the id of the session that the main collector has claimed, or else its client id pattern."""
     if collector.client_id not in core.sessions:
-        for s in core.sessions.values():
+        for s in [*core.collectors, *core.sessions.values()]:  # the declared session first
             if s.durable and s.user == collector.user and matches(s.client_id, collector.client_id):
                 return s.client_id
     return collector.client_id
