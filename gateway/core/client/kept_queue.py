@@ -11,8 +11,9 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from gateway.core.base.topics import matches
+from gateway.core.log.arrival import set_waiting_since, waiting_since
 from gateway.core.log.deferred_write import append_copy
-from gateway.core.log.durable_queue import forget_id, pop, requeue_all, settle
+from gateway.core.log.durable_queue import forget_id, forget_inflight, pop, requeue_all, settle
 from gateway.core.log.priority_queues import aside_of, has_messages
 from gateway.core.log.write_stall import no_room
 from gateway.core.model.backlog import SENT, Backlog, Delivery
@@ -145,6 +146,9 @@ class KeptQueue:
         if b is aside and self._pass_filters is None:
             self._pass_filters = self._tried = self._filters()
             self._store_pass()
+            set_waiting_since(core, aside, waiting_since(core, b, d.message, now))
+        elif aside.count == 0:
+            set_waiting_since(core, aside, waiting_since(core, b, d.message, now))
         self._tried = self._filters() if aside.count == 0 else self._tried & self._filters()
         b.held.add(pop(b))
         if d.message.received:
@@ -187,16 +191,16 @@ def start_afresh(core: Core, s: Session, declared: tuple[str, ...], now: i64) ->
 
 
 def recall_denied(core: Core, s: Session) -> None:
-    """Keep a new connection from getting the inflight QoS 1 messages that the ACL has come to deny."""
+    """Keep a new connection from getting the inflight messages that the ACL has come to deny."""
     rights = s.rights
     if rights is None:
         return
     own = s.backlogs()
-    sent = [d for d in s.inflight.by_id.values() if d.qos == 1 and d.state == SENT and d.backlog in own]
+    sent = [d for d in s.inflight.by_id.values() if d.state <= SENT and d.backlog in own]
     topics = {topic for topic in {d.message.topic for d in sent} if rights.withholds(topic.decode())}
     denied = [d for d in sent if d.message.topic in topics]
     for d in denied:
-        s.inflight.remove(d)
+        forget_inflight(core, s, d)
     if denied:
         mark_unsent(core, s, denied)
 

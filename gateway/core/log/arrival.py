@@ -18,6 +18,7 @@ from gateway.mqtt.user_properties import find_value
 
 SENT_COUNTER: Final = "arrival.sent"  # a queue's counter row: the last offset that it has sent with a provisional time
 SENDING: Final = -1  # value of that row while the queue is sending: any offset may have been sent
+SINCE_COUNTER: Final = "arrival.waiting_since"  # a queue's counter row: ``Backlog.waiting_since``
 
 
 @final
@@ -60,6 +61,23 @@ def inherit(core: Core, copy: Message, m: Message) -> Message:
     copy.arrived = utc_ms
     copy.clock = clock
     return copy
+
+
+def waiting_since(core: Core, b: Backlog, m: Message, now: i64) -> i64:
+    """Return when a message of this queue was first queued, in monotonic ms. Only its arrival time dates a copy."""
+    segment = m.segment
+    written: i64 = now if segment is None else segment.since
+    if not b.waiting_since:
+        return written
+    arrived: i64 = core.arrivals.time_of(m, 0)[0] - core.arrivals.offset_ms
+    return max(b.waiting_since, min(arrived, written))
+
+
+def set_waiting_since(core: Core, b: Backlog, since: i64) -> None:
+    """Store the age of a queue of copies, whose segments are younger than its messages."""
+    if b.waiting_since != since:
+        b.waiting_since = since
+        core.commit.put_counter(b.sid, SINCE_COUNTER, int(since))
 
 
 def set_time(m: Message, utc_ms: int, clock: str) -> None:
@@ -145,8 +163,10 @@ def load(core: Core, snapshot: Snapshot, era: str, now: i64) -> None:
     for one in arrivals.corrections:
         one.end = min(one.end, end)
     for sid, name, value in snapshot.counters:
-        b = by_sid(core, sid) if name == SENT_COUNTER else None
-        if b is not None:
+        b = by_sid(core, sid) if name in (SENT_COUNTER, SINCE_COUNTER) else None
+        if b is not None and name == SINCE_COUNTER:
+            b.waiting_since = value
+        elif b is not None:
             b.revealed = end - 1 if value == SENDING else min(value, end - 1)
             if value == SENDING:
                 core.commit.put_counter(sid, SENT_COUNTER, end - 1)

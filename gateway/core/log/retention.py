@@ -7,6 +7,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.core.log.arrival import set_waiting_since, waiting_since
 from gateway.core.log.durable_queue import drop_entry
 from gateway.core.log.readahead import count_damage, entries_for
 from gateway.core.log.scan import READ_BYTES, has_unreadable, rows_by_segment, schedule_read
@@ -133,6 +134,8 @@ def drop_oldest(
             if b.bytes <= goal:
                 return
             drop_entry(core, b, e.message, reason, now)
+            if b.waiting_since:
+                set_waiting_since(core, b, waiting_since(core, b, e.message, now))
             if follows:
                 b.loaded = max(b.loaded, e.message.seq)
         if follows:

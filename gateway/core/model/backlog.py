@@ -182,6 +182,7 @@ class Backlog:
         self.part_at: i64 = 0  # index of its next record
         self.history: History | None = None  # set until the session has read the history that preceded it
         self.revealed: i64 = 0  # the last offset that it may have sent with a provisional time
+        self.waiting_since: i64 = 0  # of a queue of copies: when its oldest message was first queued, in monotonic ms
         self.ended: bool = False
         self.count: i64 = 0
         self.bytes: i64 = 0

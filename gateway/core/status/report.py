@@ -150,10 +150,18 @@ def rank_rows(core: Core, s: Session) -> list[PriorityRow]:
 
 
 def oldest(core: Core, now: i64) -> int:
-    """Return the age in ms of the oldest segment that a queue still needs."""
+    """Return the age in ms of the oldest segment that a queue still needs, or of an older message that is set aside."""
     for segment in core.log.segments.values():
-        return max(0, now - segment.since)
+        return max([0, now - segment.since, *[age_of(core, s.aside, now) for s in core.collectors]])
     return 0
+
+
+def age_of(core: Core, b: Backlog | None, now: i64) -> int:
+    """Return the age in ms of a queue's oldest stored message."""
+    if b is None or not b.owed:
+        return 0
+    since: i64 = core.log.segments[next(iter(b.owed))].since
+    return max(0, now - (b.waiting_since or since))
 
 
 def longest(core: Core, most: int, now: i64) -> list[SessionRow]:
@@ -187,10 +195,7 @@ def session_rows(core: Core, now: i64) -> Iterator[SessionRow]:
 def session_row(core: Core, s: Session, now: i64, brief: bool = False) -> SessionRow:
     """Describe a session; ``brief`` only counts its subscriptions and omits the priorities."""
     c = s.client
-    age: i64 = 0
-    for b in s.backlogs():
-        if b.owed:
-            age = max(age, now - core.log.segments[next(iter(b.owed))].since)
+    age = max([0, *[age_of(core, b, now) for b in s.backlogs()]])
     return {
         "client_id": s.client_id,
         "kind": "session",
@@ -238,9 +243,7 @@ def subscription_rows(s: Session) -> list[SubscriptionRow]:
 
 def group_row(core: Core, g: Group, now: i64) -> SessionRow:
     b = g.backlog
-    age = 0
-    if b is not None and b.owed:
-        age = now - core.log.segments[next(iter(b.owed))].since
+    age = age_of(core, b, now)
     return {
         "client_id": g.share,
         "kind": "group",

@@ -5,8 +5,9 @@ import random
 
 import pytest
 
-from gateway.core.base.acl import READ, Acl, Rule
+from gateway.core.base.acl import READ, WRITE, Acl, Rule
 from gateway.core.base.limits import ClientRule, Collector
+from gateway.core.status.report import oldest
 from tests.support.core.core_rig import core_of, session_of
 from tests.support.core.memory import MemoryBroker
 from tests.support.core.timed_client import TimedClient
@@ -371,3 +372,96 @@ def test_undeclared_shared_subscription_takes_the_queue(persistent):
         client.disconnect()
     assert plant.got == {"line/a": plant.sent["line/a"][:-1]}
     assert plant.row()["queue_messages"] == 1
+
+
+def test_permission_to_write_state_does_not_stop_the_queueing_of_sparkplug_topics():
+    topic = "spBv1.0/g/NDATA/n"
+    acl = Acl([], [Rule(True, READ | WRITE, "spBv1.0/#", "historian")], {})
+    plant = Plant(NEW._replace(filters=("spBv1.0/#",)), acl=acl, host_topics=["spBv1.0/STATE/scada"])
+    for _ in range(2):
+        plant.publish(topic, 1, 2)
+        client = plant.connect()
+        plant.subscribe(client, "spBv1.0/#")
+        plant.drain(client)
+        plant.unsubscribe(client, "spBv1.0/#")
+        client.disconnect()
+    assert plant.received() == plant.sent
+
+
+@pytest.mark.parametrize("restart", ["", "crash", "stop"])
+@pytest.mark.parametrize("qos", [1, 2])
+def test_inflight_message_that_the_acl_now_denies_waits_for_its_permission(qos, restart):
+    allow = Rule(True, READ, "line/#", "historian")
+    plant = Plant(acl=Acl([], [allow], {}))
+
+    def answer(client):
+        """Complete all handshakes, and return the payloads."""
+        payloads = []
+        for _ in range(10):
+            packets, client.early = [*client.early, *client.come()], []
+            for packet in packets:
+                if packet.type == mqtt.PUBLISH:
+                    payloads.append(int(packet["payload"]))
+                    client.link.send(mqtt.ack(mqtt.PUBREC if qos == 2 else mqtt.PUBACK, packet["pid"], 5, None))
+                elif packet.type == mqtt.PUBREL:
+                    client.link.send(mqtt.ack(mqtt.PUBCOMP, packet["pid"], 5, None))
+            plant.b.advance(500)
+        return payloads
+
+    client = plant.connect()
+    plant.subscribe(client, "line/#", qos=qos)
+    plant.publish("line/secret", qos, 2)
+    plant.publish("line/a", qos, 2)
+    plant.b.advance(2000)
+    assert plant.row()["inflight"] == 4
+    client.drop()
+    plant.declare(NEW, acl=Acl([], [allow, Rule(False, READ, "line/secret", "historian")], {}))
+    if restart == "stop":
+        plant.b.router.shutdown(plant.b.now)
+        plant.b.pump()
+    if restart:
+        plant.b.crash()
+    client = plant.connect()
+    assert (answer(client), plant.waiting(), plant.row()["inflight"]) == ([3, 4], 2, 0)
+    plant.declare(NEW, acl=Acl([], [allow], {}))
+    assert (answer(client), plant.row()["queue_messages"]) == ([1, 2], 0)
+
+
+def test_messages_keep_their_age_when_they_are_set_aside():
+    def minutes():
+        ages = plant.row()["oldest_ms"], oldest(core_of(plant.b), plant.b.now)
+        return {age // 60_000 for age in ages}
+
+    plant = Plant()
+    plant.b.stores_times = True
+    plant.b.crash()
+    for topic in ("line/b", "line/c", "line/d"):
+        plant.publish(topic, qos=1, count=2)
+        plant.b.advance(120_000)
+    client = plant.connect()
+    plant.subscribe(client, "line/a")
+    plant.drain(client, 6)
+    assert (plant.waiting(), minutes()) == (6, {6})
+    plant.b.crash()
+    assert minutes() == {6}
+    client = plant.connect()
+    plant.subscribe(client, "line/b")
+    plant.drain(client, 6)
+    assert (plant.waiting(), minutes()) == (4, {4})
+    plant.declare(NEW, client_types=[ClientRule("", "historian", True, max_bytes=plant.row()["queue_bytes"] // 4)])
+    plant.drain(client, 3)
+    assert (plant.waiting(), minutes()) == (1, {2})
+
+
+def test_queue_follows_new_ids_after_a_start_that_overlapped_the_former_connection():
+    plant = Plant(NEW._replace(client_id="agent_*"))
+    half_open = plant.connect("agent_0")
+    plant.connect("agent_1").drop()
+    half_open.drop()
+    for number in (2, 3):
+        plant.publish(count=2)
+        client = plant.connect(f"agent_{number}")
+        plant.subscribe(client, "line/#")
+        plant.drain(client)
+        client.drop()
+    assert plant.received() == plant.sent
