@@ -38,6 +38,7 @@ class Backup(NamedTuple):
 
     taken: Moment
     times: dict[Moment, int]  # that a later step of the clock moves
+    drained: Moment
     values: int
     mapped: int
     confirmed: list[set[Key]]  # by receiver
@@ -198,7 +199,8 @@ class Campaign:
             self._step_clock(0)
         site.skip(10 * MINUTE_MS)
         found = self._check(oracle.unsettled)
-        assert not (self.harmless and found["gaps"]), f"nothing was lost, but there are gaps: {found['gaps']}"
+        if self.harmless:
+            self._fail_on(oracle.false_alarms(self.facts, found), found)
         self._say("acknowledged", site.acknowledge())
         assert not (still := [gap for gap in site.report(since="7d")["gaps"] if gap["open"]]), f"still open: {still}"
         self.seen.update(f"gap: {gap['cause']}" for gap in found["gaps"])
@@ -376,9 +378,8 @@ class Campaign:
         self._say("copy" if file else "backup")
         confirmed = [one.inbox.got - one.recent for one in self.site.receivers]
         values = len(self.facts.values), self.site.mapped
-        before = Backup(
-            taken or self.clock.moment(), self.clock.provisional(), *values, confirmed, self._unsubscribed[:], file
-        )
+        times = taken or self.clock.moment(), self.clock.provisional(), self._drained
+        before = Backup(*times, *values, confirmed, self._unsubscribed[:], file)
         try:
             if not file:
                 backup.take(self.site.data_dir, {}, self._backup_file, "drill", "now", lambda done, total: None)
@@ -512,7 +513,7 @@ class Campaign:
         else:
             restore(self._backup_file, self.site.data_dir, f"old-{self._restarts}", replace=True, files=False)
         self.clock.freeze()
-        self.site.mapped = then.mapped
+        self.site.mapped, self._drained = then.mapped, then.drained  # its queues are back
         for moment, ms in then.times.items():  # the backup knows no later step of the clock
             moment.ms = ms
         for value in self.facts.values[then.values :]:  # so the time of a later value can be by either clock

@@ -10,6 +10,7 @@ from tests.drill.plant.facts import MAPPING, Facts, Inbox, Value
 
 WIDER_MS: Final = 70_000  # by which a range may be too wide at each end: about a minute
 LAST_VALUES: Final = 2  # of a node's devices, which a replay still knows when their messages are dropped
+RESTART_MS: Final = 900_000  # the longest downtime that is no gap
 GOOD: Final = ("complete", "sent")
 WEEK_MS: Final = 7 * 24 * HOUR_MS
 OPEN_GAPS: Final = "gap"
@@ -182,6 +183,19 @@ def _counted(facts: Facts, gap: Gap) -> str:
     if gap["cause"] == "seq_gap":  # it begins with the node's previous message
         times.append(gap["from"])
     return _too_wide(facts, gap, times)
+
+
+def false_alarms(facts: Facts, report: Report) -> Iterator[Fault]:
+    """Check that a run without any loss has no gap.
+
+    A clock that is corrected only after a reboot adds its error to the downtime. The gateway cannot tell that from a
+    board without a clock that was off for so long.
+    """
+    downtimes = [(one.first.ms, one.last.ms) for one in facts.incidents if one.cause == "gateway_down" and one.last]
+    long = [(first, last) for first, last in downtimes if last - first > RESTART_MS]
+    for gap in report["gaps"]:
+        if gap["cause"] != "gateway_down" or not any(a <= gap["to"] and gap["from"] <= b for a, b in long):
+            yield Fault(gap["destination"], f"nothing was lost, but there is a gap: {gap}")
 
 
 def unsettled(facts: Facts, report: Report) -> Iterator[Fault]:

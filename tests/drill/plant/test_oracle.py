@@ -106,3 +106,11 @@ def test_mapped_value_can_be_lost_before_or_after_the_mapping():
 def test_final_totals_must_match_the_receiver(facts, totals, fault):
     found = faults(facts, report(gap(), **totals), [oracle.unsettled])
     assert fault in found and bool(found) == bool(fault)
+
+
+@pytest.mark.parametrize(
+    ("cause", "minutes", "false"), [("gateway_down", 10, True), ("gateway_down", 20, False), ("crash", 20, True)]
+)
+def test_harmless_run_has_a_gap_only_for_a_long_downtime(facts, cause, minutes, false):
+    facts.incidents.append(Incident("gateway_down", Moment(LOST_AT), Moment(LOST_AT + minutes * 60_000)))
+    assert bool(faults(facts, report(gap(cause=cause, messages=None)), [oracle.false_alarms])) == false
