@@ -78,6 +78,7 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
     assert "missing" in states(page, "unlucky")
     assert "missing" not in states(page, "historian") | states(page, "away")
     page.get_by_role("heading", name="incomplete Messages are missing").wait_for()
+    assert re.search(r"line/a\s+Messages: 30\s+Last seen: \d", page.locator("section", has_text="Sources").inner_text())
     assert page.evaluate("document.documentElement.scrollWidth") <= 360
     if not isinstance(axe := chromium.axe(), str):
         serious(page, axe, page.url)

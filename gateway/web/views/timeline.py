@@ -1,4 +1,4 @@
-"""Template values for the completeness report: a timeline for each destination, and the gaps."""
+"""Template values for the completeness report: a timeline for each destination, the gaps and the sources."""
 
 from collections.abc import Iterable
 from datetime import date, datetime, time, timedelta
@@ -15,6 +15,7 @@ from gateway.status.report import (
     DestinationRow,
     GapRow,
     Report,
+    SourceRow,
     describe,
 )
 from gateway.util.units import count
@@ -59,6 +60,7 @@ def report(found: Report, now_ms: int) -> Values:
     destinations = sorted(
         found["destinations"], key=lambda row: (bool(row.get("ignored")), row["verdict"] in (COMPLETE, SENT))
     )
+    sources = sorted(found.get("sources", []), key=lambda row: (row["declared"] is None, row["collected"]))
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
     return {
         "verdict": found["verdict"], "meaning": MEANINGS[found["verdict"]], "level": _level(found["verdict"]),
@@ -73,6 +75,8 @@ def report(found: Report, now_ms: int) -> Values:
         "more_destinations": max(0, len(destinations) - DESTINATIONS_MAX),
         "gaps": [_gap(gap) for gap in reversed(found["gaps"][-ROWS_MAX:])],
         "more_gaps": max(0, len(found["gaps"]) - ROWS_MAX),
+        "sources": [_source(row) for row in sources[:ROWS_MAX]],
+        "more_sources": max(0, len(sources) - ROWS_MAX),
         "interruptions": [
             {
                 "source": one["source"], "since": clock_of(one["from"]), "why": describe(one["cause"]),
@@ -136,6 +140,14 @@ def _gap(gap: GapRow) -> Values:
         "why": describe(gap["cause"]) + ", kept as dead letters" * gap["dead_lettered"],
         "since": clock_of(gap["from"]), "until": clock_of(gap["to"] + 999),
         "messages": "unknown" if gap["messages"] is None else count(gap["messages"]),
+    }  # fmt: skip
+
+
+def _source(row: SourceRow) -> Values:
+    return {
+        "source": row["source"], "declared": row["declared"], "collected": row["collected"],
+        "messages": "about " * bool(row["estimated"] and row["messages"]) + count(row["messages"]),
+        "last_seen": "never" if row["last_seen"] is None else clock_of(row["last_seen"]),
     }  # fmt: skip
 
 

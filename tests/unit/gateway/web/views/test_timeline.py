@@ -2,7 +2,7 @@ from datetime import date
 
 import pytest
 
-from gateway.web.views.timeline import COLUMNS, arguments, bars, period, report
+from gateway.web.views.timeline import COLUMNS, ROWS_MAX, arguments, bars, period, report
 
 TODAY = date(2026, 1, 31)
 
@@ -47,3 +47,18 @@ def test_gap_before_the_queues_is_drawn_only_if_it_has_counted_for_the_destinati
         "destinations": [row], "gaps": [gap | {"from": 1000, "to": 2000}], "interruptions": [],
     }  # fmt: skip
     assert [bar["state"] for bar in report(found, 9999)["destinations"][0]["bars"]] == states
+
+
+def test_long_list_of_sources_keeps_the_declared_and_the_uncollected():
+    plain = {"source": "line/a", "declared": None, "messages": 5, "estimated": True, "last_seen": 0, "collected": True}
+    silent = plain | {"declared": "oven", "messages": 0, "last_seen": None}
+    found = {
+        "verdict": "complete", "from": 0, "to": 9999, "running": True, "merged_before": None, "totals_exact": True,
+        "destinations": [], "gaps": [], "interruptions": [],
+        "sources": [*[plain] * ROWS_MAX, plain | {"collected": False}, silent],
+    }  # fmt: skip
+    values = report(found, 9999)
+    first, second, *_ = values["sources"]
+    assert (first["declared"], first["messages"], first["last_seen"]) == ("oven", "0", "never")
+    assert (second["collected"], second["messages"]) == (False, "about 5")
+    assert values["more_sources"] == 2
