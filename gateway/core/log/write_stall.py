@@ -177,7 +177,10 @@ def move_messages(core: Core, open: Commit, fresh: Commit) -> None:
     fresh.urgent = True
     fresh.counts_drops = fresh.counts_drops or open.counts_drops
     move_rows(open.retained, fresh.retained)
-    move_rows(open.bridge, fresh.bridge)
+    if any(data is not None for data in open.bridge.values()):  # a row is deleted together with its replacement
+        open.bridge.update(fresh.bridge)
+        fresh.bridge = open.bridge
+        open.bridge = {}
     # publishing a delayed message and deleting its row are one transaction
     open.delayed.update(fresh.delayed)
     fresh.delayed = open.delayed

@@ -295,3 +295,19 @@ def test_a_collector_that_unsubscribes_from_a_declared_topic_has_a_gap_until_it_
     site.wait(10 * MINUTE)
     assert causes(site.report(at, last=at)) == ["unsubscribed"]
     assert site.report(site.utc - MINUTE)["verdict"] == "complete"
+
+
+def test_a_full_disk_does_not_delete_the_rows_that_a_postponed_row_replaces():
+    site = Site()
+    site.collector().disconnect()
+    lose(site, 3)
+    site.stamp()
+    lose(site, 2)
+    site.b.hold()
+    site.recorder.commit()
+    site.b.pump()
+    site.b.fail()
+    site.b.pump()
+    site.b.release()
+    site.restart(1000)
+    assert [(gap["destination"], gap["messages"]) for gap in site.report()["gaps"]] == [("historian", 5)]
