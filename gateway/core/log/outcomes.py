@@ -20,6 +20,7 @@ from gateway.core.model.outcomes import (
     LOST,
     MINUTE_MS,
     NOW,
+    REFUSED_MAX,
     REQUEUED,
     SENT,
     UNCERTAIN,
@@ -260,6 +261,12 @@ def withdrawn(core: Core, sid: int, filter: str) -> None:
     if core.outcomes.on:
         core.outcomes.withdrawn.append((sid, filter))
         core.outcomes.urgent = True
+
+
+def refused(core: Core, sid: int, filter: str) -> None:
+    if core.outcomes.on and len(core.outcomes.refused) < REFUSED_MAX:
+        core.outcomes.refused.append((sid, filter))
+        subscribed(core, sid)
 
 
 def ended(core: Core, sid: int, name: str, filters: list[str], now: i64) -> None:

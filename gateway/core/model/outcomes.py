@@ -10,6 +10,7 @@ from gateway.core.model.traffic import Traffic
 MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 3_600_000
 JOIN_MS: Final = 60_000  # losses this close together are one interval
+REFUSED_MAX: Final = 4096  # subscriptions between two collections
 LATE_MS: Final = 30_000  # a message that is committed later than this after its arrival is backdated
 LOSSES_MAX: Final = 20_000  # intervals between two collections; further losses are joined, however far apart
 SOURCES_MAX: Final = 4000  # pairs of destination and topic between two saves, and as many with prefixes
@@ -126,6 +127,7 @@ class Outcomes:
         self.ignored: set[int] = set()  # sids that do not count; their losses are noted without topics
         self.changed: dict[int, bool] = {}  # sids whose subscriptions have changed
         self.withdrawn: list[tuple[int, str]] = []  # subscriptions that the ACL has ended
+        self.refused: list[tuple[int, str]] = []  # and those that it has not granted
         self.ended: list[Ended] = []
         self.exposed: dict[int, bool] = {}  # sids for which a crash can lose messages, or the record of their loss
         self.exposed_commit: int = 0  # the number of the commit that stores the last of them

@@ -110,6 +110,8 @@ def subscribe(core: Core, version: int, s: Session, f: Filter, identifier: int) 
         raise ProtocolError("no local on a shared subscription")  # [MQTT-3.8.3-4]
     if s.rights is not None and not s.rights.grants(plain, share != ""):
         core.log_lines.append(f"{s.client_id}: may not subscribe to {f.filter}")
+        if s.durable and not share:
+            outcomes.refused(core, s.sid, plain)
         return NOT_AUTHORIZED if version == V5 else 0x80
     by_client = s.client is not None and not s.policy.internal  # the others come from the settings
     if s.durable and by_client and f.filter not in s.subscriptions and not admits_subscription(core, f.filter):

@@ -11,7 +11,6 @@ from gateway.status.engine import EngineStatus
 from gateway.status.report import ENGINE
 
 LOCAL: Final = "sqlite"
-LOSS_CHECK_MS: Final = 1000
 CREATED_KEY: Final = "engine created"
 
 
@@ -26,7 +25,6 @@ class EngineService(Service):
         self._created = context.take_rows(CREATED_KEY).get(CREATED_KEY, b"").decode(errors="replace")
         if self._created and self._name == LOCAL:
             context.turn.router.bridge.keep(CREATED_KEY, None, context.turn.now())
-        self._check_at = 0
         context.turn.router.engine.configure(self._name != LOCAL, settings.application_log_capture, context.turn.now())
 
     def configure(self, settings: Settings) -> None:
@@ -43,9 +41,7 @@ class EngineService(Service):
     def run(self) -> None:
         if self._driver is not None:
             self._driver.run()
-            if (now := self.context.turn.now()) >= self._check_at:
-                self._check_at = now + LOSS_CHECK_MS
-                self._record_losses(self._driver.losses(), self._driver.log_created())
+            self._record_losses(self._driver.losses(), self._driver.log_created())
 
     def _record_losses(self, losses: int, created: str) -> None:
         """Record a gap when the engine has deleted unread messages. It does not tell which.

@@ -41,6 +41,7 @@ class Destinations:
         self.active: dict[int, int] = {}  # by id: when a message was last counted
         self._ignored = ignored
         self._caught_up: dict[int, tuple[int, int]] = {}  # by sid: from when to when it was seen without a backlog
+        self._readers: set[int] = set()  # the sids that read from an engine
         self._started = 0
         self.by_id = stored
         self.by_sid: dict[int, Destination] = {}
@@ -94,6 +95,8 @@ class Destinations:
         if one is not None and not one.missing and self._checked.get(sid) == digest:
             return
         self._checked[sid] = digest
+        if self._port.reads_engine(sid):
+            self._readers.add(sid)
         one = one or self._begin(sid, found.name, now, found.declared)
         one.name, one.user, one.declared = found.name, found.user, found.declared
         one.qos = max(one.qos, found.qos + 1)
@@ -112,7 +115,7 @@ class Destinations:
             )
             if restriction not in ("", accepted):
                 if filter not in one.missing:
-                    one.missing[filter] = (ACL, self._backdate(filter, now))
+                    one.missing[filter] = (ACL, self._denied_since(one, filter, now))
                 current[filter] = accepted
         self._follow_declaration(one, found, current, was_missing - one.missing.keys(), now)
         # A withdrawn subscription keeps its entry, so that it can be recognised as restored.
@@ -140,18 +143,32 @@ class Destinations:
         if not self._port.reads_engine(sid):
             self._leave_engine(one, ENGINE, now)
         elif behind():
-            seen = self._caught_up.pop(sid, (0, self._started))[1]
-            one.behind = one.behind or max(min(seen, now) - LATE_MS, one.start, 1)
+            self._readers.add(sid)
+            one.behind = self.unread_since(one, now)
+            self._caught_up.pop(sid, None)
         else:
+            self._readers.add(sid)
             since = self._caught_up.get(sid, (now, now))[0]
             self._caught_up[sid] = (since, now)
             one.behind = 0 if now - since >= CAUGHT_UP_MS else one.behind
         self._save(one)
 
+    def unread_since(self, one: Destination, now: int) -> int:
+        """Return the earliest arrival time of a message that an engine may hold for one of its readers."""
+        if one.behind:
+            return one.behind
+        seen = min(self._caught_up.get(one.sid, (0, self._started))[1], now)
+        return max(min([seen - LATE_MS, *(self._backdate(topic, now) for topic in one.topics)]), one.start, 1)
+
+    def _denied_since(self, one: Destination, filter: str, now: int) -> int:
+        """The ACL also applies to the backlog in an engine, when that is read."""
+        return min(self._backdate(filter, now), one.behind or now)
+
     def _leave_engine(self, one: Destination, cause: str, now: int) -> None:
         if one.behind:
             self._add_gap((one.id, sources.common(one.topics), cause, UNCERTAIN), one.behind, now)
         one.behind = 0
+        self._readers.discard(one.sid)
         self._caught_up.pop(one.sid, None)
 
     def lesser(self) -> list[tuple[frozenset[int], int]]:
@@ -164,9 +181,15 @@ class Destinations:
     def withdrawn(self, sid: int, filter: str, now: int) -> None:
         """Open a gap for a subscription that the ACL has ended. It lasts until the client subscribes again."""
         if (one := self.by_sid.get(sid)) is not None:
-            since = one.missing[filter][1] if filter in one.missing else self._backdate(filter, now)
+            since = one.missing[filter][1] if filter in one.missing else self._denied_since(one, filter, now)
             one.missing[filter] = (ACL, since)
             self._save(one)
+
+    def refused(self, sid: int, filter: str, now: int) -> None:
+        """Open a gap if the ACL refuses a destination a subscription that it has had, perhaps in an earlier session."""
+        one = self.by_sid.get(sid)
+        if one is not None and filter in one.topics and filter not in one.missing:
+            self.withdrawn(sid, filter, now)
 
     def find_ended(self, ended: Ended) -> None:
         """Register a session that has ended before it was seen, so that its losses have a destination."""
@@ -174,10 +197,13 @@ class Destinations:
         if ended.sid not in self.by_sid and filters and kind_of(ended.name) != DEAD_LETTERS:
             self._add_topics(self._begin(ended.sid, ended.name, ended.utc_ms, False), filters)
 
-    def end(self, ended: Ended) -> None:
+    def end(self, ended: Ended, appended: int) -> None:
+        """``appended`` is when an engine last took a message. A reader may have ended before its backlog was seen."""
         self._checked.pop(ended.sid, None)
         self._port.state.ignored.discard(ended.sid)
         if (one := self.by_sid.pop(ended.sid, None)) is not None:
+            if ended.sid in self._readers and appended >= (since := self.unread_since(one, ended.utc_ms)):
+                one.behind = since
             self._end(one, ended.utc_ms)
 
     def check_ended(self, now: int) -> None:
@@ -246,6 +272,8 @@ class Destinations:
                 self._add_gap((one.id, sources.common(one.topics), NO_SESSION, UNCERTAIN), since, max(now, one.end))
             one.end, one.missing = 0, {}
         one.sid, self.by_sid[sid] = sid, one
+        if self._port.reads_engine(sid):
+            self._caught_up[sid] = (now, now)
         return one
 
     def _end(self, one: Destination, now: int) -> None:

@@ -11,6 +11,7 @@ from itertools import chain
 from typing import Final, TypedDict, TypeVar, final
 
 from gateway.core.base.uplink_config import MAPPING_ID
+from gateway.core.model.engine_state import ENGINE_ID
 from gateway.core.model.message import PROVISIONAL
 from gateway.core.model.outcomes import (
     ACKNOWLEDGED,
@@ -211,11 +212,14 @@ class Recorder:
         for sid, filter in outcomes.withdrawn:
             destinations.withdrawn(sid, filter, self._collected)
         former = {one.sid: destinations.by_sid.get(one.sid) for one in ended}
+        appended = self._last_append(utc) if ended else 0
         for one in ended:
-            destinations.end(one)
+            destinations.end(one, appended)
         for sid in outcomes.changed:
             destinations.check(sid, utc)
-        outcomes.withdrawn, outcomes.changed = [], {}
+        for sid, filter in outcomes.refused:
+            destinations.refused(sid, filter, self._collected)
+        outcomes.withdrawn, outcomes.refused, outcomes.changed = [], [], {}
         for sid, tally in outcomes.take_tallies().items():
             if (destination := former.get(sid) or destinations.of(sid, utc)) is not None:
                 destinations.active[destination.id] = utc
@@ -233,6 +237,12 @@ class Recorder:
             self._pending.add((INTERRUPTIONS, sources.common(topics), CONNECTION, UNCERTAIN), first, last)
         outcomes.returned = []
         self._collected = utc
+
+    def _last_append(self, utc: int) -> int:
+        """Return when an engine last took a message, or 0."""
+        known, tallies = self._destinations, self._outcomes.tallies
+        engines = (one for one in known.by_sid.values() if one.name == ENGINE_ID)
+        return max((utc if one.sid in tallies else known.active.get(one.id, 0) for one in engines), default=0)
 
     def _add_loss(self, destination: Destination | None, loss: Loss, utc: int) -> None:
         first, last = self._collected if loss.first == NOW else loss.first, utc if loss.last == NOW else loss.last
@@ -569,6 +579,8 @@ class Recorder:
             if replay is not None:
                 handled_to, unsent = replay.unsent()
             connected, backlog, waiting, handled = self._port.queue(sid, handled_to, ends_only, self._now())
+            if ends_only and waiting and not waiting[-1][0] and self._port.reads_engine(sid):
+                waiting[-1] = (self._destinations.unread_since(one, self._utc()), *waiting[-1][1:])
             if sid in self._outcomes.read_to:
                 connected = replay is None or replay.available()
             if unsent is not None:

@@ -4,8 +4,10 @@ import asyncio
 import contextlib
 import json
 import random
+import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar, final
@@ -68,6 +70,12 @@ def dead_topics(site: Site, count: int) -> list[str]:
 def queue(site: Site, action: str) -> str:
     command = [sys.executable, "-m", "gateway", "queue", action, "$dead/$engine", "--data-dir", site.gateway.data_dir]
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+
+def report(site: Site, *options: str) -> dict[str, Any]:
+    command = [sys.executable, "-m", "gateway", "report", "--json", *options, "--data-dir", site.gateway.data_dir]
+    found: dict[str, Any] = json.loads(subprocess.run(command, capture_output=True, check=False).stdout)
+    return found
 
 
 def findings(site: Site) -> str:
@@ -216,6 +224,49 @@ def test_nats_is_trimmed_while_an_application_is_offline_and_purges_are_counted(
         site.until(lambda: site.engine()["log"]["fallen_off"] == 2)
         with site.application("app-2", present=1) as alarms:
             assert numbers(alarms.take(1, WAIT_S)) == [2]
+
+
+def backlog_in_engine(site: Site) -> list[str]:
+    """Leave 20 messages in the engine for an offline application. Return the report options for their period."""
+    site.application().close()
+    since = time.time_ns() // 10**6
+    site.publish(0, 20)
+    return ["--since", str(since), "--until", str(time.time_ns() // 10**6)]
+
+
+@pytest.mark.parametrize("stopped", [False, True], ids=["running", "stopped"])
+def test_lost_nats_stream_is_a_gap_and_later_messages_arrive(server: NatsServer, tmp_path: Path, stopped: bool) -> None:
+    server.start()
+    with gateway(tmp_path, nats_settings([server])) as site:
+        period = backlog_in_engine(site)
+        if stopped:
+            site.gateway.sigterm()
+        server.kill9()
+        shutil.rmtree(server.data_dir)
+        server.start()
+        if stopped:
+            site.gateway.start()
+        site.until(lambda: site.engine()["state"] == "up" and report(site, *period)["gaps"])
+        site.publish(20, 25)
+        with site.application(present=1) as wire:
+            assert numbers(wire.take(5, WAIT_S)) == list(range(20, 25))
+            found = report(site, *period, "--destination", "app-1")
+        assert found["verdict"] == "unknown"
+        assert [(gap["destination"], gap["cause"], gap["open"]) for gap in found["gaps"]] == [
+            ("$engine", "engine", True)
+        ]
+
+
+def test_backlog_in_nats_is_a_gap_when_its_session_ends(server: NatsServer, tmp_path: Path) -> None:
+    server.start()
+    with gateway(tmp_path, nats_settings([server])) as site:
+        period = backlog_in_engine(site)
+        Wire.connect(site.gateway.port, "app-1", clean=True).close()
+        found = report(site, *period)
+        assert found["verdict"] == "unknown"
+        (gap,) = found["gaps"]
+        assert (gap["destination"], gap["cause"]) == ("app-1", "session_end")
+        assert gap["from"] <= found["from"] and found["to"] <= gap["to"]
 
 
 def test_messages_are_kept_for_a_client_whose_nats_consumer_cannot_be_created(

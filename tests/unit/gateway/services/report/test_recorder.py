@@ -346,6 +346,21 @@ def test_a_subscription_that_the_acl_ends_or_narrows_is_unknown_until_it_is_rest
     assert spans(gap, first, last) and site.report(last + MINUTE)["verdict"] == "complete"
 
 
+@pytest.mark.parametrize("had_it", [True, False])
+def test_a_refused_subscription_is_a_gap_if_an_earlier_session_had_it(had_it):
+    site = Site(acl=acl("other/#"))
+    first = site.collector(expiry=60)
+    if had_it:
+        first.subscribe("cell/#", qos=1)
+    first.disconnect()
+    site.wait(HOUR)
+    site.b.limits.acl = acl("cell/#")
+    site.reload()
+    site.collector().subscribe("cell/#", qos=1)
+    site.wait(HOUR)
+    assert gaps(site.report(site.utc - MINUTE)) == [("historian", "cell/#", "acl", None)] * had_it
+
+
 def test_a_denied_publish_concerns_the_destinations_of_its_topic():
     site = Site(acl=Acl([Rule(True, READ, "#")], [], {}))
     site.collector()
