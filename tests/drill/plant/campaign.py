@@ -15,18 +15,21 @@ from gateway.store.db.connection import DATABASE
 from tests.drill.plant import oracle
 from tests.drill.plant.clock import HOUR_MS, MINUTE_MS, Clock, Moment
 from tests.drill.plant.devices import Device
-from tests.drill.plant.facts import Inbox, Incident, Key
+from tests.drill.plant.engine import Engine
+from tests.drill.plant.facts import ENGINE, Inbox, Incident, Key
 from tests.drill.plant.oracle import Fault, Report
 from tests.drill.plant.receivers import Receiver
 from tests.drill.plant.site import MAX_PAYLOAD, NODES, Site
 
 PHASES: Final = 7
 HARMLESS_EVERY: Final = 5  # such seeds have only mishaps that lose nothing
+ENGINE_EVERY: Final = 8  # one seed in so many keeps the queues of its APPLICATION clients in NATS
 RESTARTS_MAX: Final = 3  # they take most of the processor time
 PAUSES_MS: Final = (5 * MINUTE_MS, 20 * MINUTE_MS, HOUR_MS, 3 * HOUR_MS)
 ERRORS_MS: Final = (-400 * 24 * HOUR_MS, -50 * HOUR_MS, -10 * MINUTE_MS, -20_000, 20_000, 2 * HOUR_MS)
 FLOOD_BYTES: Final = 1_400_000  # more than the quota
 WRITEBACK_MS: Final = 5 * MINUTE_MS
+MARK_MS: Final = 5 * MINUTE_MS  # between two writes of the witness
 NEVER: Final = 10**15
 FULL_DISK: Final = {"store.min_free_bytes": "900TiB", "store.error_hold_s": 0}
 PAGE: Final = 4096
@@ -71,7 +74,13 @@ class Campaign:
         self._has_filled_disk = False
         self._unsaved: list[Incident] = []  # until the gateway starts with room on its disk
         self._silent: Device | None = None
+        self._began = self.clock.moment()
+        self._stream_lost_in = 0  # a phase
+        self._lost_stream: Incident | None = None  # until the gateway has had time to notice
         self._configure()
+        if seed % ENGINE_EVERY == ENGINE_EVERY // 2:
+            self._add_engine(Engine(folder))
+        self._say("settings", (self.clock.error_ms, self.site.settings))
 
     def _say(self, event: str, detail: object = "") -> None:
         self.seen[event] += 1
@@ -110,7 +119,15 @@ class Campaign:
         elif self._maybe(0.4):
             site.mes.session_expiry_s = site.settings["mqtt.session_expiry_interval"] = 1800
             causes.add("session_end")
-        self._say("settings", (self.clock.error_ms, site.settings))
+
+    def _add_engine(self, engine: Engine) -> None:
+        site = self.site
+        site.engine = engine
+        site.settings |= engine.settings()
+        site.settings.setdefault("client_type", [{"client_id": "mes", "type": "application"}])
+        site.mes.inbox.reads_engine = True
+        site.historian.inbox.reads_engine = "collector" in site.settings
+        self._stream_lost_in = 0 if self.harmless else self.rare.randint(2, PHASES)
 
     def run(self) -> None:
         with self.site as site:
@@ -158,6 +175,7 @@ class Campaign:
             self._traffic()
         site.barrier()
         stalled()
+        self._lose_stream()
         if self._backup is None and self._maybe(0.15):
             self._take_backup()
         site.settle()
@@ -172,6 +190,8 @@ class Campaign:
             site.skip(ms)
         site.pass_replay_window()
         site.settle()
+        if self._lost_stream is not None:
+            self._lost_stream.last, self._lost_stream = self.clock.moment(), None
         if not site.link.cut and all(one.wanted for one in site.receivers) and self.clock.synchronised:
             self._drained = self.clock.moment()
         site.skip(chance.choice(PAUSES_MS))
@@ -264,11 +284,11 @@ class Campaign:
 
     def _make_mistake(self, one: Receiver, returns: bool) -> None:
         if returns:
-            one.clean, one.qos = self.rare.random() < 0.5, self.rare.choice([0, 1])
+            one.clean, one.qos = self._rarely(0.5), self.rare.choice([0, 1])
             if one.clean:
                 self._note_unsubscribed(one)
             self.seen.update(["clean start"] * one.clean + ["subscription at QoS 0"] * (not one.qos))
-        elif one.ready and self.rare.random() < 0.5:
+        elif one.ready and self._rarely(0.5):
             self._say("unsubscribe", one.name)
             self._note_unsubscribed(one)
             one.unsubscribe()
@@ -284,6 +304,9 @@ class Campaign:
         if one is self.site.mes and "session_end" in self.facts.causes:
             self._unsubscribed.append(self._incident("no_session", one.name))
             self.facts.ended.add(one.name)
+            if one.inbox.reads_engine:  # with a backlog of unknown size
+                self._unsubscribed.append(self._incident("session_end", one.name))
+                self.facts.incidents.append(Incident("session_end", self._began, self.clock.moment(), one.name))
 
     def _note_subscriptions(self) -> None:
         self.site.barrier()
@@ -329,6 +352,17 @@ class Campaign:
 
         return catch_up if how == "slow" else lambda: self._set_online(one, False)
 
+    def _lose_stream(self) -> None:
+        """The gateway cannot know which of the messages that it has ever appended were unread."""
+        if self.site.engine is None or self.facts.phase != self._stream_lost_in:
+            return
+        self._say("lost stream", "" if self.site.gateway.running() else "while the gateway is down")
+        self._stream_lost_in = 0
+        self.site.engine.lose_stream()
+        self._lost_stream = Incident("engine", self._began, None, ENGINE)
+        self.facts.incidents.append(self._lost_stream)
+        self.facts.causes.add("qos0_offline")
+
     def _edit_acl(self) -> None:
         site = self.site
         if self._denied:
@@ -349,6 +383,8 @@ class Campaign:
         self._denied = client
         self._unsubscribed.append(self._incident("acl", client))
         first = (topic == NODES and self.site.oldest_unmapped()) or since  # perhaps by the clock of an earlier boot
+        if any(one.name == client and one.inbox.reads_engine for one in self.site.receivers):
+            first = self._began  # the edit also applies to its backlog
         self.facts.incidents.append(Incident("acl", first, self._unsubscribed[-1].first, client))
 
     def _allow_all(self) -> None:
@@ -411,6 +447,7 @@ class Campaign:
         )
         self.facts.now_ms = self.clock.gateway_ms()
         self._fail_on(oracle.missing(self.facts, stopped := site.report()), stopped)
+        self._lose_stream()
         restored = self._restore() if self._backup is not None else None
         alive = stopped_at if restored is None else restored.first  # as the store knows it
         intact = self.clock.synchronised and not site.may_exit and restored is None
@@ -432,12 +469,16 @@ class Campaign:
             self._unsubscribed = [self._incident(one.cause, one.destination) for one in self._unsubscribed]
             if crash is not None and site.settings["durability"] == "os":  # as after a power cut
                 crash.last = Moment(stopped_at.ms + WRITEBACK_MS)
+            if self._unsaved and error_ms:  # only the witness shows when that run has ended
+                self.facts.incidents.append(Incident("no_records", stopped_at, Moment(stopped_at.ms + MARK_MS)))
         if not self._denied and self._maybe(0.15):
             self._deny(stopped_at)
         site.start()
         self._note_start(down, crash)
         if restored is not None:
             restored.last = self.clock.moment()
+            witnessed = Moment(stopped_at.ms + MARK_MS) if kill and not self.clock.synchronised else stopped_at
+            self.facts.incidents += [Incident("restore", restored.first, witnessed)] * (boot != self.clock.boot)
         if restored is not None or boot != self.clock.boot:  # a clock that was behind can no longer be corrected
             behind = [end for end in self._ends if end.ms > alive.ms]
             self.facts.incidents += [Incident("clock", end, self.clock.moment()) for end in behind]
@@ -469,7 +510,8 @@ class Campaign:
                 device.measure()
                 device.flush()
             site.barrier()
-            site.skip(70_000)
+            site.skip(3000)  # the recorder dates a refusal by its next tick
+            site.skip(67_000)
         site.stop(kill, began)
         site.host.wanted = host_wanted
         for key in FULL_DISK:

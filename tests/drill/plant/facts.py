@@ -8,6 +8,7 @@ from tests.drill.plant.clock import Moment
 FIRST_ID: Final = 1_000_000  # no other number in a payload is as large
 SPARKPLUG: Final = "spBv1.0/"
 MAPPING: Final = "$sparkplug/mapping"
+ENGINE: Final = "$engine"
 
 
 class Key(NamedTuple):
@@ -45,6 +46,7 @@ class Inbox:
     destination: str
     filters: tuple[str, ...]
     confirms: bool = True  # it acknowledges what it gets
+    reads_engine: bool = False
     got: set[Key] = field(default_factory=set)
     unconfirmed: set[Key] = field(default_factory=set)  # of those, the ones that the gateway may not know it has
 

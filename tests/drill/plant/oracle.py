@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from tests.drill.plant.clock import HOUR_MS
-from tests.drill.plant.facts import MAPPING, Facts, Inbox, Value
+from tests.drill.plant.facts import ENGINE, MAPPING, Facts, Inbox, Value
 
 WIDER_MS: Final = 70_000  # by which a range may be too wide at each end: about a minute
 LAST_VALUES: Final = 2  # of a node's devices, which a replay still knows when their messages are dropped
@@ -39,14 +39,14 @@ def owed(facts: Facts, inbox: Inbox) -> list[Value]:
     return [value for value in facts.values if value.topic in wanted]
 
 
-def covers(gap: Gap, destination: str, value: Value) -> bool:
+def covers(gap: Gap, inbox: Inbox, value: Value) -> bool:
     """Tell whether the gap has the destination, the source and the time of a value."""
     if gap["from"] > value.last.ms or gap["to"] < value.first.ms:
         return False
     if value.origin and gap["destination"] in (None, MAPPING) and matches(gap["source"], value.origin):
         return True
     named = gap["source"] == value.source or matches(gap["source"], value.topic)
-    return named and gap["destination"] in (None, destination)
+    return named and gap["destination"] in (None, inbox.destination, ENGINE if inbox.reads_engine else None)
 
 
 def _some(values: list[Value]) -> str:
@@ -70,7 +70,7 @@ def missing(facts: Facts, report: Report, destination: str = "", source: str = "
             lacking = [value for value in lacking if value.last.ms <= row["to"]]
         if row is None and report["verdict"] not in GOOD:  # a lost database takes the destinations' lifetimes with it
             unrecorded = [gap for gap in report["gaps"] if gap["cause"] == "no_records"]
-            lacking = [value for value in lacking if not any(covers(gap, name, value) for gap in unrecorded)]
+            lacking = [value for value in lacking if not any(covers(gap, inbox, value) for gap in unrecorded)]
         if destination not in ("", name) or not lacking or (row is None and name in facts.ended):
             continue
         if report["verdict"] in GOOD or row is None or row["verdict"] in GOOD:
@@ -78,9 +78,11 @@ def missing(facts: Facts, report: Report, destination: str = "", source: str = "
             continue
         if not report["running"]:  # it knows only what was saved
             continue
+        if inbox.reads_engine and row["backlog"]:  # only the engine knows how many wait
+            continue
         if MAPPING not in rows or report["from"]:  # they may wait there, or count as queued when they were mapped
             lacking = [value for value in lacking if not value.origin]
-        gaps = {value: [gap for gap in report["gaps"] if covers(gap, name, value)] for value in lacking}
+        gaps = {value: [gap for gap in report["gaps"] if covers(gap, inbox, value)] for value in lacking}
         outside = [value for value in lacking if not gaps[value]]
         queued = row["queued"] + (rows[MAPPING]["queued"] if MAPPING in rows else 0)
         if len(outside) > queued:
@@ -110,12 +112,15 @@ def _of_damage(facts: Facts, gap: Gap) -> str:
     """Damage costs what was queued, and the records of any earlier time, until the start that finds it."""
     if gap["messages"] is None and not _uncounted(facts, gap) and gap["cause"] == "no_records":
         return ""
-    first = min(one.first.ms for one in facts.incidents if one.cause == "damaged")
-    first -= first % HOUR_MS  # of a queue with backdated messages, only the hours are known
-    times = [first, *(one.ms for one in facts.starts if one.true_ms >= facts.damaged_at)]
+    drained = [one.first for one in facts.incidents if one.cause == "damaged"]
+    since = min(one.true_ms for one in drained)
+    ends = [one.first for one in facts.incidents if one.cause in ("gateway_down", "restore")]  # a clock may be set back
+    times = [one.ms for one in drained + ends if one.true_ms >= since]
+    times.append(min(times) // HOUR_MS * HOUR_MS)  # of a queue with backdated messages, only the hours are known
+    times += [one.ms for one in facts.starts if one.true_ms >= facts.damaged_at]
     # A lost subscription lasts until it is renewed. An unreadable message is found later, and may have lost its time.
     if gap["destination"] is not None or gap["messages"] is not None:
-        times.append(facts.now_ms + HOUR_MS)
+        times.append(max(facts.now_ms, *times) + HOUR_MS)
     if gap["cause"] == "no_records":  # a row of records ends with the hour of its last totals
         times += [0, max(times) + HOUR_MS]
     return _too_wide(facts, gap, times)
@@ -134,12 +139,14 @@ def unhealthy(facts: Facts, report: Report, health: dict[str, Any], week: Report
             for value in owed(facts, inbox)
             if value.taken and value.key not in inbox.got and facts.now_ms - WEEK_MS < value.first.ms <= facts.now_ms
         ]
-        if lost and row is not None and not row["ended"] and inbox.confirms and not _has_queued(rows, name):
+        if lost and row is not None and not row["ended"] and inbox.confirms and not _has_queued(rows, inbox):
             yield Fault(name, f"{_some(lost)} are lost, but health is {health}")
 
 
-def _has_queued(rows: dict[str, Any], name: str) -> bool:
-    return any(rows[one]["queued"] for one in (name, MAPPING) if one in rows)
+def _has_queued(rows: dict[str, Any], inbox: Inbox) -> bool:
+    if inbox.reads_engine and rows[inbox.destination]["backlog"]:
+        return True
+    return any(rows[one]["queued"] for one in (inbox.destination, MAPPING) if one in rows)
 
 
 def _too_wide(facts: Facts, gap: Gap, times: list[int]) -> str:
@@ -168,15 +175,15 @@ def _counted(facts: Facts, gap: Gap) -> str:
     shared = gap["destination"] in (None, MAPPING)
     lost = {
         value
-        for inbox in facts.inboxes
+        for inbox in (*facts.inboxes, *[Inbox(ENGINE, ("#",))] * (gap["destination"] == ENGINE))
         if shared or inbox.destination == gap["destination"]
         for value in owed(facts, inbox)
-        if covers(gap, inbox.destination, value) and (value.key not in inbox.got or value.key in inbox.unconfirmed)
+        if covers(gap, inbox, value) and (value.key not in inbox.got or value.key in inbox.unconfirmed)
     }
     if gap["messages"] > len(lost) + LAST_VALUES * replayed or not gap["messages"]:
         return f"at most {len(lost)} messages are lost"
-    if not lost:
-        return ""
+    if not lost or any(inbox.reads_engine and inbox.destination == gap["destination"] for inbox in facts.inboxes):
+        return ""  # an engine's messages may have no arrival time
     times = [ms for value in lost for ms in (value.first.ms, value.last.ms)]
     if gap["destination"] is None and gap["source"] == "#":  # only a counter shows it, since its record was not saved
         times += [at.ms for one in facts.incidents if one.cause == "no_records" for at in (one.first, one.last) if at]
@@ -217,5 +224,6 @@ def unsettled(facts: Facts, report: Report) -> Iterator[Fault]:
             if counted != row["dropped"] + row["dead_lettered"]:
                 yield Fault(name, f"its gaps have {counted} messages: {row}")
             others = sum(not value.id for value in owed(facts, inbox))
-            if not len(inbox.got - inbox.unconfirmed) <= row["acknowledged"] + row["sent"] <= len(inbox.got) + others:
+            most = NO_END if inbox.reads_engine else len(inbox.got) + others  # an engine repeats after each reconnect
+            if not len(inbox.got - inbox.unconfirmed) <= row["acknowledged"] + row["sent"] <= most:
                 yield Fault(name, f"it got {len(inbox.got)} values and up to {others} births and deaths: {row}")

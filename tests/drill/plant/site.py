@@ -20,7 +20,8 @@ from gateway.store.db.connection import DATABASE
 from gateway.store.db.migrations import create
 from tests.drill.plant.clock import Clock, Moment
 from tests.drill.plant.devices import GROUP, MAPPED_NODE, Device, EdgeNode, MappedSensor, Sensor
-from tests.drill.plant.facts import MAPPING, SPARKPLUG, Facts, Inbox, Value
+from tests.drill.plant.engine import Engine
+from tests.drill.plant.facts import ENGINE, MAPPING, SPARKPLUG, Facts, Inbox, Value
 from tests.drill.plant.launcher import GatewayProcess
 from tests.drill.plant.network import Client, Link, Network
 from tests.drill.plant.oracle import Report
@@ -88,6 +89,7 @@ class Site:
         self.gateway = GatewayProcess(self.config, clock.file, folder / "gateway.log")
         self.mosquitto = Mosquitto(folder / "mosquitto")
         self.link = Link(self.network, self.mosquitto.port)
+        self.engine: Engine | None = None
         self.may_exit = False  # to salvage its database
         self.manage = Gateway(Sources(self.config), Caller("drill", "admin"), lambda warning: None)
         self.mapped = 0  # so many of the values are known to have passed the mapping
@@ -145,6 +147,8 @@ class Site:
         self.network.close()
         self.gateway.close()
         self.mosquitto.kill9()
+        if self.engine is not None:
+            self.engine.server.kill9()
 
     # The gateway
 
@@ -152,6 +156,8 @@ class Site:
         """Start everything, the receivers before the devices."""
         create(self.data_dir / DATABASE)
         self.mosquitto.start()
+        if self.engine is not None:
+            self.engine.server.start()
         if any(rule.get("keep_queue") for rule in self.settings.get("collector", ())):
             self.settings["allow_anonymous"] = True
             self.write_settings()
@@ -301,12 +307,13 @@ class Site:
     def settle(self) -> None:
         """Wait until every receiver that can has emptied its queue."""
         self.barrier()
-        names, rows = {*self._reachable(), MAPPING}, []
+        names, rows = {*self._reachable(), MAPPING, ENGINE}, []
 
         def drained() -> bool:
             found = self.report()
             rows[:] = [row for row in found["destinations"] if row["name"] in names]
             busy = [row["name"] for row in rows if not row["connected"] or row["queued"] or row["backlog"]]
+            busy += self.engine.behind(names) if self.engine is not None else []
             if found["running"] and (not busy or (busy == [MAPPING] and self._mapping_awaits_clock())):
                 self.mapped = self.mapped if busy else len(self.facts.values)
                 return True

@@ -92,11 +92,11 @@ def test_damage_explains_only_the_dead_letters_of_a_sparkplug_host(facts, damage
     assert ("nothing of this kind has happened" in found) != (damaged and is_host and kept)
 
 
-def test_mapped_value_can_be_lost_before_or_after_the_mapping():
+def test_mapped_value_can_be_lost_before_or_after_the_mapping(facts):
     mapped = value(5, LOST_AT, "spBv1.0/Plant/DDATA/Cell/press1", "cell/press1/data")
-    assert oracle.covers(gap(destination=MAPPING, source="cell/press1/data"), "historian", mapped)
-    assert oracle.covers(gap(source="Plant/Cell"), "historian", mapped)
-    assert not oracle.covers(gap(source="cell/press1/data"), "historian", mapped)
+    assert oracle.covers(gap(destination=MAPPING, source="cell/press1/data"), facts.inboxes[0], mapped)
+    assert oracle.covers(gap(source="Plant/Cell"), facts.inboxes[0], mapped)
+    assert not oracle.covers(gap(source="cell/press1/data"), facts.inboxes[0], mapped)
 
 
 @pytest.mark.parametrize(
