@@ -59,6 +59,7 @@ NO_ROLE: Final = Role(DATA, 1, "")
 _ROLES: Final = {
     key: Role(kind, rank + 1, key) for kind, keys in _SPELLINGS.items() for rank, key in enumerate(keys.split())
 }
+MEASURED: Final = Role(VALUE, len(_ROLES), "measurement")  # that field's role if it holds the number itself
 _cache: Final[dict[str, Role]] = {}
 
 
@@ -82,6 +83,8 @@ def chosen_roles(options: Options) -> dict[str, Role]:
     fields = [options.name_field, options.value_field, options.time_field, options.quality_field, options.unit_field]
     if not any(fields):
         return {}
-    keys = [field.rpartition("/")[2] for field in fields]
-    kinds = [NAME, VALUE, TIME, QUALITY, UNIT]
-    return {key: Role(kind, 0, plain(key)) for key, kind in zip(keys, kinds, strict=True) if key}
+    keys = [
+        (field.rpartition("/")[2], kind) for field, kind in zip(fields[1:], [VALUE, TIME, QUALITY, UNIT], strict=True)
+    ]
+    keys += [(field.strip().rpartition("/")[2], NAME) for field in options.name_field.split(",")]
+    return {key: Role(kind, 0, plain(key)) for key, kind in keys if key}

@@ -22,6 +22,7 @@ _BAD_WORDS: Final = (
     "bad", "invalid", "err", "fault", "fail", "false", "nok", "not_", "not ", "notconn", "timeout", "comm_", "commerr",
     "commfail", "offline", "disconnected", "unavailable",
 )  # fmt: skip
+_FAILURES: Final = ("err", "bad", "invalid", "fault", "fail", "overrange", "underrange", "overflow")
 _NO_ERROR: Final = ("", "0", "no", "none", "null", "false", "ok", "good", "success", "noerror")
 
 
@@ -91,7 +92,12 @@ def is_error(given: object) -> bool:
 def is_placeholder(text: str) -> bool:
     """Tell whether a text stands where a number is missing."""
     word = text.strip(" -?*#_\0").lower()
-    return word in ("", "n/a", "na", "null", "none", "err", "error", "bad", "invalid", "unavailable")
+    return word in ("", "n/a", "na", "null", "none", "unavailable") or word.startswith(_FAILURES)
+
+
+def is_number(given: object) -> bool:
+    """Tell whether something is a number, with or without quotes."""
+    return type(given) in (int, float) or (isinstance(given, str) and _FLOAT.fullmatch(given) is not None)
 
 
 def _from_code(key: str, code: int) -> int:

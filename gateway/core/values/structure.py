@@ -11,7 +11,7 @@ from gateway.core.base.value_options import DEFAULTS, Options
 from gateway.core.values import roles
 from gateway.core.values.model import BAD, DEPTH_MAX, GOOD, UNCERTAIN, Result, UnreadableError, Value, joined
 from gateway.core.values.roles import DATA, DEVICE, ID, NAME, QUALITY, TIME, TYPE, UNIT, VALUE, VALUES, Role
-from gateway.core.values.scalars import NO_QUALITY, is_error, is_placeholder, number_in, quality_of, value_of
+from gateway.core.values.scalars import NO_QUALITY, is_error, is_number, is_placeholder, number_in, quality_of, value_of
 from gateway.core.values.series import series_name
 from gateway.core.values.times import NO_DATE, Clock
 
@@ -27,7 +27,17 @@ _ROWS: Final = ("values", "vals", "rows", "data")
 _CAPTIONS: Final = ("displayname", "browsename", "label")  # names that several tags may have
 _ELECTRICAL: Final = ("i", "a", "p", "w", "f", "pf", "hz", "kw", "kwh")  # beside these, "v" and "q" are quantities
 _QUALITIES: Final = ("quality", "qualitycode", "qual", "qc", "q", "statuscode")
-_NUMERIC: Final = re.compile(r"int|float|real|double|single|num|decimal|word|long|short|byte|analog|^[uif]\d", re.I)
+_SENSORS: Final = ("sensorname", "sensorid")  # beside several readings, they name a device
+_MESSAGE_IDS: Final = ("messageid", "msgid", "eventid", "requestid", "correlationid", "traceid")
+_UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.I)
+_DATATYPE: Final = re.compile(
+    r"(?:system\.|xs:|s7|vt|generic|(?:un)?signed)?(?:(?:u?[sdl]?|[wq])(?:integer|int|float|real|double|single|number"
+    r"|numeric|decimal|word|long|short|byte|boolean|bool|bit|string|str|text|char|analog|digital|datetime|time|array)"
+    r"\d*+|(?:ui|[uifr])\d++){1,2}(?:\[\d*\])?"
+)
+_NUMERIC: Final = re.compile(
+    r"int|float|real|double|single|num|decimal|word|long|short|byte|analog|^(?:vt_)?u?[uifr]\d", re.I
+)
 
 
 @final
@@ -44,6 +54,7 @@ class Place:
         self.type: str = ""  # how the tag wants a text to be read: "number", "bool", "text" or ""
         self.variant: int = 0
         self.rated: bool = False  # in its rows, a number after the value is a quality
+        self.boxed: bool = False  # each of its members is a list, even a single value
 
     def within(self, name: str, key: object) -> "Place":
         """Return the place one level down; a ``name`` of "" adds nothing to the values' names."""
@@ -55,6 +66,7 @@ class Place:
         if not name:
             place.unit = self.unit
             place.type = self.type
+            place.boxed = self.boxed
         return place
 
 
@@ -118,14 +130,17 @@ class Walker:
 
     def _list(self, items: list[Any], place: Place) -> None:
         keys = {item[0][0] for item in items if isinstance(item, tuple) and len(item) == 1}
-        is_keyed = len(items) == 1 or len(keys) == len(items)  # such as [{"a": 1}, {"b": 2}]
+        is_keyed = len(keys) == len(items)  # such as [{"a": 1}, {"b": 2}]
+        column = self._clock.column_of([item for item in items if _is_row(item)])
+        if column < 0 and place.rated:  # samples from a device whose clock is not set
+            column = 0
         spot = self._spot
         for at, item in enumerate(items):
             self._spot = hash((spot, at))
             position = _UNNUMBERED if is_keyed else at
             if isinstance(item, tuple):
                 self._object(item, place, position)
-            elif not (isinstance(item, list) and self._row(item, place)):
+            elif not (_is_row(item) and self._row(item, column, place)):
                 named = place if place.name or position < 0 else place.within(self._bare, "")
                 self._any(item, self._positioned(named, position))
 
@@ -137,25 +152,24 @@ class Walker:
         made.type = place.type
         return made
 
-    def _row(self, row: list[Any], place: Place) -> bool:
+    def _row(self, row: list[Any], column: int, place: Place) -> bool:
         """Read a list that holds a name or a time, then a value, and perhaps a time or a quality."""
-        if not 2 <= len(row) <= 4 or any(isinstance(cell, list) for cell in row):
-            return False
-        times = [at for at, cell in enumerate(row) if self._clock.instant(cell) != NO_DATE][:1]
-        rest = [cell for at, cell in enumerate(row) if at not in times]
+        instant = self._clock.instant(row[column]) if 0 <= column < len(row) else NO_DATE
+        is_dated = instant != NO_DATE or (0 <= column < len(row) and (row[column] is None or is_number(row[column])))
+        rest = [cell for at, cell in enumerate(row) if at != column or not is_dated]
         named = len(rest) > 1 and isinstance(rest[0], str) and rest[0] != "" and not isinstance(rest[1], str)
-        if not named and not times:
+        if not named and not is_dated:
             return False
         made = place.within(self._part(rest[0]), rest[0]) if named else place.within("", "")
-        if times:
-            made.time = self._clock.time_for(self._clock.instant(row[times[0]]))
+        if is_dated:
+            made.time = self._clock.time_for(instant, place.time)
         cells = rest[int(named) :]
         if len(cells) == 2 and (isinstance(cells[1], str) or (place.rated and cells[1] in (0, 1, 2, 3, GOOD))):
             quality = quality_of("qc", cells[1], self._options)
             if quality != NO_QUALITY and (place.rated or str(cells[1])[:1].isalpha()):
                 made.quality = min(made.quality, quality)
                 cells.pop()
-        self._any(cells, made)
+        self._any(cells[0] if len(cells) == 1 else cells, made)
         return True
 
     def _role(self, key: str) -> Role:
@@ -167,8 +181,17 @@ class Walker:
                 return roles.NO_ROLE
         return roles.usual_role(key)
 
-    def _object(self, pairs: Pairs, outer: Place, position: int) -> None:
+    def _fields(self, pairs: Pairs) -> list[Field]:
         fields = [Field(key, content, self._role(key)) for key, content in pairs]
+        for field in fields:
+            if field.role.key == "measurement" and field.role.rank != 0 and is_number(field.content):
+                if not any(one.role.kind in (VALUE, VALUES) for one in fields):
+                    field.role = roles.MEASURED
+                break
+        return fields
+
+    def _object(self, pairs: Pairs, outer: Place, position: int) -> None:
+        fields = self._fields(pairs)
         value: Field | None = None
         place = outer
         spot = self._spot
@@ -295,7 +318,12 @@ class Walker:
                 made.quality = GOOD
             elif type(field.content) in (int, float) and len(fields) <= 4 and field.role.kind == DATA:
                 made.unit = _only_unit(fields)
-        self._any(field.content, made)
+        content = field.content
+        if field.role.kind == VALUES and isinstance(content, tuple):
+            made.boxed = all(isinstance(inner, list) for _, inner in content)
+        elif place.boxed and isinstance(content, list) and len(content) == 1 and not _is_nested(content[0]):
+            content = content[0]
+        self._any(content, made)
 
     def _samples(self, fields: list[Field]) -> Field | None:
         """Return the field that holds one tag's value or samples, if it is not a wrapper of several tags."""
@@ -303,14 +331,14 @@ class Walker:
             content = field.content
             if field.role.kind == VALUES and not isinstance(content, tuple):
                 first = content[0] if isinstance(content, list) and content else None
-                if not isinstance(first, tuple) or not any(self._role(key).kind in (NAME, ID) for key, _ in first):
+                if not isinstance(first, tuple) or not any(one.role.kind in (NAME, ID) for one in self._fields(first)):
                     return field
         return None
 
     def _described(self, fields: list[Field], value: Field | None, outer: Place, position: int) -> Place:
         """Return the place that the object's name, time and quality make, and mark those fields as used."""
         names = self._names(fields, value, position)
-        time = self._time(fields, bool(names) and value is not None)
+        time = self._time(fields, bool(names) and value is not None, outer.time, position != _NO_LIST)
         place = outer
         if len(names) > 1 and names[0] == outer.name and not self._in_full:  # each tag repeats its device
             names = names[1:]
@@ -336,11 +364,14 @@ class Walker:
             return series_name(str(labels[0].content), [(key, str(tag)) for key, tag in tags]).split("/")
         found = [_best(labels, DEVICE)]
         name = _best(labels, NAME)
+        given = [field for field in labels if field.role.rank == 0]
+        if len(given) > 1:
+            given = [field for key in self._chosen for field in given if field.key == key]
         if value is not None or position != _NO_LIST or (name is not None and self._is_failed_tag(fields, name)):
             kinds = [field for field in fields if field.role.kind == TYPE and _is_quantity(field.content)]
-            found.append(name)
-            if name is None or (name.role.key in _CAPTIONS and name.role.rank != 0):
-                found.append(_best(labels, ID))
+            found += given or [name]
+            if not self._options.name_field and (name is None or name.role.key in _CAPTIONS):
+                found.append(self._tag_id(labels, position))
             if kinds and (value is not None or not any(found)):  # such as {"type": "humidity", "value": 40}
                 found.append(kinds[0])
             if self._in_full:
@@ -349,12 +380,23 @@ class Walker:
                 found += [field for field in labels + further if field not in chosen]
             if position != _NO_LIST and not any(found):
                 found = [_other_name(fields, value is not None)]
+        elif given:
+            found += given
+        else:
+            found += [field for field in labels if _is_sensor(field)][:1]
         names = [field for field in found if field is not None]
         for field in names:
             field.used = True
         return [str(field.content) for field in names]
 
-    def _time(self, fields: list[Field], is_tag: bool) -> int | None:
+    def _tag_id(self, labels: list[Field], position: int) -> Field | None:
+        field = _best(labels, ID)
+        if field is None or position != _NO_LIST or field.role.key != "id" or not _UUID.fullmatch(str(field.content)):
+            return field
+        self._result.notes["a UUID is taken for the id of the message; --name-field makes it a name"] = True
+        return None
+
+    def _time(self, fields: list[Field], is_tag: bool, outer: int, is_item: bool) -> int | None:
         """Return the object's time, 0 for the arrival time, or None if it has no time field."""
         best: Field | None = None
         instant = NO_DATE
@@ -362,14 +404,16 @@ class Walker:
             if field.role.kind != TIME or isinstance(field.content, list):
                 continue
             found = self._clock.instant(field.content)
-            if found == NO_DATE and not (is_tag or field.role.certain):
+            if found == NO_DATE and not field.role.certain and not (is_tag and _may_be_uptime(field, fields)):
                 continue
-            field.used = found != NO_DATE or is_tag  # otherwise it may be a duration
+            field.used = found != NO_DATE or (is_tag and not is_number(field.content))  # a number may be a duration
             if best is None or (found > 0, -field.role.rank) > (instant > 0, -best.role.rank):
                 best = field
                 instant = found
         if best is not None:
-            return self._clock.time_for(instant)
+            best.used = best.used or is_tag
+            is_duration = outer != 0 and not best.used and not is_item
+            return None if is_duration else self._clock.time_for(instant, outer)
         for field in fields:
             if isinstance(field.content, tuple) and field.key.lower() in _HEADERS:
                 for key, content in field.content:
@@ -420,11 +464,13 @@ class Walker:
         head = next((one for one in lists if roles.plain(one.key) in _COLUMNS and _all_text(one.content)), None)
         body = next((one for one in lists if one.key.lower() in _ROWS), None)
         times = next((one for one in lists if one.role.kind == TIME), None)
+        is_single = False
         if head is not None and body is not None:
             rows = body.content if isinstance(body.content[0], list) else [body.content]
             if not all(isinstance(row, list) and len(row) == len(head.content) for row in rows):
                 return False
             objects = [tuple(zip(head.content, row, strict=True)) for row in rows]
+            is_single = rows is not body.content
             lists = [head, body]
         elif times is not None:
             lists = [one for one in lists if len(one.content) == len(times.content)]
@@ -434,7 +480,7 @@ class Walker:
             return False
         taken = set(lists)
         rest = [(field.key, field.content) for field in fields if field not in taken]
-        self._object((*rest, ("values", objects)), place.within("", ""), _NO_LIST)
+        self._object((*rest, ("values", objects[0] if is_single else objects)), place.within("", ""), _NO_LIST)
         return True
 
 
@@ -449,6 +495,7 @@ def _best(fields: list[Field], kind: int) -> Field | None:
 def _other_name(fields: list[Field], has_value: bool) -> Field | None:
     """Return the field that names a list's item without having a usual spelling, if only one can."""
     texts = [field for field in fields if field.role.kind == DATA and isinstance(field.content, str) and field.content]
+    texts = [field for field in texts if roles.plain(field.key) not in _MESSAGE_IDS]
     for field in fields:
         if not texts and isinstance(field.content, tuple) and field.key.endswith(("_ids", "Ids")):
             texts = [Field(key + "_id", one, roles.NO_ROLE) for key, one in field.content if _is_label(one)][:1]
@@ -465,6 +512,19 @@ def _is_nested(content: object) -> bool:
     return isinstance(content, (tuple, list))
 
 
+def _is_row(item: Any) -> bool:
+    return isinstance(item, list) and 2 <= len(item) <= 4 and not any(isinstance(cell, list) for cell in item)
+
+
+def _is_sensor(field: Field) -> bool:
+    return field.role.key in _SENSORS or (field.role.key == "sensor" and not is_number(field.content))
+
+
+def _may_be_uptime(field: Field, fields: list[Field]) -> bool:
+    """Tell whether a field such as "t" may be a tag's time, rather than a device's temperature."""
+    return type(field.content) is not float and any(one.used and one.role.kind != DEVICE for one in fields)
+
+
 def _is_label(content: Any) -> bool:
     return type(content) is int or (isinstance(content, str) and content != "")
 
@@ -473,12 +533,7 @@ def _is_quantity(content: Any) -> bool:
     """Tell whether the content of a field "type" says what is measured, rather than how it is encoded."""
     if not isinstance(content, str) or not content or len(content) > 64:
         return False
-    return not re.fullmatch(
-        r"(?:[a-z]{0,3}|system\.|xs:|unsigned ?)(?:int|integer|float|real|double|single|number|numeric|decimal|word"
-        r"|long|short|byte|bool|boolean|bit|string|str|text|char|analog|digital|time|datetime|array|[uif]\d)"
-        r"\d*(?:\[\d*\])?",
-        content.lower(),
-    )
+    return _DATATYPE.fullmatch(roles.plain(content)) is None
 
 
 def _all_text(items: list[Any]) -> bool:
@@ -536,7 +591,7 @@ def _judges_others(field: Field, wraps: bool) -> bool:
     """Tell whether a field is the quality of the fields beside it. A number may be a flow or a rate of good parts."""
     key, content = field.role.key, field.content
     if key in ("valid", "isvalid"):
-        return isinstance(content, bool)
+        return isinstance(content, int) and content in (0, 1)
     if key not in _QUALITIES:
         return wraps and _is_status_code(field)
     if isinstance(content, str):

@@ -75,15 +75,36 @@ class Clock:
         self._result.notes["a time is too far in the past or the future, so the arrival time is used"] = True
         return REJECTED
 
-    def time_for(self, instant: int) -> int:
-        """Return the time for values with this result of instant(), 0 for the arrival time; count a rejected one."""
+    def time_for(self, instant: int, outer: int = 0) -> int:
+        """Return the time for values with this result of instant(), 0 for the arrival time; count a rejected one.
+
+        ``outer`` is the time of the enclosing object, which stands in for a time that is no date.
+        """
         if self._options.arrival_time:
             return 0
-        if instant == NO_DATE:
-            self._result.notes["a time is no recent date (an uptime?), so the arrival time is used"] = True
-        if instant <= 0:
-            self._result.rejected_times += 1
-        return max(instant, 0)
+        if instant > 0:
+            return instant
+        self._result.rejected_times += 1
+        if instant == REJECTED:
+            return 0
+        used = "the enclosing object's time" if outer else "the arrival time"
+        self._result.notes[f"a time is no recent date (an uptime?), so {used} is used"] = True
+        return outer
+
+    def column_of(self, rows: list[list[object]]) -> int:
+        """Return the column that dates some rows, or -1. Of several, it is the one nearest to the arrival time.
+
+        A 32-bit counter passes through all dates in seconds, so most of a column must be dates.
+        """
+        best, nearest = -1, 0
+        for column in range(max([len(row) for row in rows], default=0)):
+            cells = [row[column] for row in rows if column < len(row)]
+            dates = [instant for cell in cells if (instant := self.instant(cell)) != NO_DATE]
+            if 2 * len(dates) > len(cells):
+                distance = min([abs(instant - self.arrived) if instant > 0 else 0 for instant in dates])
+                if best < 0 or distance < nearest:
+                    best, nearest = column, distance
+        return best
 
     def _is_believable(self, utc_ms: int) -> bool:
         return max(self._earliest, DAY_MS) <= utc_ms <= self._latest

@@ -48,7 +48,7 @@ KEYS: Final = {
     "arrival_time": Key(Boolean(), False, "Date values by their arrival, and ignore the device's times."),
     "time_zone": Key(_ZONE, "", "Zone of device times that have none, such as Europe/Berlin or +01:00."),
     "decimal_comma": Key(Boolean(), False, "Read 21,5 as 21.5."),
-    "name_field": Key(_FIELD, "", "JSON field with a tag's name."),
+    "name_field": Key(_FIELD, "", "JSON field with a tag's name, or several, such as line,tag."),
     "value_field": Key(_FIELD, "", "JSON field with a tag's value."),
     "time_field": Key(_FIELD, "", "JSON field with the time, or its path, such as header/sent."),
     "quality_field": Key(_FIELD, "", "JSON field with a tag's quality."),

@@ -13,6 +13,8 @@ from gateway.core.values.reader import read
 
 T = 1_772_439_300_000  # 2026-03-02T08:15:00Z
 ARRIVED = T + 100_000
+UUID = "a4927dad-58d4-4580-b460-79cefd56775b"
+COUNT = T // 1000 - 5_000_000  # a counter that looks like a date in seconds
 SEEDS = range(int(os.environ.get("FOREBAY_SEEDS", "20")))
 
 
@@ -86,6 +88,28 @@ def values_of(payload, **given):
         ([{"id": 1, "name": "T", "value": 1}, {"id": 2, "name": "T", "value": 2}],
          [("T/1", 1, ARRIVED), ("T/2", 2, ARRIVED)]),
         ([{"id": "a", "v": 1, "t": T}, {"id": "a", "v": 2, "t": T}], [("a", 1, T), ("a", 2, T + 1)]),
+        ({"name": "x", "datapoints": [{"Measurement": "15", "Time": T}, {"Measurement": 16, "Time": T + 5}]},
+         [("x", "15", T), ("x", 16, T + 5)]),
+        ({"measurement": 7, "value": 1}, [("7", 1, ARRIVED)]),
+        ({"dsnames": ["rx", "tx"], "values": [1, 2], "time": T}, [("rx", 1, T), ("tx", 2, T)]),
+        # A number is a time only if the rest of its column agrees.
+        ({"m": [[1, COUNT], [2, 5]]},
+         [("m/0/0", 1, ARRIVED), ("m/0/1", COUNT, ARRIVED), ("m/1/0", 2, ARRIVED), ("m/1/1", 5, ARRIVED)]),
+        ([["energy", COUNT], ["parts", 5]], [("energy", COUNT, ARRIVED), ("parts", 5, ARRIVED)]),
+        ([["energy", COUNT, T]], [("energy", COUNT, T)]),
+        ({"x": [[9, 1], [T, 2], [T + 5, 3]]}, [("x", 1, ARRIVED), ("x", 2, T), ("x", 3, T + 5)]),
+        ({"name": "x", "datapoints": [[1000, 1]]}, [("x", 1, ARRIVED)]),
+        # A field that is no date neither disappears nor overrules a date.
+        ({"device": "d", "v": 3.3, "t": 21}, [("d", 3.3, ARRIVED), ("d/t", 21, ARRIVED)]),
+        ({"name": "a", "value": 3, "time": 12.5, "ts": T}, [("a", 3, T), ("a/time", 12.5, T)]),
+        ({"ts": T, "values": [{"id": "a", "v": 1, "t": 0}]}, [("a", 1, T)]),
+        ({"id": UUID, "value": 1}, [("id", UUID, ARRIVED), ("top", 1, ARRIVED)]),
+        ({"tagId": UUID, "value": 1}, [(UUID, 1, ARRIVED)]),
+        ([{"id": UUID, "value": 1}], [(UUID, 1, ARRIVED)]),
+        ([{"messageId": "m7", "ts": T, "temp": 1}], [("messageId", "m7", T), ("temp", 1, T)]),
+        ({"sensor_id": 4, "temp": 1}, [("4/temp", 1, ARRIVED)]),
+        ({"sensor": 512, "temp": 1}, [("sensor", 512, ARRIVED), ("temp", 1, ARRIVED)]),
+        ({"type": "runtime", "value": 1}, [("runtime", 1, ARRIVED)]),
     ],
 )  # fmt: skip
 def test_structures(payload, expected):
@@ -168,6 +192,8 @@ def test_spellings_of_a_quality(key, given, quality):
         ({"values": {"b": 1}, "errors": {"a": 2014}}, "a", None, BAD),
         ({"tag": "a", "value": "UNAVAILABLE", "unit": "mm"}, "a", "UNAVAILABLE", BAD),
         ({"tag": "a", "value": "---", "type": "Float"}, "a", "---", BAD),
+        ({"tag": "a", "value": "Error2", "unit": "K"}, "a", "Error2", BAD),
+        ({"valid": 0, "a": 1}, "a", 1, BAD),
         ([{"id": "a", "q": False}], "a", None, BAD),
         ({"tag": "a", "quality": "bad"}, "a", None, BAD),
         ({"name": "a", "q": 0, "unit": "K"}, "a", None, BAD),
@@ -195,6 +221,40 @@ def test_spellings_of_a_quality(key, given, quality):
 )
 def test_value_has_its_own_name_and_quality(payload, name, value, quality):
     assert [(one.value, one.quality) for one in result_of(payload).values if one.name == name] == [(value, quality)]
+
+
+@pytest.mark.parametrize(
+    "datatype", ["DOUBLE_FLOAT", "UINT_16", "LREAL", "VT_R4", "unsigned long", "System.Int32", "f32"]
+)
+def test_datatype_makes_a_number_and_is_no_part_of_the_name(datatype):
+    assert values_of({"tag": "a", "type": datatype, "value": "15"}) == [("a", 15, ARRIVED)]
+
+
+@pytest.mark.parametrize("item", [3, {"x": 1, "y": 2}, [1, 2]])
+@pytest.mark.parametrize("key", ["alarms", "data"])
+def test_item_keeps_its_name_when_its_list_grows(key, item):
+    alone, first = (values_of({key: [item] * count}) for count in (1, 2))
+    assert len(first) == 2 * len(alone)
+    assert set(alone) < set(first)
+
+
+def test_duration_does_not_count_as_a_rejected_time():
+    result = result_of({"ts": T, "step": {"time": 12.5, "force": 3}})
+    assert [(one.name, one.time) for one in result.values] == [("step/time", T), ("step/force", T)]
+    assert (result.rejected_times, result.notes) == (0, {})
+
+
+@pytest.mark.parametrize(
+    ("payload", "fields", "names"),
+    [
+        ({"name": "T", "line": "A", "value": 1}, "line,name", ["A/T"]),
+        ({"addr": "13a2", "temp": 1}, "addr", ["13a2/temp"]),
+        ({"id": UUID, "value": 1}, "id", [UUID]),
+        ({"id": 4711, "value": 1}, "tag", ["id", "top"]),
+    ],
+)
+def test_user_chooses_the_fields_that_make_a_name(payload, fields, names):
+    assert [one[0] for one in values_of(payload, name_field=fields)] == names
 
 
 def test_arrival_time_needs_no_time_field():
