@@ -67,7 +67,20 @@ class NodeView:
         return self.node if device is None else self.devices.get(device)
 
     def receive(self, topic: Topic, data: bytes, now: int) -> list[Action]:
-        """Handle a message of this node. Raises PayloadError if it cannot be decoded."""
+        """Handle a message of this node. Raises PayloadError if it cannot be decoded. An invalid value in a birth
+        becomes null, and is reported as Refused.
+        """
+        try:
+            return self._receive(topic, data, now)
+        except PayloadError:
+            if topic.type not in (MessageType.NBIRTH, MessageType.DBIRTH):
+                raise
+        from sparkplug._host.invalid_values import as_null  # it imports protobuf
+
+        data, faults = as_null(data)
+        return [*self._receive(topic, data, now), *(Refused(str(topic), fault) for fault in faults)]
+
+    def _receive(self, topic: Topic, data: bytes, now: int) -> list[Action]:
         if topic.type is MessageType.NBIRTH:
             return self._on_birth(topic, data, now)
         if topic.type is MessageType.NDEATH:
@@ -231,7 +244,7 @@ class NodeView:
 
     def _taken_again(self, raw: _Raw, now: int) -> list[Action]:
         try:
-            return self._in_order(raw.topic, raw.data, now)
+            return self.receive(raw.topic, raw.data, now)
         except PayloadError as error:
             return [Refused(str(raw.topic), str(error))]
 

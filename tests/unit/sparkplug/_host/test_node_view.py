@@ -5,6 +5,7 @@ from sparkplug.actions import Action, Data, Missing, Offline, Online, Refused
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError, Template
 from sparkplug.payload import encode
+from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import Topic, parse
 from tests.support.sparkplug.messages import ID, T0, Message, data, dbirth, ddeath, metric, nbirth, ndeath, topic
 
@@ -359,6 +360,21 @@ def test_undecodable_payload_raises_payload_error_and_the_node_stays_online() ->
         with pytest.raises(PayloadError):
             seen.get((topic(type), b"\xff\xff"))
     assert seen.view.online
+
+
+@pytest.mark.parametrize("overtakes", [False, True])
+def test_invalid_value_in_a_birth_is_null_and_costs_no_other_metric(overtakes: bool) -> None:
+    def with_invalid(message: Message) -> Message:
+        payload = Pb.FromString(message[1])
+        payload.metrics.add(name="level", datatype=DataType.UInt8, int_value=300)
+        return message[0], payload.SerializeToString()
+
+    births = [with_invalid(nbirth()), with_invalid(dbirth(T0 + 1, 1))]
+    seen = Seen(*(births[::-1] if overtakes else births), data(T0 + 2, 2, 5, device=DEVICE, alias=2))
+    assert [seen.value(), seen.value(DEVICE, "temp")] == [10, 5]
+    assert [seen.value(NODE, "level"), seen.value(DEVICE, "level")] == [None, None]
+    reasons = [one.reason for one in seen.told if isinstance(one, Refused)]
+    assert reasons == ["metric 'level': 300 is out of the range of UInt8"] * 2
 
 
 def test_undecodable_buffered_message_does_not_block_the_other_messages() -> None:
