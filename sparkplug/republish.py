@@ -21,7 +21,7 @@ from sparkplug._republish.device_values import DeviceValues
 from sparkplug._republish.early_data import Early, EarlyData
 from sparkplug._republish.sequences import Sequence
 from sparkplug._republish.sources import Kind, Node, Output, QueuedPart, StoredBirth, Target, ToSource, shape
-from sparkplug.actions import Command, Connect, Publish
+from sparkplug.actions import Action, Command, Connect, Publish
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.node import EdgeNode, Phase
@@ -45,9 +45,10 @@ class Republisher:
     """Republishes source messages through one EdgeNode, which receives the arguments not listed here.
 
     ``rate``: backlog messages per second; 0 = unlimited. ``live_ms``: older messages count as backlog. ``settle_ms``:
-    after this long without backlog, new births publish the latest values that were sent only as historical.
+    after this long without backlog, the latest values that were sent only as historical are published as live.
     ``commands``: forward commands to the sources. ``replay_window_ms``: data sent this long before the primary host
-    was lost, or asked for a rebirth, is sent again.
+    was lost, or asked for a rebirth, is sent again. ``pause_ms``: a session's backlog waits this long after its first
+    births, in which a host can load them or ask for others.
     """
 
     def __init__(
@@ -62,17 +63,20 @@ class Republisher:
         settle_ms: int = 1000,
         commands: bool = False,
         replay_window_ms: int = 0,
+        servers: int = 1,
+        pause_ms: int = 0,
     ) -> None:
         self.node = EdgeNode(
             id,
             bd_seq=bd_seq,
             primary_host=primary_host,
             legacy_state=legacy_state,
+            servers=servers,
             fresh_aliases=True,
             values_of=self._values_of,
         )
         self._budget = Budget()
-        self._out = Destination(self.node, rate, replay_window_ms)
+        self._out = Destination(self.node, rate, replay_window_ms, pause_ms)
         self.births_changed = False  # set here, cleared by whoever has written the snapshot down
         self.rate_limited = rate > 0
         self._live_ms, self._settle_ms, self._commands = live_ms, settle_ms, commands
@@ -199,7 +203,7 @@ class Republisher:
         return [*actions, *self._out.advance(now)]
 
     def tick(self, now: int) -> list[Output]:
-        """Drain the backlog, time out devices without a new birth, and refresh births after the backlog."""
+        """Drain the backlog, time out devices without a new birth, and restate current values after the backlog."""
         actions: list[Output] = [*self.node.tick(now), *self._publish_definitions(now)]
         actions += self._take_early(self._early.expired(now), now)
         for target in self._out.targets.values():
@@ -210,9 +214,7 @@ class Republisher:
         if self.node.phase is Phase.BORN and due(self._backlog_at, self._settle_ms, now):
             for target in self._out.targets.values():
                 if target.restate and not target.queue:
-                    target.restate = False
-                    if self._out.online(target):
-                        actions += self._out.announce(target, now)
+                    actions += self._restate(target, now)
         return actions
 
     def leave(self, now: int) -> list[Output]:
@@ -370,7 +372,7 @@ class Republisher:
             new = [metric for name, metric in metrics.items() if _differs(metric, latest[name])]
             if all((metric.timestamp or 0) >= (latest[metric.name or ""].timestamp or 0) for metric in new):
                 return actions + (self._values(key, target, new, now, False, received) if new else [])
-        target.latest, target.alive, target.restate = DeviceValues(metrics.values(), self._budget), True, False
+        target.latest, target.alive, target.restate = DeviceValues(metrics.values(), self._budget), True, set()
         self._out.queue(QueuedPart(Kind.BIRTH, target, key, []))
         return actions
 
@@ -408,12 +410,23 @@ class Republisher:
         self._defined_at = now if born else None
         return [*self.node.redefine(None, self._definitions.values(), now)]
 
+    def _restate(self, target: Target, now: int) -> list[Action]:
+        """Publish the current values that went out only as history. A second DBIRTH would count as a second device with
+        this id [tck-id-topic-structure-namespace-unique-device-id].
+        """
+        names, target.restate = target.restate, set()
+        if not self._out.online(target):
+            return []
+        target.latest.outdated.clear()
+        metrics = [one for one in target.latest.metrics().values() if one.name in names]
+        return self.node.report(target.name, metrics, now) if metrics else []
+
     def _flag_outdated(self) -> None:
-        """Mark the values of the next births as historical if they might be outdated; later births correct them."""
+        """Mark the values of the next births as historical if they might be outdated; live data corrects them."""
         for target in self._out.targets.values() if self._behind else ():
             if target.announced is not None:
                 target.announced.outdated.update(target.announced.datatypes)
-            target.restate = target.announced is not None
+                target.restate.update(target.announced.datatypes)
 
     def _data(
         self, key: Hashable, topic: Topic, data: bytes, now: int, late: bool, received: int | None, sequence: Sequence,
@@ -499,10 +512,12 @@ class Republisher:
         latest.update(live)
         entry = QueuedPart(Kind.DATA, target, key, metrics)
         if direct:
+            if target.restate and not target.queue:  # a template's update may be partial
+                target.restate.difference_update(one.name for one in live if one.datatype != DataType.Template)
             return self._out.say(self._out.counted(entry), now)
         self._out.queue(entry)
-        if live and self.node.phase is Phase.BORN:
-            target.restate = True
+        if self.node.phase is Phase.BORN:
+            target.restate.update(metric.name or "" for metric in live)
         self._backlog_at = now
         return []
 
@@ -528,7 +543,7 @@ class Republisher:
         return []
 
     def _die(self, target: Target, key: Hashable | None) -> None:
-        target.alive, target.restate, target.doubt_since = False, False, None
+        target.alive, target.restate, target.doubt_since = False, set(), None
         self._out.queue(QueuedPart(Kind.DEATH, target, key, []))
 
     def _command(self, command: Command, topic: str, now: int) -> Output:

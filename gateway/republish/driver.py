@@ -60,8 +60,8 @@ class Totals:
 class RepublishDriver:
     """Runs the republisher. ``filters`` are the source topics; ``expiry_s`` is the session expiry at the source broker.
     A lost broker is retried for ``retry_s``, then LostError is raised. ``others`` are tried in order if the destination
-    is unreachable, with no failback. ``first_retry_s`` replaces ``retry_s`` for the first connection to the source
-    broker. ``report`` gets each refusal.
+    is unreachable or the machine leaves it for its primary host, with no failback. ``first_retry_s`` replaces
+    ``retry_s`` for the first connection to the source broker. ``report`` gets each refusal.
     """
 
     def __init__(
@@ -243,7 +243,11 @@ class RepublishDriver:
 
     async def _run_destination(self) -> None:
         """Run sessions at the destination. Raises LostError if none starts for ``retry_s``, or RefusedError."""
+        hostless = 0  # sessions in a row that ended without a birth
         while not self._stopping.is_set():
+            if hostless >= len(self._destinations):
+                hostless = 0
+                await asyncio.sleep(_RETRY_S)
             try:
                 async for attempt in AsyncRetrying(
                     wait=wait_exponential_jitter(multiplier=0.1, max=2, jitter=0.1),
@@ -257,9 +261,11 @@ class RepublishDriver:
                 if self._stopping.is_set():
                     return
                 raise
-            self._in_session = True
+            self._in_session, births = True, self.totals.sent["NBIRTH"]
             try:
                 await self._session(link)
+                self._destinations.rotate(-1)
+                hostless = hostless + 1 if self.totals.sent["NBIRTH"] == births else 0
             except LostError:
                 self.totals.lost += 1
             finally:

@@ -14,6 +14,7 @@ from sparkplug._republish.sources import Kind, Output, QueuedPart, Target
 from sparkplug.actions import Action, Refused
 from sparkplug.model import Metric
 from sparkplug.node import EdgeNode, Phase
+from sparkplug.sequence import due
 from sparkplug.topic import NodeId
 
 _RECENT: Final = 10_000  # keys remembered, for messages that come again because their acknowledgement was lost
@@ -24,17 +25,19 @@ _BURST_S: Final = 0.25  # of the rate may go out at once
 @final
 class Destination:
     """The output side of the republisher. ``rate``: backlog messages per second, 0 = unlimited. ``window_ms``: the
-    replay window, 0 = none.
+    replay window, 0 = none. ``pause_ms``: the time between a session's first births and its backlog.
 
     The queues of the nodes in ``blocked`` are paused.
     """
 
-    def __init__(self, node: EdgeNode, rate: float, window_ms: int = 0) -> None:
+    def __init__(self, node: EdgeNode, rate: float, window_ms: int = 0, pause_ms: int = 0) -> None:
         self.blocked: set[NodeId] = set()
         self.earned = 0  # backlog messages that may go out beyond the rate
         self._window = ReplayWindow(window_ms)
         self._repeatable: deque[tuple[int, QueuedPart]] = deque(maxlen=_WINDOW_ENTRIES_MAX)
         self._now = 0
+        self._pause_ms = pause_ms
+        self._born_at: int | None = None
         self.node = node
         self.targets: dict[str, Target] = {}
         self.sent = 0
@@ -90,6 +93,7 @@ class Destination:
             else:
                 self.done(entry.key)
         self._sent.clear()
+        self._born_at = None
 
     def confirmed(self, mark: int) -> None:
         """Record that the destination has received everything that was sent until ``sent`` reached ``mark``."""
@@ -121,7 +125,10 @@ class Destination:
     def advance(self, now: int) -> list[Output]:
         """Send the births and deaths that are due, and as much backlog as the rate limit allows."""
         self._now = now
+        may_send = False
         if self.node.phase is Phase.BORN:
+            self._born_at = now if self._born_at is None else self._born_at
+            may_send = due(self._born_at, self._pause_ms, now)
             safe = self._window.host_seen(now)
             while self._repeatable and self._repeatable[0][0] <= safe:
                 self._repeatable.popleft()
@@ -135,7 +142,7 @@ class Destination:
             while target.queue:
                 entry = target.queue[0]
                 if entry.kind is Kind.DATA:
-                    if self.node.phase is not Phase.BORN or not self._spend():
+                    if not may_send or not self._spend():
                         break
                     target.queue.popleft()
                     for metric in entry.metrics:

@@ -87,7 +87,7 @@ class Target:
         self.alive = False  # at the source, as far as its messages were read
         self.queue: deque[QueuedPart] = deque()
         self.barriers = 0  # births and deaths in the queue
-        self.restate = False  # the newest values went out as history only
+        self.restate: set[str] = set()  # the metrics whose newest values went out as history only
         self.unheard = False  # it counts as dead only because the gateway was lost
         self.doubt_since: int | None = None  # its node was born again, it was not
 

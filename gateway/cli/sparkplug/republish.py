@@ -25,6 +25,7 @@ from sparkplug.republish import Republisher
 from sparkplug.topic import NAMESPACE, NodeId, TopicError, check_id
 
 FIRST_RETRY_S: Final = 60.0  # for the gateway at the start, so that a wrong address ends in an error
+PAUSE_MS: Final = 500
 REPORT_S: Final = 10.0
 
 ToOption = Annotated[str | None, typer.Option("--to", help="The destination broker.", show_default=False)]
@@ -135,7 +136,8 @@ def republish(
         known = load(state)
         machine = Republisher(
             id, bd_seq=known.bd_seq, primary_host=primary_host, rate=rate, live_ms=int(live * 1000), commands=commands,
-            replay_window_ms=int(replay_window * 1000) if primary_host else 0,
+            replay_window_ms=int(replay_window * 1000) if primary_host else 0, servers=len(destinations),
+            pause_ms=PAUSE_MS,
         )  # fmt: skip
         machine.restore(known.births, time.time_ns() // 1_000_000)
         run_client(_run(machine, local, destinations, filters, state, expiry_s, retry, duration, as_json))

@@ -123,12 +123,12 @@ def test_backlog_is_throttled_and_live_values_bypass_it() -> None:
     ]
 
 
-def test_birth_with_the_newest_values_follows_the_backlog() -> None:
+def test_newest_values_follow_the_backlog_as_live_data() -> None:
     rig = Rig()
     rig.take(nbirth())
     assert rig.take(data(T0 + 1, 1, 11), age=60_000) == [("DDATA/g:e", {"speed": 11}, True)]
     assert rig.tick(500) == []
-    assert rig.tick(600) == [("DBIRTH/g:e", {"speed": 11}, False)]
+    assert rig.tick(600) == [("DDATA/g:e", {"speed": 11}, False)]
     assert rig.tick(2000) == []
 
 
@@ -431,12 +431,32 @@ def test_each_new_message_lets_one_backlog_message_bypass_the_rate_limit() -> No
     assert len(rig.tick(1)) == 5
 
 
+def test_only_values_without_a_live_successor_are_restated() -> None:
+    rig = Rig()
+    rig.take(nbirth(metrics=[metric("speed", 1, 10), metric("load", 2, 20), metric("idle", 3, 30)]))
+    rig.take(data(T0 + 1, 1, 11), age=60_000)
+    rig.take(data(T0 + 2, 2, 21, alias=2), age=60_000)
+    assert rig.take(data(T0 + 3, 3, 12)) == [("DDATA/g:e", {"speed": 12}, False)]
+    assert rig.tick(1000) == [("DDATA/g:e", {"load": 21}, False)]
+
+
+def test_backlog_pauses_after_the_first_births_of_each_session() -> None:
+    rig = Rig(born=False, pause_ms=500, settle_ms=60_000)
+    rig.take(nbirth())
+    rig.take(data(T0 + 1, 1, 11))
+    for _ in range(2):
+        assert [one[0] for one in rig.connect()] == ["NBIRTH", "DBIRTH/g:e"]
+        assert rig.tick(499) == []
+        assert rig.tick(1) == [("DDATA/g:e", {"speed": 11}, True)]
+        rig.machine.disconnected(rig.now)
+
+
 def test_births_do_not_present_the_oldest_backlog_values_as_live() -> None:
     rig = Rig(born=False)
     rig.take(nbirth())
     rig.take(data(T0 + 1, 1, 11), age=60_000)
     assert rig.connect()[1] == ("DBIRTH/g:e", {"speed": 11}, True)
-    assert rig.tick(2000) == [("DBIRTH/g:e", {"speed": 11}, False)]
+    assert rig.tick(2000) == [("DDATA/g:e", {"speed": 11}, False)]
 
 
 def test_sources_go_offline_on_gateway_loss_and_return_with_their_next_value() -> None:

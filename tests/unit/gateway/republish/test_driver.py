@@ -101,6 +101,33 @@ async def test_source_nodes_are_republished_and_a_death_is_sent_on_stop(
         assert [one.topic for one in load(tmp_path / "state").births] == ["spBv1.0/g/NBIRTH/e"]
 
 
+async def test_an_offline_primary_host_moves_the_node_to_the_next_server(
+    servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
+) -> None:
+    first, second = (BrokerEndpoint("127.0.0.1", one.port, "give") for one in servers)
+    runner = RepublishDriver(
+        Republisher(OWN, primary_host="h", servers=2), BrokerEndpoint("127.0.0.1", first.port, "take"), first,
+        others=[second], filters=["spBv1.0/g/#"], state=tmp_path / "state", expiry_s=600, retry_s=20,
+    )  # fmt: skip
+    async with listening(first.port) as at_first, listening(second.port) as at_second:
+
+        async def say(ears: Ears, online: bytes) -> None:
+            await ears.link.publish("spBv1.0/STATE/h", b'{"online":%s,"timestamp":1}' % online, qos=1, retain=True)
+
+        await say(at_first, b"false")
+        await say(at_second, b"true")
+        task = asyncio.ensure_future(runner.run())
+        try:
+            await at_second.until("NBIRTH")
+            await say(at_first, b"true")
+            await say(at_second, b"false")
+            await at_first.until("NBIRTH")
+        finally:
+            runner.stop()
+            await task
+    assert runner.totals.sessions == 3
+
+
 async def test_first_start_asks_the_nodes_with_a_certificate_for_a_rebirth(
     servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
 ) -> None:
