@@ -1,4 +1,4 @@
-.PHONY: help run compile test test-slow image container release soak soak-uplinks sweep-store sweep-settings sparkplug-model lint format bench drill docs lock clean
+.PHONY: help run compile test test-slow image container release soak soak-uplinks sweep-store sweep-settings sparkplug-model tck lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST := PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= .venv/bin/pytest
@@ -64,6 +64,10 @@ bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto and nats-
 
 sparkplug-model: .venv/.peers compile  ## check 5,000 seeds of the Sparkplug model, and real hosts with 30,000 values
 	FOREBAY_SEEDS=5000 FOREBAY_HOST_VALUES=30000 $(COMPILED) tests/property/sparkplug/test_sparkplug_model.py tests/system/sparkplug/test_sparkplug_backlog.py tests/system/sparkplug/test_sparkplug_history.py
+
+tck: .venv/.dev .venv/.installed  ## run the Eclipse Sparkplug TCK from its checkout TCK_SOURCE; TCK='mapping/*' selects tests
+	$(if $(TCK_SOURCE),,$(error set TCK_SOURCE to a checkout of eclipse-sparkplug/sparkplug, branch 3.x))
+	PYTHONPATH=$(CURDIR) .venv/bin/python -m tests.tck '$(TCK_SOURCE)' $(foreach one,$(TCK),'$(one)')
 
 drill: .venv/.dev compile  ## compare forebay report with what receivers got in 100 seeded plants (or SEEDS), then simulate a ten-hour collector outage
 	PYTHONSAFEPATH=1 .venv/bin/python tests/drill $(SEEDS)
