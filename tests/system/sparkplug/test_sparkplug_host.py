@@ -100,8 +100,11 @@ class Plant:
         with contextlib.suppress(TimeoutError):
             await until(lambda: self.received() >= published)
         assert published - self.received() == set()
+        # the repeated window can include a birth, whose values are then history with their own time
+        born = {event[1:5] for event in self.host.of("birth")}
+        born -= {event[1:5] for event in self.host.of("data") if not event.historical}
         # a rebirth during the outage repeats a value with a new timestamp
-        assert {one[:3] for one in self.received()} - {one[:3] for one in published} == set()
+        assert {one[:3] for one in self.received() - born} - {one[:3] for one in published} == set()
         live = [event for event in self.host.of("birth", "data") if event.name == "Counter" and not event.historical]
         assert not [event for event in live if event.event == "data" and (event.source, event.value) in self._old]
         for event in self.host.of("birth", since=self._back_at):

@@ -141,7 +141,7 @@ def test_the_documentation_names_every_metric_and_no_other() -> None:
     given["status"]["replays"] = [status_row()]
     given["status"]["decoded"] = {"state": "running", "queued": 0, "dead_letters": 0, "published": 1, "refused": 0}
     given["status"]["mapping"] = {"state": "running", "queued": 0, "dead_letters": 0, "mapped": 1, "refused": 0}
-    text = encode(given, "", 100)[0].decode()
+    text = encode(given, "", 100, {"verdict": "ok", "reasons": []})[0].decode()
     families = re.findall(r"^# TYPE (\w+) \w+$", text, re.MULTILINE)
     # the format without type information beyond a line names the times of counters apart
     names = {name for name in families if not name.endswith("_created")}
