@@ -223,7 +223,11 @@ def set_(
     access = Access(settings.access_file)
     if any(one.username == name for one in access.rules):  # a first rule would deny it everything else
         prefix = _decoded_prefix(settings, topics, bool(decoding))
-        grant(access, CollectorSpec(rule.product, name, rule.client_id, tuple(topics), "", 0, 0, decoded_prefix=prefix))
+        host_id = settings.primary_host_id if _is_host(settings, name) else ""
+        spec = CollectorSpec(
+            rule.product, name, rule.client_id, tuple(topics), "", 0, 0, host_id, decoded_prefix=prefix
+        )
+        grant(access, spec)
     if former := [one for one in rule.topics if one not in topics]:
         gateway.warn(f"{name} still gets {', '.join(former)} until it unsubscribes, or its ACL rules deny that")
     return save_or_warn(gateway, text)

@@ -126,3 +126,10 @@ def test_web_forms_declare_values(file, monkeypatch):
     found = load(Sources(file))
     assert found.collector[0].values and found.uplink[0].values
     assert [*found.collector[0].topics, found.uplink[0].rules[0].filter] == ["uns/#", "uns/#"]
+
+
+def test_set_lets_a_sparkplug_host_send_commands_to_its_new_group(run):
+    run("collector", "add", "ignition", "h", "-t", "spBv1.0/a/#")
+    run("collector", "set", "h", "-t", "spBv1.0/a/#", "-t", "spBv1.0/b/#")
+    run("acl", "check", "write", "spBv1.0/b/NCMD/n", "--user", "h")
+    run("acl", "check", "write", "spBv1.0/c/NCMD/n", "--user", "h", code=1)
