@@ -145,6 +145,8 @@ class Mapper:
             reading = read(target, record.payload, arrived, record.clock == _SYNCHRONISED)
         except UnfitError as error:
             return str(error)
+        if not reading.rounds:
+            return ""
         source = self._source(target, record.topic)
         self.rejected_times[target.row.name] += reading.rejected_times
         batch = _Batch(record, arrived, self.now + self.utc_offset if requeued else arrived)

@@ -112,7 +112,10 @@ def read(target: Target, payload: bytes, arrived: int, synchronised: bool) -> Re
         options = options._replace(time_field=target.row.time_field)
     result = reader.read(_BARE, payload, arrived, synchronised, options)
     if result.error:
-        raise UnfitError(result.error)
+        # A heartbeat, or the deletion of a retained message, has no value to lose.
+        empty = {reader.read(_BARE, one, arrived, synchronised, options).error for one in (b"", b"{}")}
+        if result.error not in empty:
+            raise UnfitError(result.error)
     rounds: list[dict[str, Sample]] = []
     counts: Counter[str] = Counter()
     for one in sorted(result.values, key=lambda one: one.time):

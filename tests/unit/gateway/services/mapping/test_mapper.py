@@ -524,3 +524,10 @@ def test_mapping_of_an_earlier_release_keeps_its_names_and_notes_mixed_tags(docu
     assert not any(rig.put("a", document) for document in documents)
     assert rig.mapper.mixing.get("m") == field
     assert (field or "name") in rig.take()[1][1]
+
+
+@pytest.mark.parametrize("payload", [b"", b"{}", b"[]", b'{"timestamp":1767225600000,"values":[]}'])
+def test_message_without_values_is_no_dead_letter(payload):
+    result = sample(payload, values=True)
+    assert (result["dead_letter"], result["metrics"]) == (None, [])
+    assert sample(b'{"a":' + payload, values=True)["dead_letter"]
