@@ -101,8 +101,9 @@ class Plant:
             await until(lambda: self.received() >= published)
         assert published - self.received() == set()
         # the repeated window can include a birth, whose values are then history with their own time
-        born = {event[1:5] for event in self.host.of("birth")}
-        born -= {event[1:5] for event in self.host.of("data") if not event.historical}
+        counters = [event for event in self.host.of("birth", "data") if event.name == "Counter"]
+        born = {event[1:5] for event in counters if event.event == "birth"}
+        born -= {event[1:5] for event in counters if event.event == "data" and not event.historical}
         # a rebirth during the outage repeats a value with a new timestamp
         assert {one[:3] for one in self.received() - born} - {one[:3] for one in published} == set()
         live = [event for event in self.host.of("birth", "data") if event.name == "Counter" and not event.historical]
