@@ -39,19 +39,21 @@ class Caller(NamedTuple):
 class Gateway:
     """The local gateway. Settings are read on first use, so that an operation can repair an invalid settings file.
 
-    ``running`` are the settings that the broker started with, where known. ``warn`` and ``progress`` reach the caller.
+    ``running`` are the settings that the broker started with, and ``saved`` those in the file, where known.
+    ``warn`` and ``progress`` reach the caller.
     """
 
     def __init__(
-        self, sources: Sources, caller: Caller, warn: Callable[[str], None], running: Settings | None = None
-    ) -> None:
+        self, sources: Sources, caller: Caller, warn: Callable[[str], None], running: Settings | None = None,
+        saved: Settings | None = None,
+    ) -> None:  # fmt: skip
         self.sources = sources
         self.caller = caller
         self.warn = warn
         self.progress: Callable[[float, str], None] = lambda percent, step: None
         self.ca_folder: Path | None = None  # replaces the CA in the data folder
         self._running = running
-        self._settings: Settings | None = None
+        self._settings = saved
 
     @property
     def settings(self) -> Settings:

@@ -1,6 +1,6 @@
 """The health verdict, which ``gateway.doctor.health`` derives. See docs/how-to/monitor.md."""
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from gateway.status.alarms import AlarmRow
 
@@ -15,6 +15,7 @@ class Reason(TypedDict):
     code: str  # the name of an alarm, the code of a doctor's finding, or "gap"
     text: str
     next_step: str
+    subject: NotRequired[str]  # of an alarm
 
 
 class Health(TypedDict):

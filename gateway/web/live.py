@@ -27,9 +27,9 @@ async def _events(state: PageState, request: Request, name: str, subject: str) -
     sent: dict[str, str] = {}
     state.poll.look()
     try:
-        while state.access.admits(request, state.access.visitor(request)):
-            number = state.poll.number
-            view = await state.view(name, subject)  # first: it may be what asks the broker
+        while state.access.admits(request, visitor := state.access.visitor(request)):
+            number, is_admin = state.poll.number, state.callers.of_visitor(request, visitor).is_admin
+            view = await state.view(name, subject, is_admin)  # first: it may be what asks the broker
             await state.health()
             for kind, text in (("state", state.status_line()), ("view", view)):
                 if sent.get(kind) != text:

@@ -3,7 +3,8 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, final
+from datetime import tzinfo
+from typing import Any, Final, NamedTuple, final
 
 from markupsafe import Markup
 
@@ -19,13 +20,17 @@ from gateway.manage.operations import health as operations
 from gateway.settings.table import Settings
 from gateway.status.health import Health
 from gateway.util.log import Log
+from gateway.util.times import utc_ms
 from gateway.web.access import Access
 from gateway.web.callers import Callers
 from gateway.web.control import Control, NoBrokerError, RefusedError
+from gateway.web.outage_test import OutageTest
+from gateway.web.plant import Plant
 from gateway.web.poll import Poll
 from gateway.web.render import Pages, Values
 from gateway.web.runner import Runner
-from gateway.web.views import flows, nodes, status
+from gateway.web.views import advice, destinations, flows, nodes, overview, sources, status, times
+from gateway.web.views.rows import matching
 from gateway.web.views.values import NodeValues
 
 HEALTH_SHARE: Final = 20  # the health takes at most a twentieth of the time,
@@ -34,6 +39,11 @@ _HEADER: Final = Caller("the web UI", READ_ONLY)
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
 SHARE: Final = 50  # an answer takes at most a fiftieth of the broker's time
+
+
+class Wanted(NamedTuple):
+    subject: str  # an id, or the text to search for
+    is_admin: bool
 
 
 @final
@@ -49,7 +59,10 @@ class PageState:
         self.pages = Pages()
         self.callers = Callers(access, Tokens(settings.data_dir / TOKENS), log)
         self.runner = Runner(settings, log)
-        self._made: dict[tuple[str, str], tuple[int, Markup]] = {}
+        self.plant = Plant(settings, self.ask)
+        self.outage = OutageTest(settings.data_dir)
+        poll.on_report = lambda report: self.outage.take(report["status"], report["sessions"], utc_ms())
+        self._made: dict[tuple[str, Wanted, tzinfo | None], tuple[int, Markup]] = {}
         self._answers: dict[str, tuple[float, Any]] = {}  # question -> until when it holds, answer
         self._values: dict[str, NodeValues] = {}
         self._profiles: dict[str, Profile] = {}
@@ -59,33 +72,42 @@ class PageState:
         self._health_until = 0.0
         self._judging = asyncio.Lock()
 
-    async def view(self, name: str, subject: str = "") -> Markup:
+    async def view(self, name: str, subject: str = "", is_admin: bool = False) -> Markup:
         """Render the live part of a page, once per broker report."""
-        number, made = self._made.get((name, subject), (-1, Markup()))
+        wanted = Wanted(subject, is_admin)
+        key = name, wanted, times.zone()
+        number, made = self._made.get(key, (-1, Markup()))
         if number == self.poll.number:
             return made
         number = self.poll.number
         try:
-            template, values = await VIEWS[name](self, subject)
+            template, values = await VIEWS[name](self, wanted)
             made = self.pages.fragment(f"live/{template}", values)
         except (NoBrokerError, RefusedError) as error:
             made = self.pages.fragment("live/none", {"why": str(error)})
         if len(self._made) > 500:
             self._made.clear()
-        self._made[name, subject] = number, made
+        self._made[key] = number, made
         return made
+
+    def forget(self) -> None:
+        """Drop all that is cached, so that the next page shows the effect of a form."""
+        self._made.clear()
+        self._answers.clear()
+        self._health_until = 0.0
 
     def status_line(self) -> Markup:
         """Return the status line at the top of each page."""
         health = None if self.poll.report is None else self._health
-        return self.pages.fragment("live/state", status.state(health, self.poll.error or self._health_error))
+        return self.pages.fragment("live/state", advice.header(health, self.poll.error or self._health_error))
 
     async def health(self) -> Health | None:
         """Return the health, or None if the broker does not answer. The longer that takes, the longer it is reused."""
         async with self._judging:
             began = time.monotonic()
             if began >= self._health_until:
-                gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings)
+                saved = await self.plant.settings()
+                gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
                 try:
                     self._health = await asyncio.to_thread(operations.health.function, gateway)
                 except (NoBrokerError, RefusedError) as error:
@@ -131,20 +153,59 @@ class PageState:
         return self._profiles
 
 
-async def _overview(state: PageState, _: str) -> tuple[str, Values]:
-    return "overview", status.overview(await state.poll.fresh(), state.poll.history)
+async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
+    report, history, plant, now = await state.poll.fresh(), state.poll.history, state.plant, utc_ms()
+    coming, going = await plant.sources(), await plant.destinations(report["status"])
+    senders, receivers = [*coming.expected, *coming.others], [*going.collectors, *going.uplinks, *going.others]
+    if state.outage.progress.queue not in ("", *(row["client_id"] for row in report["sessions"])):
+        state.outage.take(report["status"], (await plant.queues()).sessions, now)
+    has_source = bool(senders or await plant.accounts())
+    return "overview", {
+        "verdict": advice.verdict(await state.health(), wanted.is_admin), "tank": overview.tank(report, history),
+        "sources": overview.side(senders, history, "in"), "destinations": overview.side(receivers, history, "out"),
+        "guide": overview.guide(
+            has_source, coming.has_sent, bool(receivers), going.has_delivered, state.outage.progress, now
+        ),
+        "is_admin": wanted.is_admin,
+    }  # fmt: skip
 
 
-async def _sessions(state: PageState, _: str) -> tuple[str, Values]:
+async def _sources(state: PageState, wanted: Wanted) -> tuple[str, Values]:
+    plant = state.plant
+    found, collectors = await plant.sources(), {rule.name for rule in (await plant.settings()).collector}
+    accounts = await plant.accounts() if wanted.is_admin else []
+    lists = {
+        "inputs": [], "expected": found.expected, "others": found.others,
+        "devices": sources.devices(accounts, (await plant.queues()).sessions, collectors),
+    }  # fmt: skip
+    return "sources", {name: matching(rows, wanted.subject) for name, rows in lists.items()} | wanted._asdict()
+
+
+async def _destinations(state: PageState, wanted: Wanted) -> tuple[str, Values]:
+    plant, now = state.plant, state.poll.report and state.poll.report["status"]
+    found = await plant.destinations(now)
+    lists = {
+        "collectors": found.collectors, "uplinks": found.uplinks, "others": found.others,
+        "mappings": list(destinations.mappings(await plant.settings(), now and now.get("mapping"))),
+        "dead_letters": destinations.dead_letters((await plant.queues()).sessions),
+    }  # fmt: skip
+    return "destinations", {name: matching(rows, wanted.subject) for name, rows in lists.items()} | wanted._asdict()
+
+
+async def _diagnostics(state: PageState, _: Wanted) -> tuple[str, Values]:
+    return "diagnostics", status.diagnostics(await state.poll.fresh(), state.poll.history)
+
+
+async def _sessions(state: PageState, _: Wanted) -> tuple[str, Values]:
     return "sessions", status.sessions(await state.poll.fresh(), state.poll.history)
 
 
-async def _session(state: PageState, client_id: str) -> tuple[str, Values]:
-    row = await state.ask("session", client_id=client_id)
+async def _session(state: PageState, wanted: Wanted) -> tuple[str, Values]:
+    row = await state.ask("session", client_id=wanted.subject)
     return "session", status.session(row, state.poll.history)
 
 
-async def _flows(state: PageState, _: str) -> tuple[str, Values]:
+async def _flows(state: PageState, _: Wanted) -> tuple[str, Values]:
     return "flows", flows.flows(await state.ask("doctor", _judged))
 
 
@@ -152,17 +213,14 @@ def _judged(told: Any) -> Report:
     return report(told, Ask())
 
 
-async def _uplinks(state: PageState, _: str) -> tuple[str, Values]:
-    return "uplinks", status.uplinks(await state.poll.fresh())
-
-
-async def _sparkplug(state: PageState, _: str) -> tuple[str, Values]:
+async def _sparkplug(state: PageState, _: Wanted) -> tuple[str, Values]:
     rows = await state.ask("sparkplug_nodes")
     decoded = (await state.ask("status")).get("decoded") if state.settings.decoded_enabled else None
     return "sparkplug", nodes.tree(rows, state.known(), state.settings.bridge_host_id) | {"decoded": decoded}
 
 
-async def _node(state: PageState, key: str) -> tuple[str, Values]:
+async def _node(state: PageState, wanted: Wanted) -> tuple[str, Values]:
+    key = wanted.subject
     rows = await state.ask("sparkplug_nodes")
     row = next((row for row in rows if row["node"] == key), None)
     if row is None:
@@ -171,17 +229,20 @@ async def _node(state: PageState, key: str) -> tuple[str, Values]:
     return "node", nodes.node(row, state.known(), state.settings.bridge_host_id, values)
 
 
-async def _log(state: PageState, text: str) -> tuple[str, Values]:
+async def _log(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     await state.poll.fresh()
-    return "log", status.log(state.poll.log, text) | {"filtered": bool(text)}
+    return "log", status.log(state.poll.log, wanted.subject) | {"filtered": bool(wanted.subject)}
 
 
-VIEWS: Final[dict[str, Callable[[PageState, str], Awaitable[tuple[str, Values]]]]] = {
+VIEWS: Final[dict[str, Callable[[PageState, Wanted], Awaitable[tuple[str, Values]]]]] = {
     "overview": _overview,
+    "sources": _sources,
+    "destinations": _destinations,
+    "uplinks": _destinations,
+    "diagnostics": _diagnostics,
     "sessions": _sessions,
     "session": _session,
     "flows": _flows,
-    "uplinks": _uplinks,
     "sparkplug": _sparkplug,
     "node": _node,
     "log": _log,

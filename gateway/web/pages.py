@@ -22,10 +22,11 @@ from gateway.web.callers import HttpError
 from gateway.web.connections import trust
 from gateway.web.control import NoBrokerError, RefusedError
 from gateway.web.login_lockout import BusyError
+from gateway.web.navigation import TABS, tab_of
 from gateway.web.page_state import PageState
-from gateway.web.render import TABS, Values
+from gateway.web.render import Values
 from gateway.web.runner import Outcome
-from gateway.web.views import timeline
+from gateway.web.views import timeline, times
 
 FORM_BYTES_MAX: Final = 262_144
 FORM_FIELDS_MAX: Final = 2000
@@ -49,6 +50,7 @@ class Guard:
         async def guarded(request: Request) -> Response:
             access = self._state.access
             visitor = access.visitor(request)
+            times.use_zone(request.cookies.get(times.ZONE_COOKIE, ""))
             if not open and not access.admits(request, visitor):
                 if request.method != "GET" or request.url.path == "/live":
                     return PlainTextResponse("log in first\n", 403)
@@ -77,6 +79,8 @@ class Guard:
                 with contextlib.suppress(NoBrokerError):  # for the header, which reports a missing broker itself
                     await self._state.poll.fresh()
             response = await page(request, visitor, form)
+            if request.method == "POST" and not open:
+                self._state.forget()
             if visitor.fresh and "set-cookie" not in response.headers:
                 access.remember(response, visitor, request.url.scheme == "https")
             return response
@@ -108,9 +112,12 @@ class PageHandlers:
         """Return the template values common to all pages."""
         return {
             "title": title, "heading": title, "lead": "", "notice": "", "above": "", "below": "", "here": here,
-            "tabs": TABS, "state": self._state.status_line(), "user": visitor.user,
-            "token": self._state.access.form_token(visitor), **more,
+            "tabs": TABS, "tab": tab_of(here), "state": self._state.status_line(), "user": visitor.user,
+            "token": self._state.access.form_token(visitor), "is_admin": self._is_admin(visitor), **more,
         }  # fmt: skip
+
+    def _is_admin(self, visitor: Visitor) -> bool:
+        return bool(visitor.user) and self._state.access.role_of(visitor.user) == ADMIN
 
     async def run(self, operation: Operation[Any, Any], request: Request, visitor: Visitor, **arguments: object) -> Any:
         """Run an operation as this visitor, and return its result. Raises HttpError."""
@@ -121,12 +128,31 @@ class PageHandlers:
     async def _view(
         self, visitor: Visitor, title: str, here: str, view: str, subject: str = "", **more: Any
     ) -> Response:
-        made = await self._state.view(view, subject)
+        made = await self._state.view(view, subject, self._is_admin(visitor))
         values = self.frame(visitor, title, here, view=view, subject=subject, live=made, **more)
         return HTMLResponse(self._state.pages.page("page", values))
 
     async def overview(self, _: Request, visitor: Visitor, __: Form) -> Response:
         return await self._view(visitor, "Overview", "/", "overview")
+
+    async def listing(self, request: Request, visitor: Visitor, name: str, notice: str = "") -> Response:
+        """Show the page of the sources or of the destinations, with the outcome of a form."""
+        if request.method == "POST":
+            self._state.forget()
+        text = request.query_params.get("find", "")[:FILTER_CHARS_MAX]
+        values = {"name": name, "text": text, "token": self._state.access.form_token(visitor)}
+        above = self._state.pages.fragment("list_tools", values)
+        return await self._view(visitor, name.capitalize(), f"/{name}", name, text, above=above, notice=notice)
+
+    async def sources(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        return await self.listing(request, visitor, "sources")
+
+    async def destinations(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        return await self.listing(request, visitor, "destinations")
+
+    async def diagnostics(self, _: Request, visitor: Visitor, __: Form) -> Response:
+        lead = "The gateway's own figures, for tuning and for support."
+        return await self._view(visitor, "Diagnostics", "/diagnostics", "diagnostics", lead=lead)
 
     async def sessions(self, _: Request, visitor: Visitor, __: Form) -> Response:
         lead = "Sessions and their queues, longest first."
@@ -135,8 +161,7 @@ class PageHandlers:
 
     async def session(self, request: Request, visitor: Visitor, _: Form) -> Response:
         client_id = request.query_params.get("id", "")
-        is_admin = self._state.callers.of_visitor(request, visitor).is_admin
-        below = self._state.pages.fragment("session_end", {"id": client_id, "is_admin": is_admin})
+        below = self._state.pages.fragment("session_end", {"id": client_id, "is_admin": self._is_admin(visitor)})
         return await self._view(visitor, client_id or "(no name)", "/sessions", "session", client_id, below=below)
 
     async def session_end(self, request: Request, visitor: Visitor, form: Form) -> Response:
@@ -153,8 +178,10 @@ class PageHandlers:
         return HTMLResponse(self._state.pages.page("end", values))
 
     async def flows(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        lead = "Buffering from each publisher to each collector, with suggested fixes."
-        return await self._view(visitor, "Flows", "/flows", "flows", lead=lead)
+        lead = (
+            "Whether each publisher's messages would reach each collector after an outage, and what to change if not."
+        )
+        return await self._view(visitor, "Outage check", "/flows", "flows", lead=lead)
 
     async def sparkplug(self, _: Request, visitor: Visitor, __: Form) -> Response:
         lead = "Edge nodes and their protection against data loss when a link fails."

@@ -1,6 +1,7 @@
 """Poll the broker once per second while a page is open, sharing the result among all viewers."""
 
 import asyncio
+from collections.abc import Callable
 from typing import Final, final
 
 from gateway.status.broker import LogLine, Report
@@ -24,6 +25,7 @@ class Poll:
         self.number = 0  # of answers, good or bad
         self.history = History()
         self.log: list[LogLine] = []
+        self.on_report: Callable[[Report], None] = lambda report: None
         self._control = control
         self._sessions = sessions
         self._viewers = 0
@@ -95,6 +97,7 @@ class Poll:
         self.log = [*self.log, *report["log"]][-RECENT_LINES:]
         self.report, self.error = report, ""
         self.history.take(report, at)
+        self.on_report(report)
 
 
 def _now() -> float:

@@ -1,4 +1,4 @@
-"""Template rendering and navigation."""
+"""Template rendering."""
 
 import socket
 from collections.abc import Callable, Iterable
@@ -13,21 +13,7 @@ from gateway.appliance import privileged
 
 Values = dict[str, Any]  # the context of a template
 HERE: Final = Path(__file__).parent
-TABS: Final = (
-    ("/", "Overview"),
-    ("/report", "Report"),
-    ("/sessions", "Sessions"),
-    ("/flows", "Flows"),
-    ("/sparkplug", "Sparkplug"),
-    ("/topics", "Topics"),
-    ("/collectors", "Collectors"),
-    ("/uplinks", "Uplinks"),
-    ("/users", "Users"),
-    ("/settings", "Settings"),
-    ("/system", "System"),
-    ("/log", "Log"),
-)
-LISTS_BYTES: Final = 110_000  # of a page: with all around them, styles and script it stays below 150,000
+LISTS_BYTES: Final = 85_000  # of a page: with all around them, styles and script it stays below 150,000
 ROW_BYTES_MAX: Final = 20_000  # one name without end must not hide all the others
 
 

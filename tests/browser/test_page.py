@@ -15,6 +15,10 @@ from tests.support.process.status_page import wait_for
 NODE_PAGE = "/node?id=presses/press%207"
 PAGES = (
     "/",
+    "/sources",
+    "/values",
+    "/destinations",
+    "/diagnostics",
     "/report",
     "/sessions",
     "/session?id=historian-away",
@@ -76,7 +80,7 @@ def test_status_page_numbers_update_live(visitor: Any, stand: Stand) -> None:
 
 def test_queue_length_updates_live_without_losing_the_keyboard_focus(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/sessions")
-    link = visitor.get_by_role("link", name="historian-away")
+    link = visitor.get_by_role("link", name="historian-away", exact=True)
     link.evaluate("link => link.closest('tr').parentNode.append(link.closest('tr'))")  # the next update moves it back
     link.focus()
     cell = "[data-key='s-historian-away'] td[data-label='Queued'] b"
@@ -179,6 +183,9 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
     stranger.keyboard.press("Enter")
     assert stranger.evaluate("document.activeElement.id") == "main"
     stranger.goto(stand.address)
+    tab_to("Sources")
+    stranger.keyboard.press("Enter")
+    stranger.get_by_role("heading", name="Sources", exact=True).wait_for()
     tab_to("Sparkplug")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Sparkplug nodes").wait_for()

@@ -7,7 +7,6 @@ from typing import Final, TypedDict
 
 from gateway.auth.tokens import ADMIN, READ_ONLY
 from gateway.core.model.outcomes import HOUR_MS
-from gateway.core.model.traffic import wider
 from gateway.manage.errors import NoBrokerError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -16,7 +15,7 @@ from gateway.manage.settings_edit import save_or_warn
 from gateway.services.alarms.conditions import SILENT, UNCOLLECTED
 from gateway.services.report.sources import node_of
 from gateway.services.report.state import NEVER
-from gateway.services.report.traffic_summary import Seen, members, seen_in
+from gateway.services.report.traffic_summary import Seen, machine_of, members, seen_in
 from gateway.settings.entry import RowError
 from gateway.settings.file import read
 from gateway.settings.groups.source import NAME_CHARS_MAX, SourceRules
@@ -80,12 +79,11 @@ def list_(gateway: Gateway, suggest: bool = False) -> SourceList:
 
 
 def _suggestions(seen: dict[str, Seen], names: set[str]) -> list[Source]:
-    """Take each node, and the topics below one parent, for a machine. ``names`` are in use."""
+    """Suggest a source for each machine. ``names`` are in use."""
     machines: dict[str, list[Seen]] = {}
     for source, one in seen.items():
-        is_deep = source.count("/") > 1 and not source.endswith("#")
-        if node_of(source) or not source.startswith(("#", "spBv1.0/")):
-            machines.setdefault(wider(source, -1) if is_deep else source, []).append(one)
+        if machine := machine_of(source):
+            machines.setdefault(machine, []).append(one)
     found: list[Source] = []
     for source, own in sorted(machines.items())[:SUGGESTIONS_MAX]:
         node = node_of(source)

@@ -8,6 +8,7 @@ from operator import add
 
 from gateway.core.base.acl import covers
 from gateway.core.base.decoded_topics import sources_of
+from gateway.core.model.traffic import wider
 from gateway.services.report import sources
 from gateway.services.report.coverage import Coverage, FilterIndex, Taken
 from gateway.services.report.state import SERVICE, stored_destinations
@@ -61,6 +62,13 @@ def seen_in(rows: Iterable[Row], first: int, last: int, with_pauses: bool = Fals
         seen = found[name]
         seen.messages, seen.last = seen.messages + messages.get(name, 0), max(seen.last, time)
     return dict(found)
+
+
+def machine_of(source: str) -> str:
+    """Take each node, and the topics below one parent, for a machine. Return "" for a rest that is none."""
+    if not sources.node_of(source) and source.startswith(("#", sources.SPARKPLUG)):
+        return ""
+    return wider(source, -1) if source.count("/") > 1 and not source.endswith("#") else source
 
 
 def members(rules: Iterable[SourceRule], names: Iterable[str]) -> dict[str, list[str]]:

@@ -4,6 +4,14 @@
   const view = document.querySelector("[data-live]");
   const state = document.getElementById("state");
 
+  // The server shows times in this browser's zone. A page that it has made without knowing the zone is loaded again.
+  const zone = `forebay_zone=${Intl.DateTimeFormat().resolvedOptions().timeZone ?? ""}:${-new Date().getTimezoneOffset()}`;
+  const knowsZone = () => document.cookie.split("; ").includes(zone);
+  if (!knowsZone()) {
+    document.cookie = `${zone}; path=/; max-age=31536000; samesite=lax`;
+    if (knowsZone() && document.querySelector("[data-times]")) location.reload();
+  }
+
   const keyOf = (node) => (node.nodeType === 1 ? node.getAttribute("data-key") : null);
 
   const attributes = (old, fresh) => {
@@ -94,8 +102,16 @@
     true,
   );
 
-  const here = document.querySelector("nav [aria-current]");
-  if (here) here.scrollIntoView({ block: "nearest", inline: "center" });
+  // A link to a setting or a gap opens the section that holds it.
+  const reveal = () => {
+    const target = document.getElementById(location.hash.slice(1));
+    if (!target) return;
+    target.closest("details")?.setAttribute("open", "");
+    target.scrollIntoView({ block: "center" });
+    target.focus({ preventScroll: true });
+  };
+  addEventListener("hashchange", reveal);
+  reveal();
 
   // Only what was changed is sent; a form that was not touched says so itself.
   for (const form of document.querySelectorAll("form[data-changes]")) {

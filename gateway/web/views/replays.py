@@ -1,4 +1,4 @@
-"""Template values for the Sparkplug replay cards, which have the same layout as uplink cards."""
+"""The state and figures of a Sparkplug replay."""
 
 from typing import Final
 
@@ -6,7 +6,7 @@ from gateway.status.sparkplug import ReplayRow
 from gateway.util.units import count, span
 from gateway.web.render import Values
 
-LEVELS: Final = {"live": "good", "replaying": "", "paused": ""}
+LEVELS: Final = {"live": "good", "replaying": "good"}
 
 
 def title(row: ReplayRow) -> str:
@@ -32,9 +32,7 @@ def card(row: ReplayRow) -> Values:
         facts.append(("possibly missed", f"up to {count(row['unrepeated'])} messages, after repeated rebirth requests"))
     error = row["error"] or row.get("ignored_state") or ""
     return {
-        "name": title(row),
         "state": row["state"].replace("_", " "),
-        "waits": count(row["backlog"]),
         "level": "warn" if error else LEVELS.get(row["state"], "warn"),
         "error": error,
         "facts": facts,

@@ -1,46 +1,25 @@
 """Convert broker reports to template values."""
 
-import math
 from typing import Final
 
 from gateway.status.broker import DelayedStatus, LogLine, Report, Status
 from gateway.status.drop_reasons import drop_reason
-from gateway.status.health import ATTENTION, FAILING, OK, Health
 from gateway.status.sessions import SessionRow, subscriptions_of
 from gateway.status.store import WearStatus
-from gateway.status.uplinks import UplinkStatus
-from gateway.util.units import count, hours, rate, size, span
+from gateway.util.units import count, rate, size, span
 from gateway.web.render import Values
 from gateway.web.views import replays
+from gateway.web.views.destinations import losses
 from gateway.web.views.history import Chart, History, chart
-from gateway.web.views.times import clock_of
+from gateway.web.views.times import clock_of, localized
 
 SESSION_ROWS: Final = 50
 FILTERS_MAX: Final = 200  # shown of a session
 MEMBERS_MAX: Final = 100  # of a group
 LOG_ROWS: Final = 200
-BASIN_FLOOR: Final = 150  # of the drawing
-BASIN_DEPTH: Final = 118
-
-UPLINK_LEVELS: Final = {"forwarding": "good", "connected": "", "paused": "", "stalled": "bad", "refused": "bad"}
-HEALTH_LEVELS: Final = {OK: "good", ATTENTION: "warn", FAILING: "bad"}
 
 
-def state(health: Health | None, error: str) -> Values:
-    """Return the health as shown at the top of every page. ``error`` says why there is none."""
-    if health is None:
-        return {"level": "bad", "text": f"No broker: {error}", "reasons": []}
-    verdict, reasons = health["verdict"], health["reasons"]
-    why = reasons[0]["text"] if reasons else "no alarm, error or open gap"
-    more = f" (and {len(reasons) - 1} more)" * (len(reasons) > 1)
-    return {"level": HEALTH_LEVELS[verdict], "text": f"{verdict}: {why}{more}", "reasons": reasons}
-
-
-def _losses(drops: dict[str, int]) -> int:
-    return sum(n for reason, n in drops.items() if not drop_reason(reason).best_effort)
-
-
-def overview(report: Report, history: History) -> Values:
+def diagnostics(report: Report, history: History) -> Values:
     status, rates = report["status"], history.rates
     store, queue, drain = status["store"], status["queue"], status["drain"]
     before = report["before"]["drops"]
@@ -53,25 +32,19 @@ def overview(report: Report, history: History) -> Values:
         for reason, n in sorted(status["drops"].items(), key=lambda item: -item[1]) if n
     ]  # fmt: skip
     fill = min(1.0, store["used_bytes"] / store["max_bytes"]) if store["max_bytes"] else 0.0
-    # not to scale: a typical small backlog would be invisible
-    level = max(math.sqrt(fill), 0.12 if queue["messages"] else 0.04)
     written = history.series.get("written")
     per_day = sum(written.points) / len(written.points) * 86_400 if written is not None and written.points else 0.0
     return {
         "in_rate": rate(rates.get("in", 0)), "in_bytes": size(int(rates.get("in_bytes", 0))),
-        "in_chart": chart(history.series.get("in")),
         "out_rate": rate(rates.get("out", 0)), "out_bytes": size(int(rates.get("out_bytes", 0))),
-        "out_chart": chart(history.series.get("out")),
         "received": _all(status, "received_qos"), "sent": _all(status, "sent_qos"),
         "queued": count(queue["messages"]), "queued_bytes": size(queue["bytes"]),
         "queue_chart": chart(history.series.get("queue")),
         "oldest": span(queue["oldest_ms"]) if queue["messages"] else "",
         "inflight": count(status["inflight"]), "held_back": status["parked"],
         "delayed": _delayed(status.get("delayed")),
-        "drops": drops, "dropping": rates.get("dropped", 0) > 0,
-        "fill": fill, "surface": f"{BASIN_FLOOR - level * BASIN_DEPTH:.1f}",
-        "lasts": None if (lasts_s := store.get("lasts_s")) is None else hours(lasts_s),
-        "percent": percent(store["used_bytes"], store["max_bytes"]),
+        "drops": drops,
+        "fill": fill, "percent": percent(store["used_bytes"], store["max_bytes"]),
         "used": size(store["used_bytes"]), "budget": size(store["max_bytes"]), "free": size(store["free_bytes"]),
         "file": size(store["file_bytes"]), "written": size(store["bytes_written"]), "per_day": size(int(per_day)),
         "commits": count(store["commits"]), "failed": store["failed_commits"], "damaged": store["damaged"],
@@ -85,7 +58,7 @@ def overview(report: Report, history: History) -> Values:
         "synchronised": status["clock"]["synchronised"],
         "version": status["version"], "kind": "compiled" if status["compiled"] else "interpreted",
         "uptime": span(status["uptime_s"] * 1000), "listeners": status["listeners"], "exact": status["exact"],
-        "nodes": report["sparkplug"], "uplinks": _uplink_cards(status),
+        "nodes": report["sparkplug"],
     }  # fmt: skip
 
 
@@ -114,7 +87,7 @@ def session_row(row: SessionRow, drawn: Chart) -> Values:
         "rate": None if drained_s is None else rate(drained_s),
         "eta": eta(row.get("eta_s")) if drained_s is not None else "",
         "drops": sorted(row["drops"].items()), "dropped": count(sum(row["drops"].values())),
-        "lost": _losses(row["drops"]),
+        "lost": losses(row["drops"]),
         "ends": _ends(row),
     }  # fmt: skip
 
@@ -143,43 +116,12 @@ def session(row: SessionRow, history: History) -> Values:
     }  # fmt: skip
 
 
-def uplinks(report: Report) -> Values:
-    return {"uplinks": _uplink_cards(report["status"], with_host=False)}
-
-
-def _uplink_cards(status: Status, with_host: bool = True) -> list[Values]:
-    rows = [row for row in status.get("replays", []) if with_host or row["uplink"]]
-    return [*map(_uplink, status.get("uplinks", [])), *map(replays.card, rows)]
-
-
-def _uplink(row: UplinkStatus) -> Values:
-    state = row["state"]
-    waits = row.get("queue_messages", 0) + row.get("inflight", 0)
-    facts = [("address", row["address"] or ", ".join(row["addresses"]))]
-    facts.append(("since", span(row["since_s"] * 1000)))
-    facts.append(("queued", f"{count(waits)}, {size(row.get('queue_bytes', 0))}"))
-    if row.get("oldest_ms") and waits:
-        facts.append(("oldest", span(row["oldest_ms"])))
-    facts.append(("rate", f"{rate(row.get('rate_s', 0))}/s"))
-    if row.get("eta_s") is not None:
-        facts.append(("backlog", eta(row["eta_s"])))
-    drops = sum(row.get("drops", {}).values())
-    facts.append(("dropped", count(drops)))
-    return {
-        "name": row["name"],
-        "state": state,
-        "waits": count(waits),
-        "level": UPLINK_LEVELS.get(state, "warn"),
-        "error": row["error"] or "",
-        "facts": facts,
-    }
-
-
 def log(lines: list[LogLine], wanted: str = "") -> Values:
     """Return the last lines whose level or text contains ``wanted``, in any case."""
     found = [line for line in lines if wanted.casefold() in f"{line[2]} {line[3]}".casefold()]
     rows: list[Values] = [
-        {"number": n, "at": clock_of(at), "level": level, "text": text} for n, at, level, text in found[-LOG_ROWS:]
+        {"number": n, "at": clock_of(at), "level": level, "text": localized(text)}
+        for n, at, level, text in found[-LOG_ROWS:]
     ]
     return {"lines": rows[::-1], "earlier": rows[0]["number"] - 1 if rows else 0}
 

@@ -1,14 +1,67 @@
-"""Timestamp formatting."""
+"""Times as the visitor reads them: in the browser's zone, which ``app.js`` sends in a cookie, and with its name."""
 
-from datetime import UTC, datetime, timedelta
+import contextlib
+import re
+import zoneinfo
+from contextvars import ContextVar
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Final
 
+ZONE_COOKIE: Final = "forebay_zone"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_COOKIE: Final = re.compile(r"([A-Za-z0-9_+/-]{0,64}):(-?[0-9]{1,3})")  # the name, and the minutes ahead of UTC
+_UTC_TEXT: Final = re.compile(r"\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z")
+_zone: Final[ContextVar[tzinfo | None]] = ContextVar("zone", default=None)
+
+
+def use_zone(cookie: str) -> None:
+    """Set the zone for the rest of this request. An unknown name gives way to the offset."""
+    found: tzinfo | None = None
+    if given := _COOKIE.fullmatch(cookie):
+        found = timezone(timedelta(minutes=int(given[2])))
+        with contextlib.suppress(zoneinfo.ZoneInfoNotFoundError, OSError, ValueError):
+            found = zoneinfo.ZoneInfo(given[1])
+    _zone.set(found)
+
+
+def zone() -> tzinfo | None:
+    """Return the visitor's zone. None stands for the gateway's, as it does in ``datetime``."""
+    return _zone.get()
+
+
+def local(ms: int) -> datetime:
+    """Raises OverflowError, ValueError or OSError for a time that is out of range."""
+    return (_EPOCH + timedelta(milliseconds=ms)).astimezone(zone())
+
+
+def zone_at(ms: int) -> str:
+    name = local(ms).strftime("%Z")
+    return name if name[:1].isalpha() else f"UTC{name}"
 
 
 def clock_of(ms: int) -> str:
-    """Format a timestamp in local time, or as a number if it is out of range."""
+    """Format a timestamp, or show the number if it is out of range."""
     try:
-        return (_EPOCH + timedelta(milliseconds=ms)).astimezone().strftime("%Y-%m-%d %H:%M:%S")
+        return f"{local(ms):%Y-%m-%d %H:%M:%S} {zone_at(ms)}"
     except (OverflowError, ValueError, OSError):
         return str(ms)
+
+
+def range_of(first: int, last: int) -> str:
+    """Format a period, naming a common day and zone once."""
+    begin, end = clock_of(first).split(" "), clock_of(last).split(" ")
+    if len(begin) == len(end) == 3 and begin[2] == end[2]:
+        begin, end = begin[:2], end[begin[0] == end[0] :]
+    return f"{' '.join(begin)} to {' '.join(end)}"
+
+
+def localized(text: str) -> str:
+    """Convert the UTC times within a text of the broker."""
+
+    def converted(found: re.Match[str]) -> str:
+        try:
+            return clock_of(round(datetime.fromisoformat(found[0]).timestamp() * 1000))
+        except ValueError:
+            return found[0]
+
+    return _UTC_TEXT.sub(converted, text)

@@ -32,7 +32,7 @@ def all_answers(rig: Rig) -> None:
 async def test_every_view_renders(tmp_path: Path, name: str) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
-        made = await rig.site.view(name, "g/e")
+        made = await rig.site.view(name, "g/e" * (name in ("node", "session")))
         assert "Nothing to show" not in made
         assert len(made) > 100
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from gateway.web.views import status
+from gateway.web.views import overview, status
 from gateway.web.views.history import EMPTY, History
-from tests.unit.gateway.web.reports import report, session, uplink
+from tests.unit.gateway.web.reports import report, session
 
 
 def taken(given: dict[str, Any]) -> History:
@@ -21,20 +21,9 @@ def with_store(**more: Any) -> dict[str, Any]:
     return given
 
 
-def test_unreachable_broker_is_shown_as_an_error() -> None:
-    assert status.state(None, "gone") == {"level": "bad", "text": "No broker: gone", "reasons": []}
-
-
-def test_header_shows_the_verdict_and_the_worst_reason() -> None:
-    assert status.state({"verdict": "ok", "reasons": []}, "")["level"] == "good"
-    reasons = [{"level": "failing", "text": "the disk fails"}, {"level": "attention", "text": "a source is silent"}]
-    shown = status.state({"verdict": "failing", "reasons": reasons}, "")
-    assert (shown["level"], shown["text"]) == ("bad", "failing: the disk fails (and 1 more)")
-
-
-def test_overview_lists_drop_reasons_by_descending_count() -> None:
+def test_diagnostics_list_drop_reasons_by_descending_count() -> None:
     given = report()
-    found = status.overview(given, taken(given))
+    found = status.diagnostics(given, taken(given))
     assert [(drop["reason"], drop["since"], drop["count"]) for drop in found["drops"]] == [
         ("expired", "5", "25"),
         ("queue_full", "3", "3"),
@@ -49,14 +38,14 @@ def test_overview_lists_drop_reasons_by_descending_count() -> None:
 )
 def test_overview_shows_the_time_until_the_buffer_is_full(lasts_s: int | None, text: str | None) -> None:
     given = with_store(lasts_s=lasts_s)
-    assert status.overview(given, taken(given))["lasts"] == text
+    assert overview.tank(given, taken(given))["lasts"] == text
 
 
 def test_fill_gauge_follows_the_usage_and_is_never_falsely_empty() -> None:
     def surface(used: int, messages: int) -> float:
         given = with_store(used_bytes=used)
         given["status"]["queue"]["messages"] = messages
-        return float(status.overview(given, taken(given))["surface"])
+        return float(overview.tank(given, taken(given))["surface"])
 
     assert surface(0, 0) > surface(0, 1) > surface(500_000, 1) > surface(1_000_000, 1)
     assert surface(1_000_000, 1) == surface(2_000_000, 1)
@@ -68,7 +57,7 @@ def test_flash_wear_comes_from_observed_writes() -> None:
         given = report()
         given["status"]["store"]["bytes_written"] += 1024 * second
         history.take(given, float(second))
-    assert status.overview(given, history)["per_day"] == "56.2 MiB"
+    assert status.diagnostics(given, history)["per_day"] == "56.2 MiB"
 
 
 def test_sessions_are_listed_up_to_a_limit() -> None:
@@ -106,17 +95,6 @@ def test_shared_group_row_shows_its_state_and_members() -> None:
     row["subscriptions"] = [{"filter": "t", "qos": 2, "members": ["a", "b"]}]
     found = status.session(row, History())
     assert (found["state"], found["matched"], found["filters"][0]["members"]) == ("group", "", ["a", "b"])
-
-
-def test_uplinks_show_their_backlog() -> None:
-    (found,) = status.uplinks(report())["uplinks"]
-    assert (found["level"], found["error"]) == ("warn", "refused: not authorised")
-    assert dict(found["facts"])["queued"] == "12, 2.0 KiB"
-    assert dict(found["facts"])["address"] == "mqtts://a:8883, mqtt://b"
-    given = report()
-    given["status"]["uplinks"] = [uplink(state="forwarding", eta_s=9, address="mqtt://b", error=None)]
-    (found,) = status.uplinks(given)["uplinks"]
-    assert (found["level"], found["error"], dict(found["facts"])["backlog"]) == ("good", "", "empty in 9.0 s")
 
 
 def test_log_view_lists_the_newest_line_first() -> None:

@@ -1,0 +1,33 @@
+"""The top-level pages, and the pages within each."""
+
+from typing import Final, NamedTuple
+
+
+class Tab(NamedTuple):
+    path: str
+    name: str
+    within: tuple[tuple[str, str], ...] = ()  # the paths and names of its own navigation
+    others: tuple[str, ...] = ()  # the first levels of the other paths that belong to it
+
+
+TABS: Final = (
+    Tab("/", "Overview"),
+    Tab(
+        "/sources", "Sources", (("/sources", "All sources"), ("/sparkplug", "Sparkplug nodes")), ("/devices", "/inputs")
+    ),
+    Tab("/values", "Live values", (("/values", "Values"), ("/topics", "Raw messages"))),
+    Tab(
+        "/destinations",
+        "Destinations",
+        (("/destinations", "All destinations"), ("/flows", "Outage check"), ("/sessions", "Sessions")),
+        ("/collectors", "/uplinks", "/mappings", "/dead-letters"),
+    ),
+    Tab("/report", "Report", (), ("/resend",)),
+    Tab("/settings", "Settings", (("/settings", "Gateway"), ("/users", "Users"))),
+    Tab("/system", "System", (("/system", "Maintenance"), ("/diagnostics", "Diagnostics"), ("/log", "Log"))),
+)
+
+
+def tab_of(path: str) -> Tab:
+    first = "/" + path.removeprefix("/").partition("/")[0]
+    return next((tab for tab in TABS if first in (tab.path, *dict(tab.within), *tab.others)), TABS[0])

@@ -1,0 +1,213 @@
+"""The rows of everything that receives data: collectors, uplinks, Sparkplug hosts and other subscribers."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from gateway.core.base.commands import is_from_host
+from gateway.core.base.identity import MONITOR_PREFIX
+from gateway.core.base.name_patterns import matches
+from gateway.core.base.uplink_config import DEAD_PREFIX, SESSION_PREFIX, STREAM_PREFIX
+from gateway.settings.groups.collector import CollectorRule, is_sparkplug
+from gateway.settings.table import Settings
+from gateway.status.broker import Status
+from gateway.status.drop_reasons import drop_reason
+from gateway.status.sessions import SessionRow, subscriptions_of
+from gateway.status.sparkplug import MappingStatus, ReplayRow
+from gateway.status.uplinks import UplinkStatus
+from gateway.util.units import count, size, span
+from gateway.web.views import replays
+from gateway.web.views.rows import BAD, GOOD, WARN, Row, link, per_second
+
+WAITED_MS: Final = 2000  # younger messages are merely under way
+UPLINK_LEVELS: Final = {"forwarding": GOOD, "connected": GOOD, "stalled": BAD, "refused": BAD}
+_ALARM_STATES: Final = {
+    "collector_stalled": ("stalled", BAD), "collector_behind": ("falling behind", WARN),
+    "messages_not_queued": ("missing data", BAD), "messages_waiting": ("not subscribed", WARN),
+}  # fmt: skip
+
+
+class Queues(NamedTuple):
+    sessions: Sequence[SessionRow]
+    rates: Mapping[str, float]  # of acknowledgements, by client id
+
+
+class Destinations(NamedTuple):
+    collectors: list[Row]
+    uplinks: list[Row]
+    others: list[Row]
+    has_delivered: bool  # to any of them
+
+
+def is_reader(session: SessionRow) -> bool:
+    """Tell whether a client subscribes to more than the commands that an edge node listens for."""
+    return any(not is_from_host(one["filter"]) for one in subscriptions_of(session))
+
+
+def losses(drops: Mapping[str, int]) -> int:
+    return sum(n for reason, n in drops.items() if not drop_reason(reason).best_effort)
+
+
+def destinations(
+    settings: Settings, status: Status | None, queues: Queues, alarms: Mapping[str, set[str]]
+) -> Destinations:
+    """``status`` is None while the broker does not answer. ``alarms`` has the active ones by subject."""
+    rules, hosts = settings.collector, [] if status is None else status.get("replays", [])
+    free = {
+        one["client_id"]: one
+        for one in queues.sessions
+        if not one["client_id"].startswith((SESSION_PREFIX, STREAM_PREFIX, DEAD_PREFIX, MONITOR_PREFIX))
+    }
+    by_user: dict[str | None, list[SessionRow]] = {}
+    for session in free.values():
+        by_user.setdefault(session.get("user"), []).append(session)
+    collectors, local = [], [host for host in hosts if not host["uplink"]]
+    for rule in rules:
+        own = [one for one in by_user.get(rule.name, ()) if _is_collector(one, rule)]
+        own += [one for one in by_user.get(None, ()) if one["client_id"] == rule.client_id]
+        for one in own:
+            free.pop(one["client_id"], None)
+        host = next((host for host in local if _is_host(host, rule, rules)), None)
+        local = [one for one in local if one is not host]
+        row = _collector(rule, own, host, queues, status is not None)
+        for subject in (rule.name, *(one["client_id"] for one in own)):
+            row = _alarmed(row, alarms.get(subject, set()))
+        collectors.append(row)
+    running = {} if status is None else {row["name"]: row for row in status.get("uplinks", [])}
+    remote = {host["uplink"]: host for host in hosts}
+    uplinks = [_uplink(row, remote.get(name)) for name, row in running.items()]
+    uplinks += [
+        Row(one.name, "uplink", "not running", WARN, key=one.name) for one in settings.uplink if one.name not in running
+    ]
+    readers = [one for one in free.values() if one["persistent"] and is_reader(one)]
+    others = [
+        *map(_host, local),
+        *(_alarmed(_reader(one, queues), alarms.get(one["client_id"], set())) for one in readers),
+    ]
+    has_delivered = any(host["sent_live"] or host["sent_history"] for host in hosts) or any(
+        one.get("acknowledged")
+        for one in queues.sessions
+        if one["persistent"] and is_reader(one) and not one["client_id"].startswith((STREAM_PREFIX, DEAD_PREFIX))
+    )
+    return Destinations(collectors, uplinks, others, has_delivered)
+
+
+def _is_collector(session: SessionRow, rule: CollectorRule) -> bool:
+    return any(matches(session["client_id"], one) for one in (rule.client_id, rule.failover_client_id))
+
+
+def _is_host(host: ReplayRow, rule: CollectorRule, rules: Sequence[CollectorRule]) -> bool:
+    """Match by name. If no collector has the host's name, the host is the Ignition that reads Sparkplug."""
+    if any(one.name == host["primary_host"] for one in rules):
+        return rule.name == host["primary_host"]
+    return rule.product == "ignition" and any(map(is_sparkplug, rule.topics))
+
+
+def _alarmed(row: Row, alarms: set[str]) -> Row:
+    state, level = next((found for name, found in _ALARM_STATES.items() if name in alarms), (row.state, row.level))
+    return row._replace(state=state, level=level)
+
+
+def _collector(
+    rule: CollectorRule, own: list[SessionRow], host: ReplayRow | None, queues: Queues, is_running: bool
+) -> Row:
+    kept = [one for one in own if one["persistent"]]
+    if kept:
+        row = _sessions(kept, queues)
+        if host is not None:
+            row = _with_host(row, host)
+    elif host is not None:
+        row = _host(host)
+    elif own:
+        row = _sessions(own, queues)._replace(level=WARN, figure="nothing is queued: it uses a clean session")
+    else:
+        row = Row("", "", "never connected", WARN) if is_running else Row("", "", "unknown", "")
+    kind = "collector" if rule.product == "other" else f"{rule.product} collector"
+    return row._replace(name=rule.name, kind=kind, detail=", ".join(rule.topics), key=rule.name)
+
+
+def _reader(session: SessionRow, queues: Queues) -> Row:
+    topics = ", ".join(one["filter"] for one in subscriptions_of(session)[:20])
+    return _sessions([session], queues)._replace(name=session["client_id"], kind="subscriber", detail=topics)
+
+
+def _sessions(own: list[SessionRow], queues: Queues) -> Row:
+    """Sum up the sessions of one receiver. An offline one with a backlog decides its state."""
+    worst = max(own, key=lambda one: (not one["connected"] and one["queue_messages"] > 0, one["connected"]))
+    rates = [queues.rates[one["client_id"]] for one in own if one["client_id"] in queues.rates]
+    waiting = sum(one["queue_messages"] + one["inflight"] for one in own)
+    dropped = sum(losses(one["drops"]) for one in own)
+    state, level = ("connected", GOOD) if worst["connected"] else ("offline", WARN)
+    return Row(
+        "", "", state, level, rate=per_second(sum(rates) if rates else None),
+        figure=_backlog(waiting, max(one["oldest_ms"] for one in own), worst.get("eta_s")),
+        href=link("/session", id=worst["client_id"]), facts=(("dropped", count(dropped)),) if dropped else (),
+    )  # fmt: skip
+
+
+def _backlog(waiting: int, oldest_ms: int, eta_s: int | None) -> str:
+    if not waiting:
+        return "no backlog"
+    if eta_s:
+        return f"{count(waiting)} queued, empty in {span(1000 * eta_s)}"
+    return f"{count(waiting)} queued" + f", oldest {span(oldest_ms)}" * (oldest_ms >= WAITED_MS)
+
+
+def _host(host: ReplayRow) -> Row:
+    card = replays.card(host)
+    return Row(
+        host["primary_host"] or "", "Sparkplug host", card["state"], card["level"],
+        figure=_backlog(host["backlog"], 1000 * host["history_age_s"], host.get("seconds_left")),
+        href=link("/session", id=host["session"]), error=card["error"], facts=tuple(card["facts"]),
+    )  # fmt: skip
+
+
+def _with_host(row: Row, host: ReplayRow) -> Row:
+    """Add the Sparkplug queue of a receiver that also has a plain one."""
+    other = _host(host)
+    if row.level == GOOD and other.level == WARN:
+        row = row._replace(state=other.state, level=WARN)
+    figures = [row.figure] * (row.figure != "no backlog") + [f"Sparkplug: {other.figure}"] * bool(host["backlog"])
+    facts = (*row.facts, (replays.title(host), other.state), *other.facts)
+    return row._replace(figure="; ".join(figures) or row.figure, error=row.error or other.error, facts=facts)
+
+
+def _uplink(row: UplinkStatus, host: ReplayRow | None) -> Row:
+    name, state = row["name"], row["state"]
+    waiting = row.get("queue_messages", 0) + row.get("inflight", 0)
+    facts = [(f"{state} for", span(row["since_s"] * 1000)), ("queue size", size(row.get("queue_bytes", 0)))]
+    facts.append(("dropped", count(sum(row.get("drops", {}).values()))))
+    found = Row(
+        name, "uplink", state, UPLINK_LEVELS.get(state, WARN), row["address"] or ", ".join(row["addresses"]),
+        per_second(row.get("rate_s", 0)), _backlog(waiting, row.get("oldest_ms", 0), row.get("eta_s")),
+        link("/session", id=SESSION_PREFIX + name), row["error"] or "", tuple(facts), name,
+    )  # fmt: skip
+    return found if host is None else _with_host(found, host)
+
+
+def mappings(settings: Settings, status: MappingStatus | None) -> Iterator[Row]:
+    uses = {} if status is None else {use["name"]: use for use in status["mappings"]}
+    for one in settings.mapping:
+        row = Row(one.name, "mapping", "not running", WARN, f"{one.topic} to {one.group}/{one.node}", key=one.name)
+        if status is not None and (use := uses.get(one.name)) is not None:
+            error = status["error"] or use["last_refusal"] or ""
+            row = row._replace(
+                state=status["state"], level=WARN if status["error"] else GOOD, error=error,
+                figure=f"{count(use['mapped'])} mapped" + f", {count(use['refused'])} refused" * bool(use["refused"]),
+                facts=(("nodes", count(use["nodes"])), ("metrics", count(use["metrics"]))),
+            )  # fmt: skip
+        yield row
+
+
+def dead_letters(sessions: Sequence[SessionRow]) -> list[Row]:
+    return [
+        Row(
+            one["client_id"].removeprefix(DEAD_PREFIX),
+            "dead letters",
+            "not delivered",
+            WARN,
+            figure=_backlog(one["queue_messages"], one["oldest_ms"], None),
+            href=link("/dead-letters", id=one["client_id"]),
+        )
+        for one in sessions
+        if one["client_id"].startswith(DEAD_PREFIX) and one["queue_messages"]
+    ]

@@ -1,0 +1,55 @@
+"""Template values for the overview: the tank between the sources and the destinations, and the guide."""
+
+import math
+from typing import Final
+
+from gateway.core.base.uplink_config import SESSION_PREFIX
+from gateway.status.broker import Report
+from gateway.util.units import count, hours, rate, size, span
+from gateway.web.outage_test import Progress
+from gateway.web.render import Values
+from gateway.web.views.history import History, chart
+from gateway.web.views.rows import GOOD, Row, worst_first
+from gateway.web.views.status import eta, percent
+
+SHOWN: Final = 6  # rows on each side
+BASIN_FLOOR: Final = 150  # of the drawing
+BASIN_DEPTH: Final = 118
+PASSED_SHOWN_MS: Final = 86_400_000  # then the guide is gone
+
+
+def tank(report: Report, history: History) -> Values:
+    status = report["status"]
+    store, queue, drain = status["store"], status["queue"], status["drain"]
+    fill = min(1.0, store["used_bytes"] / store["max_bytes"]) if store["max_bytes"] else 0.0
+    # not to scale: a typical small backlog would be invisible
+    level = max(math.sqrt(fill), 0.12 if queue["messages"] else 0.04)
+    return {
+        "queued": count(queue["messages"]), "oldest": span(queue["oldest_ms"]) if queue["messages"] else "",
+        "fill": fill, "surface": f"{BASIN_FLOOR - level * BASIN_DEPTH:.1f}",
+        "lasts": None if (lasts_s := store.get("lasts_s")) is None else hours(lasts_s),
+        "percent": percent(store["used_bytes"], store["max_bytes"]), "budget": size(store["max_bytes"]),
+        "eta": eta(drain["eta_s"]) if drain["eta_s"] else "", "chart": chart(history.series.get("queue")),
+    }  # fmt: skip
+
+
+def side(rows: list[Row], history: History, series: str) -> Values:
+    """Return the sources or the destinations, those with trouble first."""
+    return {
+        "rate": rate(history.rates.get(series, 0)), "chart": chart(history.series.get(series)),
+        "rows": worst_first(rows)[:SHOWN], "total": len(rows), "working": sum(row.level == GOOD for row in rows),
+    }  # fmt: skip
+
+
+def guide(
+    has_source: bool, has_values: bool, has_destination: bool, has_delivered: bool, test: Progress, now: int
+) -> Values | None:
+    """Return the first steps and their ticks, or None once the gateway is commissioned."""
+    if test.passed and now - test.passed > PASSED_SHOWN_MS:
+        return None
+    done = [has_source or has_values, has_values, has_delivered, bool(test.passed)]
+    return {
+        "done": done, "next": done.index(False) if False in done else -1, "is_open": not all(done[:3]),
+        "has_destination": has_destination, "test": test, "tested": test.queue.removeprefix(SESSION_PREFIX),
+        "minutes": test.waited_ms // 60_000,
+    }  # fmt: skip

@@ -1,0 +1,114 @@
+"""The rows of everything that sends data: machines as their topics show them, and the logins of devices."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from gateway.core.base.identity import MONITOR_PREFIX
+from gateway.core.model.outcomes import HOUR_MS
+from gateway.services.alarms.conditions import SILENT, UNCOLLECTED
+from gateway.services.report import traffic
+from gateway.services.report.sources import node_of
+from gateway.services.report.state import NEVER
+from gateway.services.report.traffic_summary import machine_of, members, seen_in
+from gateway.settings.groups.source import SourceRule
+from gateway.status.alarms import AlarmRow
+from gateway.status.sessions import SessionRow
+from gateway.status.sparkplug import NodeRow
+from gateway.util.units import span
+from gateway.web.views.destinations import is_reader
+from gateway.web.views.rates import Rates
+from gateway.web.views.rows import BAD, GOOD, WARN, Row, link, per_second
+
+QUIET_MS: Final = 300_000  # for a source without a permitted silence of its own
+LISTED_MS: Final = 24 * HOUR_MS  # an undeclared source is listed so long after its last message
+
+
+class Heard(NamedTuple):
+    last: int  # UTC ms
+    rate: float | None
+
+
+class Machines(NamedTuple):
+    """The sources that have ever sent: the declared ones by name, and the others by topic filter."""
+
+    declared: Mapping[str, Heard]
+    others: Mapping[str, Heard]
+
+
+def machines(rows: Iterable[traffic.Row], rules: Sequence[SourceRule], rates: Rates, at: float) -> Machines:
+    """Group the counts by topic into machines. ``at`` is the monotonic time of the counts."""
+    seen = seen_in(rows, 0, NEVER)
+    declared = {name: own for name, own in members(rules, seen).items() if own}
+    others: dict[str, list[str]] = {}
+    for name in seen.keys() - {name for own in declared.values() for name in own}:
+        if machine := machine_of(name):
+            others.setdefault(machine, []).append(name)
+    by_topic = rates.take({name: one.messages for name, one in seen.items()}, at)
+
+    def heard(names: list[str]) -> Heard:
+        known = [by_topic[name] for name in names if name in by_topic]
+        return Heard(max(seen[name].last for name in names), sum(known) if known else None)
+
+    return Machines(
+        {name: heard(own) for name, own in declared.items()}, {name: heard(others[name]) for name in sorted(others)}
+    )
+
+
+def expected(
+    rules: Iterable[SourceRule], found: Machines, alarms: Iterable[AlarmRow], nodes: Mapping[str, NodeRow], now: int
+) -> list[Row]:
+    active = {(row["alarm"], row["subject"]) for row in alarms}
+    rows = []
+    for rule in rules:
+        row = _machine(rule.filter, found.declared.get(rule.name), 1000 * rule.silence or QUIET_MS, nodes, now)
+        if (UNCOLLECTED, rule.name) in active:
+            row = row._replace(state="not collected", level=BAD)
+        elif (SILENT, rule.name) in active:
+            row = row._replace(state="silent", level=WARN)
+        rows.append(row._replace(name=rule.name, detail=rule.topic or rule.node, key=rule.name))
+    return rows
+
+
+def others(found: Machines, nodes: Mapping[str, NodeRow], now: int) -> list[Row]:
+    recent = ((name, heard) for name, heard in found.others.items() if now - heard.last < LISTED_MS)
+    return [_machine(name, heard, QUIET_MS, nodes, now) for name, heard in recent]
+
+
+def _machine(filter: str, heard: Heard | None, quiet_ms: int, nodes: Mapping[str, NodeRow], now: int) -> Row:
+    key = node_of(filter)
+    kind, node = "Sparkplug node" if key else "MQTT", nodes.get(key)
+    href = link("/values", filter=filter) if node is None else link("/node", id=key)
+    if heard is None:
+        return Row(key or filter, kind, "no message yet", "", href=href)
+    age = max(now - heard.last, 0)
+    state, level = ("sending", GOOD) if age <= quiet_ms else ("quiet", "")
+    if node is not None:
+        state, level = ("online", GOOD) if node["connected"] and node["born"] else ("offline", WARN)
+    return Row(key or filter, kind, state, level, rate=per_second(heard.rate), figure=ago(age), href=href)
+
+
+def ago(age_ms: int) -> str:
+    return "just now" if age_ms < 10_000 else f"{age_ms // 1000} s ago" if age_ms < 60_000 else f"{span(age_ms)} ago"
+
+
+def devices(accounts: Iterable[str], sessions: Iterable[SessionRow], collectors: Collection[str]) -> list[Row]:
+    """List the device accounts with their clients, and then the other clients that read no data."""
+    by_user: dict[str, list[SessionRow]] = {name: [] for name in accounts}
+    rows = []
+    for one in sessions:
+        user = one.get("user") or ""
+        if user in by_user:
+            by_user[user].append(one)
+        elif not (one["client_id"].startswith(("$", MONITOR_PREFIX)) or user in collectors or is_reader(one)):
+            rows.append(_device(one["client_id"] or "(no name)", f"user {user}" if user else "no login", [one]))
+    return [_device(name, "device", own)._replace(key=name) for name, own in by_user.items()] + rows
+
+
+def _device(name: str, kind: str, sessions: list[SessionRow]) -> Row:
+    here = [one for one in sessions if one["connected"]]
+    href = link("/session", id=(here or sessions)[0]["client_id"]) if sessions else ""
+    if not here:
+        return Row(name, kind, "not connected", "", href=href)
+    address = (here[0]["peer"] or "").rpartition(":")[0]
+    more = f", and {len(here) - 1} more" * (len(here) > 1)
+    return Row(name, kind, "connected", GOOD, f"{here[0]['client_id']} from {address}{more}", href=href)
