@@ -67,7 +67,6 @@ class StreamPolicy(Policy):
         self.stores_qos0 = kind.stores_qos0
         self.total = kind.total
         self.settings: tuple[list[str], int, int] | None = None  # filters, bytes and seconds, while it is configured
-        self.refused: int = 0
 
     def configure(self, filters: list[str], max_bytes: int, max_age_s: int, now: i64) -> None:
         self.settings = (filters, max_bytes, max_age_s)
@@ -133,7 +132,9 @@ class StreamPort:
     def lost(self, name: str) -> int:
         """Count the messages that were dropped from the stream, by the quota, a limit or an operator."""
         s = self._core.sessions.get(STREAM_PREFIX + name)
-        return -1 if s is None else self._core.ledger.dropped(s.sid) - _policy(s).refused
+        if s is None:
+            return -1
+        return sum([count for reason, count in self._core.ledger.drops(s.sid).items() if reason != REFUSED])
 
     def queued(self, name: str) -> int:
         s = self._core.sessions.get(STREAM_PREFIX + name)
@@ -239,7 +240,6 @@ class StreamPort:
         s = self._core.sessions.get(STREAM_PREFIX + name)
         if s is not None:
             outcomes.drop_taken(self._core, s, REFUSED, topic.encode(), utc_ms, kept, _policy(s).total)
-            _policy(s).refused += 1
             s.settled -= 1
 
     def row(self, name: str, now: int) -> SessionRow | None:

@@ -156,3 +156,14 @@ def test_a_deleted_replay_is_forgotten():
     site = Site()
     Host(site).pump.delete()
     assert not site.recorder.replays
+
+
+def test_refused_messages_are_not_lost_after_a_crash():
+    site = Site()
+    site.b.router.streams.open("mapping", ["line/+"], 0, 0, site.b.now)
+    site.put()
+    site.b.router.streams.refused("mapping", "line/t", site.utc, kept=True)
+    site.wait(70_000)
+    site.restart()
+    assert site.b.router.drops(core_of(site.b).sessions[MAPPING].sid) == {"refused": 1}
+    assert site.b.router.streams.lost("mapping") == 0
