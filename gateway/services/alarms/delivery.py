@@ -99,7 +99,7 @@ class DeliveryWatch:
         known = {s.sid for own in declared.values() for s in own}
         others = [s for s in sessions if s.durable and s.sid not in known and not s.policy.internal]
         after_ms = 1000 * settings.alarms_offline_after
-        watched = [s for s in sessions if s.sid in known] + [s for s in others if _is_held(s)]
+        watched = [s for s in sessions if s.sid in known] + others
         behind = self._falling_behind(watched if after_ms else [], known - fixed, after_ms, now)
         self._progress = {name: self._progress.get(name) or Progress(now) for name in declared}
         found: dict[Key, str] = {}
@@ -116,8 +116,9 @@ class DeliveryWatch:
         }
         found |= {key: text for key, text in doubts.items() if key in self._doubts or key in active}
         self._doubts = set(doubts)
-        found |= dict(_cleaned(settings, cleaned or {}))
-        return found | dict([*_undeclared(settings, others, behind, losing), *_uplinks(settings, sessions, losing)])
+        for key, text in (*_cleaned(settings, cleaned or {}), *_undeclared(settings, others, behind, losing)):
+            found[key] = f"{found[key]}; also, {text}" if key in found else text
+        return found | dict(_uplinks(settings, sessions, losing))
 
     def _qos0_drops(self, sessions: Iterable[Session]) -> dict[int, int]:
         counts = ((s.sid, self._drops_of(s.sid)) for s in sessions if s.durable)
@@ -125,7 +126,7 @@ class DeliveryWatch:
 
     def _falling_behind(self, sessions: list[Session], growing: set[int], after_ms: int, now: int) -> set[int]:
         """``growing`` has the sessions whose window can still adapt."""
-        busy = [s for s in sessions if s.client is not None and len(s.inflight) and has_backlog(s)]
+        busy = [s for s in sessions if s.client is not None and has_backlog(s) and not _lacks_subscription(s, now)]
         self._trends = {s.sid: self._trends.get(s.sid) or Trend(now, s.owed()) for s in busy}
         found = set()
         for s in busy:
@@ -159,6 +160,11 @@ class DeliveryWatch:
 
 def _is_held(s: Session) -> bool:
     return s.client is not None and s.inflight.used >= s.client.window
+
+
+def _lacks_subscription(s: Session, now: int) -> bool:
+    """Tell whether nothing is sent because the queue waits for a subscription, which has its own alarm."""
+    return not len(s.inflight) and s.policy.unsubscribed_messages(now) > 0
 
 
 def _may_keep(settings: Settings, rule: CollectorRule) -> bool:
@@ -203,7 +209,7 @@ def _behind(rule: CollectorRule, s: Session) -> str:
 
 
 def _undeclared(settings: Settings, others: list[Session], behind: set[int], losing: set[int]) -> Found:
-    if held := [s for s in others if s.sid in behind]:
+    if held := [s for s in others if s.sid in behind and _is_held(s)]:
         window = max(s.client.window for s in held if s.client is not None)
         yield Key(BEHIND, ""), (
             f"the backlog of {_some([s.client_id for s in held])} keeps growing behind a full inflight window of "

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.core.base.limits import Collector
+from gateway.core.base.limits import ClientRule, Collector
 from gateway.services.alarms.collectors import sessions_by_collector
 from gateway.services.alarms.delivery import DeliveryWatch
 from gateway.settings.groups.collector import CollectorRule
@@ -148,3 +148,30 @@ def test_collector_that_crashes_on_its_first_message_is_stalled():
     assert "collector_stalled" in found
     plant.drain(plant.connect())
     assert plant.alarms() == {}
+
+
+def test_collector_behind_its_drain_rate_raises_an_alarm_although_nothing_is_inflight():
+    plant = Watched(NEW)
+    plant.declare(NEW, client_types=[ClientRule("historian", "", True, drain_rate=1)])
+    plant.subscribed().disconnect()
+    plant.publish(qos=1, count=100)
+    client = plant.connect()
+    plant.subscribe(client, "line/#")
+    advance = plant.b.advance
+
+    def acknowledging(ms):
+        advance(ms)
+        while ids := plant.read(client):
+            client.puback(*ids)
+
+    plant.b.advance = acknowledging
+    assert "drain rate" in plant.alarms(15, lambda: plant.publish(qos=1, count=20))["collector_behind"]
+
+
+def test_two_losses_of_undeclared_subscribers_are_both_named():
+    plant = Watched(None)
+    plant.subscribed().disconnect()
+    plant.publish()
+    plant.b.router.outcomes.state.cleaned["mes"] = 3
+    text = plant.alarms()["messages_not_queued"]
+    assert "mes discarded 3" in text and "historian lost QoS 0" in text
