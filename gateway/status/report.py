@@ -98,6 +98,7 @@ GapRow = TypedDict(
     },
 )  # fmt: skip
 InterruptionRow = TypedDict("InterruptionRow", {"source": str, "from": int, "to": int, "cause": str, "ongoing": bool})
+UncollectedRow = TypedDict("UncollectedRow", {"source": str, "from": int, "to": int})
 Report = TypedDict(
     "Report",
     {
@@ -105,6 +106,7 @@ Report = TypedDict(
         "recorded_from": int | None,
         "destinations": list[DestinationRow], "gaps": list[GapRow], "interruptions": list[InterruptionRow],
         "sources": NotRequired[list[SourceRow]], "source_messages": NotRequired[int],
+        "uncollected": NotRequired[list[UncollectedRow]],
     },
 )  # fmt: skip
 

@@ -23,6 +23,7 @@ from gateway.status.report import (
     InterruptionRow,
     Report,
     SourceRow,
+    UncollectedRow,
     describe,
 )
 from gateway.util.times import is_relative, parse_time
@@ -135,6 +136,7 @@ def _print(found: Report, source: str) -> None:
             shown(row["name"]), ("hour", *headings), row["hours"], lambda hour: [_time(hour["from"]), *_counts(hour)]
         )
     _table("Sources", ("source", "messages", "last seen", "note"), _declared_last(found.get("sources", [])), _source)
+    _table("Sent while no destination collected it", ("source", "from", "to"), found.get("uncollected", []), _span)
     _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), _open_last(found), _gap)
     _table("Interruptions", ("source", "from", "to", "cause"), found["interruptions"], _interruption)
     typer.echo()
@@ -187,6 +189,10 @@ def _source(row: SourceRow) -> list[object]:
     messages = f"about {row['messages']}" if row["estimated"] and row["messages"] else row["messages"]
     last_seen = "never" if row["last_seen"] is None else _time(row["last_seen"])
     return [name, messages, last_seen, "" if row["collected"] else "not collected"]
+
+
+def _span(row: UncollectedRow) -> list[object]:
+    return [row["source"], _time(row["from"]), _time(row["to"] + 999)]
 
 
 def _gap(gap: GapRow) -> list[object]:

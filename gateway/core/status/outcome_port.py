@@ -4,7 +4,7 @@ from typing import Final, NamedTuple, final
 
 from mypy_extensions import i64
 
-from gateway.core.base.acl import Rights
+from gateway.core.base.acl import Rights, covers
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.topics import SHARE, overlap
 from gateway.core.client.engine_reader import EngineReader
@@ -36,6 +36,7 @@ class Subscriber(NamedTuple):
     filters: dict[str, str]
     declared: bool  # by the settings
     qos: int  # the highest of its subscriptions; -1 = it has none
+    rights: Rights | None = None
 
 
 class Queue(NamedTuple):
@@ -65,7 +66,7 @@ class OutcomePort:
             own = [filter for filter in s.subscriptions if not filter.startswith(SHARE)] + s.policy.declared_filters()
             filters = {filter: restriction(s.rights, filter) for filter in own}
             qos = max([int(one.qos) for one in s.subscriptions.values()], default=-1)
-            return Subscriber(s.client_id, s.user, filters, is_declared(self._core, s), qos)
+            return Subscriber(s.client_id, s.user, filters, is_declared(self._core, s), qos, s.rights)
         g = self._core.group_by_sid.get(sid)
         if g is not None and g.backlog is not None:
             return Subscriber(g.share, "", {g.filter: REVOKED if g.suspended() else ""}, False, 2)
@@ -283,6 +284,16 @@ def _engine_has_backlog(core: Core, s: Session, o: EngineReader, since: i64) -> 
 
 def _queued_at(arrived: i64, copy: bool, segment: Segment | None) -> i64:
     return arrived if arrived or copy or segment is None else segment.since
+
+
+def permitted(rights: Rights | None, filter: str) -> list[tuple[str, tuple[str, ...]]]:
+    """Return the parts of a filter that the ACL allows, each with the filters that it denies there."""
+    if rights is None or rights.may_read_all(filter):
+        return [(filter, ())]
+    denied = tuple(sorted([one for one in rights.unreadable if rights.decoded_prefix or overlap(one, filter)]))
+    if rights.may_subscribe(filter, False):
+        return [(filter, denied)]
+    return [(one if covers(filter, one) else filter, denied) for one in rights.readable if overlap(one, filter)]
 
 
 def restriction(rights: Rights | None, filter: str) -> str:

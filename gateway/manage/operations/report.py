@@ -166,6 +166,7 @@ def csv_lines(found: Report) -> Iterator[bytes]:
         {"type": "source", **row, "to": row["last_seen"], "note": "estimated" * row["estimated"]}
         for row in found.get("sources", ())
     ]
+    rows += [{"type": "uncollected", **row} for row in found.get("uncollected", ())]
     for row in rows:
         cells = [(name, cell if isinstance(cell := row.get(name), str | int) else None) for name in columns]
         yield csv_line(

@@ -3,13 +3,14 @@
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
-from gateway.core.base.topics import overlap, split_share
+from gateway.core.base.topics import split_share
 from gateway.core.model.session import Session
+from gateway.core.status.outcome_port import permitted
 from gateway.services.alarms.conditions import SILENT, UNCOLLECTED, UNTAKEN, Key
 from gateway.services.report import sources
-from gateway.services.report.coverage import Coverage, Taken
+from gateway.services.report.coverage import Coverage
 from gateway.services.report.recorder import Recorder
-from gateway.services.report.state import DEAD_LETTERS, SERVICE, kind_of
+from gateway.services.report.state import DEAD_LETTERS, SERVICE, Taken, kind_of
 from gateway.services.report.traffic_summary import members
 from gateway.settings.groups.source import SourceRule
 from gateway.settings.table import Settings
@@ -19,7 +20,6 @@ from gateway.util.units import span
 
 RECENT_MS: Final = 900_000  # the messages that count as arriving
 GRACE_MS: Final = 900_000  # after a start, a source has its permitted silence to return, but no more than this
-ROWS_READ: Final = 2  # of the stored counts
 
 
 @final
@@ -28,7 +28,8 @@ class SourceWatch:
         self._recorder, self._live = recorder, recorder.traffic.live
         offset_ms = recorder.offset_ms()
         self._earlier: dict[str, int] = {}  # the last messages that the live tallies do not have
-        for name, last in recorder.traffic.last_seen(offset_ms, ROWS_READ):
+        longest_ms = max([RECENT_MS, *(1000 * rule.silence for rule in settings.source)])
+        for name, last in recorder.traffic.last_seen(offset_ms, longest_ms):
             self._earlier.setdefault(name, min(last - offset_ms, now))
         own = members(settings.source, self._earlier)
         # By filter: the last message, or else the start of the watch; and the latter.
@@ -119,9 +120,4 @@ class SourceWatch:
         if not promised or kind_of(s.client_id) in (SERVICE, DEAD_LETTERS):
             return
         for _, filter in map(split_share, filters):
-            if s.rights is None:
-                yield Taken(filter)
-            elif s.rights.may_subscribe(filter, False):
-                yield Taken(filter, tuple(s.rights.unreadable))
-            else:
-                yield from (Taken(one, tuple(s.rights.unreadable)) for one in s.rights.readable if overlap(one, filter))
+            yield from (Taken(*part) for part in permitted(s.rights, filter))

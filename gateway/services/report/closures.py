@@ -141,11 +141,11 @@ class Closed:
 
     def messages(self, gap: Gap) -> int:
         """Count the messages of a gap that the closures list."""
-        return sum(entry[5] for entry, _ in self._of(gap))
+        return sum(entry[5] for entry, _ in self._of(gap)) if self._closures else 0
 
     def acknowledgement(self, gap: Gap) -> Acknowledgement | None:
         """Return the latest acknowledgement of a gap, unless the gap has grown since."""
-        found = self._of(gap)
+        found = self._of(gap) if self._closures else []
         if not found or sum(entry[5] for entry, _ in found) < gap.messages:
             return None
         if gap.first < min(entry[3] for entry, _ in found) or gap.last > max(entry[4] for entry, _ in found):

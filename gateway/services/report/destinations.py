@@ -7,15 +7,17 @@ from gateway.core.base.acl import covers
 from gateway.core.base.store_batch import ORPHAN_PREFIX
 from gateway.core.base.topics import SHARE
 from gateway.core.model.outcomes import JOIN_MS, LATE_MS, UNCERTAIN, Ended
-from gateway.core.status.outcome_port import REVOKED, OutcomePort, Subscriber
+from gateway.core.status.outcome_port import REVOKED, OutcomePort, Subscriber, permitted
 from gateway.services.report import sources
 from gateway.services.report.records import Key, Step
-from gateway.services.report.state import DEAD_LETTERS, SERVICE, Destination, kind_of, pack
+from gateway.services.report.state import DEAD_LETTERS, SERVICE, Destination, Taken, kind_of, pack
 from gateway.status.drop_reasons import ACL, DAMAGED, SESSION_END
 from gateway.status.report import ENGINE, NO_RECORDS, NO_SESSION, UNSUBSCRIBED
 
 TOPICS_MAX: Final = 8  # filters of one destination; more are replaced by their common prefix
 RESTRICTIONS_MAX: Final = 32  # likewise
+TAKEN_MAX: Final = 256  # likewise
+FORMER_MAX: Final = 32  # subscriptions that have ended; older ones no longer prove that a source was collected
 REMOVAL_MS: Final = 10_000  # between the steps of removing a collector: its user, its settings and its session
 RESUBSCRIBE_MS: Final = 2000  # from a clean start to the subscriptions
 CAUGHT_UP_MS: Final = 10_000  # for which a reader of an engine must have no backlog
@@ -99,8 +101,10 @@ class Destinations:
             self._readers.add(sid)
         one = one or self._begin(sid, found.name, now, found.declared)
         one.name, one.user, one.declared = found.name, found.user, found.declared
+        one.local = (one.local or not one.qos) and sid not in self._readers
         one.qos = max(one.qos, found.qos + 1)
         (self._port.state.ignored.add if one.is_ignored(self._ignored) else self._port.state.ignored.discard)(sid)
+        _follow_subscriptions(one, found, now)
         self._add_topics(one, list(found.filters))
         current = _restrictions(found)
         reconfigured = bool(current.keys() - one.restrictions.keys() - one.missing.keys())
@@ -151,6 +155,7 @@ class Destinations:
             since = self._caught_up.get(sid, (now, now))[0]
             self._caught_up[sid] = (since, now)
             one.behind = 0 if now - since >= CAUGHT_UP_MS else one.behind
+        one.local = one.local and sid not in self._readers
         self._save(one)
 
     def unread_since(self, one: Destination, now: int) -> int:
@@ -232,6 +237,7 @@ class Destinations:
         """End the open gaps at the latest time of the previous run, and continue them by a clock that may be behind."""
         for one in self.by_id.values():
             one.start = min(one.start, now)
+            one.taken = [own if own.last else own._replace(first=min(own.first, now)) for own in one.taken]
             for source, (cause, _) in list(one.missing.items()) if now < latest else ():
                 self._close(one, source, latest)
                 one.missing[source] = (cause, now)
@@ -247,6 +253,13 @@ class Destinations:
             if one.start and not 0 < one.end < step.first:
                 one.start = moved(one.start)
             one.behind = one.behind and moved(one.behind)
+            one.taken = [
+                own._replace(
+                    first=own.first if not own.first or 0 < own.last < step.first else moved(own.first),
+                    last=own.last and step.range(own.last, own.last)[1],
+                )
+                for own in one.taken
+            ]
             one.end = one.end and step.range(one.end, one.end)[1]
             for source, (cause, since) in list(one.missing.items()):
                 earlier = since <= step.earlier[1]
@@ -317,6 +330,23 @@ class Destinations:
         data = pack(one)
         if data != self._rows.get(one.id):
             self._rows[one.id] = self.changes[one.key] = data
+
+
+def _follow_subscriptions(one: Destination, found: Subscriber, now: int) -> None:
+    """Note when each subscription begins and ends. An earlier release has only recorded all that there ever were."""
+    present = dict.fromkeys(part for filter in found.filters for part in permitted(found.rights, filter))
+    if len(present) > TAKEN_MAX:
+        present = {(sources.common(filter for filter, _ in present), ()): None}
+    taken = []
+    for own in one.taken or map(Taken, one.topics):
+        if (own.filter, own.denied) in present and (not own.last or 0 <= now - own.last <= RESUBSCRIBE_MS):
+            del present[own.filter, own.denied]
+            taken.append(own._replace(last=0))
+        else:
+            taken.append(own._replace(last=own.last or max(now, 1)))
+    taken += [Taken(filter, denied, 0 if now == one.start else now) for filter, denied in present]
+    former = sorted((own for own in taken if own.last), key=lambda own: own.last)
+    one.taken = former[-FORMER_MAX:] + [own for own in taken if not own.last]
 
 
 def _restrictions(found: Subscriber) -> dict[str, str]:

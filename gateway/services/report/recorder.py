@@ -36,6 +36,7 @@ from gateway.services.report.records import ALL, DETAILS, INTERRUPTIONS, Key, Re
 from gateway.services.report.replays import ReplayProgress, Unconfirmed
 from gateway.services.report.state import (
     CHECKED_REASONS,
+    DOWNTIME,
     ENGINE,
     NEVER,
     SAVE_MS,
@@ -45,6 +46,7 @@ from gateway.services.report.state import (
     Previous,
     Queued,
     State,
+    add_downtime,
     is_readable,
     since_last_run,
     state_rows,
@@ -66,6 +68,7 @@ PENDING_MAX: Final = 20_000  # keys that wait for a failing disk, before they lo
 QUEUES_MAX: Final = 200  # that the state describes one by one
 STEP_MIN_MS: Final = 500  # smaller steps of the clock add up first
 CHECKS_PER_TICK: Final = 200
+DOWNTIMES_MAX: Final = 20  # that wait for a correction of the clock
 
 
 def _guarded(method: Callable[["Recorder"], T]) -> Callable[["Recorder"], T | None]:
@@ -153,6 +156,7 @@ class Recorder:
             if witness is not None:
                 witness = witness._replace(alive=step.time(witness.alive), saved=step.time(witness.saved))
         self._marks.resume(witness, alive)
+        self._settle_downtimes(DOWNTIMES_MAX if same_boot else 0)
         if not new:
             replaced = bool(era and state.era) and era.split()[-1] != state.era.split()[-1]
             rebooted = not era or era.split()[:1] != state.era.split()[:1]
@@ -160,7 +164,11 @@ class Recorder:
             previous = previous._replace(
                 replaced=replaced, unsynced=previous.unsynced and rebooted, clock_lost=clock_lost, witness=witness
             )
-            self._pending.update(since_last_run(found, mark, before, previous, alive, utc))
+            missed = since_last_run(found, mark, before, previous, alive, utc)
+            if down := missed.intervals.pop(DOWNTIME, None):
+                ended = down[0][0] if down[0][0] < utc else down[-1][1]
+                state.downtimes.append((ended, utc, same_boot and state.unsynchronised is not None))
+            self._pending.update(missed)
         if not same_boot:
             state.era, state.unsynchronised, state.earlier = era, None, max(previous.alive or 0, state.earlier)
             state.began = state.began or min(alive, utc)
@@ -343,7 +351,7 @@ class Recorder:
         known = [one for one in self._destinations.by_id.values() if one.name == client_id]
         if not known and client_id not in self._closures.ignored:
             return f"{client_id} is not a known destination: forebay report lists them"
-        if ignored and any(one.declared or one.kind not in ("session", "group") for one in known):
+        if ignored and not all(one.may_be_ignored for one in known):
             return f"{client_id} is declared in the settings, so it always counts"
         if ignored and len(self._closures.ignored) >= IGNORED_MAX:
             return f"{IGNORED_MAX} sessions are ignored already"
@@ -461,6 +469,7 @@ class Recorder:
         self._destinations.step(step)
         self.traffic.step(step)
         state.lapses = [(source, cause, step.time(at)) for source, cause, at in state.lapses]
+        state.downtimes = [(first + step.ms * own, last + step.ms, own) for first, last, own in state.downtimes]
         self._marks.step(step)
         state.offline = {source: (cause, step.time(at)) for source, (cause, at) in state.offline.items()}
         outcomes.cut_off = {name: (topics, step.time(at)) for name, (topics, at) in outcomes.cut_off.items()}
@@ -474,8 +483,14 @@ class Recorder:
         state = self._state
         if self._port.clock_state() != PROVISIONAL:
             state.unsynchronised, state.offset_ms, state.earlier = None, 0, 0
+            self._settle_downtimes(0)
         elif state.unsynchronised is None:
             state.unsynchronised, state.offset_ms = self._utc() - 1000, self._port.offset_ms()
+
+    def _settle_downtimes(self, keep: int) -> None:
+        """Turn the oldest downtimes into records, which a step of the clock can only widen."""
+        while len(self._state.downtimes) > keep:
+            add_downtime(self._pending, *self._state.downtimes.pop(0)[:2])
 
     # Writing
 

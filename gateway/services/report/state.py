@@ -29,6 +29,8 @@ SAVE_MS: Final = 65_000  # between two clock stamps, at most
 # Each of these drops is stored with its record, so a higher counter shows that records are missing.
 CHECKED_REASONS: Final = (drop_reasons.EVICTED, drop_reasons.RETENTION, drop_reasons.DISCARDED, drop_reasons.DAMAGED)
 
+DOWNTIME: Final = (INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN)
+
 SERVICE: Final = "service"
 ENGINE: Final = "engine"
 SPARKPLUG_HOST: Final = "sparkplug_host"
@@ -42,6 +44,15 @@ def kind_of(name: str) -> str:
         return SPARKPLUG_HOST
     named = (kind for prefix, kind in _KINDS.items() if name.startswith(prefix))
     return ENGINE if name == ENGINE_ID else next(named, "session")
+
+
+class Taken(NamedTuple):
+    """A destination's filter, those that its ACL denies within it, and when it had that subscription."""
+
+    filter: str
+    denied: tuple[str, ...] = ()
+    first: int = 0  # UTC ms; 0 = from the destination's start
+    last: int = 0  # 0 = to its end
 
 
 @dataclass(slots=True)
@@ -58,6 +69,11 @@ class Destination:
     declared: bool = False  # by the settings
     qos: int = 0  # one more than the highest QoS of its subscriptions so far; 0 = unknown
     behind: int = 0  # an engine may hold unread messages for it that arrived since then
+    local: bool = False  # it has never read from an engine
+    taken: list[Taken] = field(default_factory=list)  # its present subscriptions, and the latest that have ended
+
+    def __post_init__(self) -> None:
+        self.taken = [Taken(filter, tuple(denied), first, last) for filter, denied, first, last in self.taken]
 
     def is_ignored(self, ignored: Container[str]) -> bool:
         """Tell whether it is left out of the verdict: it was promised nothing, or an operator has said so."""
@@ -70,6 +86,14 @@ class Destination:
     @property
     def kind(self) -> str:
         return kind_of(self.name)
+
+    @property
+    def may_be_ignored(self) -> bool:
+        return not self.declared and self.kind in ("session", "group")
+
+    @property
+    def may_read_engine(self) -> bool:
+        return not self.local and self.kind == "session"
 
 
 class Queued(NamedTuple):
@@ -101,8 +125,16 @@ class State:
     era: str = ""  # the boot and the database file
     offset_ms: int = 0  # UTC minus monotonic time, while the clock is not synchronised
     unsynchronised: int | None = None  # since when
+    # While it is not: first and last time, and whether the first is by this clock too. A step moves each end by itself.
+    downtimes: list[tuple[int, int, bool]] = field(default_factory=list)
     began: int = 0  # the earliest time of any start
     earlier: int = 0  # the last time that was in use before then
+
+
+def add_downtime(records: Records, ended: int, started: int) -> None:
+    """Record the time between two runs. If the clock has gone back meanwhile, only its ends are known."""
+    for first, last in [(ended, started)] if ended <= started else [(ended, ended), (started, started)]:
+        records.add(DOWNTIME, first, last)
 
 
 def _json(value: object) -> bytes:
@@ -211,8 +243,7 @@ def _end_of_run(state: State, mark: Mark, previous: Previous, at: _Times) -> Rec
         first, last = min(at.oldest, saved - LATE_MS, at.now), witness.alive if witness.stopped else at.witnessed
         found.add((ALL, ANY, NO_RECORDS, UNCERTAIN), first, last)
         found.update(witness.unsaved_records())
-    for first, last in [(ended, at.now)] if ended <= at.now else [(ended, ended), (at.now, at.now)]:
-        found.add((INTERRUPTIONS, ANY, GATEWAY_DOWN, UNCERTAIN), first, last)
+    add_downtime(found, ended, at.now)
     if not previous.crashed:
         return found
     for id in state.exposed:  # it may have run on, without being able to write anything

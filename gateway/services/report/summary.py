@@ -41,6 +41,7 @@ from gateway.services.report.state import (
     Previous,
     Queued,
     State,
+    add_downtime,
     since_last_run,
     stored_destinations,
     stored_state,
@@ -222,6 +223,8 @@ class _Summary:
 
     def _open_gaps(self) -> Records:
         found = Records()
+        for first, last, _ in self._state.downtimes:
+            add_downtime(found, first, last)
         if self._state.expired:
             found.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), 0, self._state.expired)
         if (self._mark.inherited and not self._query.clip) or (self._query.fixed_start and self._precedes_records()):
@@ -348,7 +351,7 @@ class _Summary:
         for gap in gaps:
             own.setdefault(gap.id, []).append(gap)
         general = [gap for gap in own.get(ALL, []) if gap.source == sources.ANY and gap.cause in _UNRECORDED]
-        # Gaps before the queues, by their verdict and by whether they concern only sessions, which alone read engines.
+        # Gaps before the queues, by their verdict and by whether they concern only the readers of engines.
         before: dict[tuple[str, bool], list[Gap]] = {}
         for id, engine in [(ALL, False), *((one.id, one.kind == ENGINE) for one in self._upstream)]:
             for gap in own.get(id, []):
@@ -359,7 +362,7 @@ class _Summary:
         def concerning(some: list[Destination]) -> set[Gap]:
             found = {*general, *(gap for one in some for gap in own.get(one.id, []))}
             for _, engine, reach in shared:
-                found.update(reach.concerning(_life(one) for one in some if not engine or one.kind == "session"))
+                found.update(reach.concerning(_life(one) for one in some if not engine or one.may_read_engine))
             return found
 
         rows = []
@@ -368,7 +371,7 @@ class _Summary:
             causes += [
                 verdict
                 for verdict, engine, reach in shared
-                if (not engine or one.kind == "session") and reach.concerns(*_life(one))
+                if (not engine or one.may_read_engine) and reach.concerns(*_life(one))
             ]
             causes += [INCOMPLETE] if query.strict and interrupted.concerns(*_life(one)) else []
             if (row := self._row(one, causes, bool(general))) is not None:
@@ -409,7 +412,7 @@ class _Summary:
     def _waits_upstream(self, one: Destination) -> bool:
         """Tell whether a service or an engine has a backlog that it may pass on to a destination."""
         return any(
-            _reads(one, self._outputs(other)) if other.kind == SERVICE else one.kind == "session"
+            _reads(one, self._outputs(other)) if other.kind == SERVICE else one.may_read_engine
             for other in self._upstream
             if self._has_backlog(other.id)
         )

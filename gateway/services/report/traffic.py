@@ -200,11 +200,15 @@ class TrafficRecords:
         self.take(offset_ms)
         return self._rows + ([row_of(self._number, self._current)] if self._current else [])
 
-    def last_seen(self, offset_ms: int, rows: int) -> Iterator[tuple[str, int]]:
-        """Yield sources with the time of their last message, in the current row and so many earlier ones."""
-        self.take(offset_ms)
-        for runs in (self._current, *(row.runs() for row in self._rows[: -rows - 1 : -1])):
-            yield from ((name, own[-1][1]) for name, own in runs.items())
+    def last_seen(self, offset_ms: int, within_ms: int) -> Iterator[tuple[str, int]]:
+        """Yield sources with the time of their last message, newest rows first, for at least so long before the end of
+        the records.
+        """
+        rows = self.rows(offset_ms)
+        for row in reversed(rows):
+            if row.last >= rows[-1].last - within_ms - HOUR_MS:
+                names, _, lasts = row.totals()
+                yield from zip(names, lasts, strict=True)
 
 
 def _stepped(run: Run, step: Step) -> Run:

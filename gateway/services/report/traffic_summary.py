@@ -1,21 +1,24 @@
 """Add the counts by source to a report. It runs outside the broker."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from itertools import repeat
 from operator import add
 
 from gateway.core.base.acl import covers
 from gateway.core.base.decoded_topics import sources_of
+from gateway.core.base.uplink_config import MAPPING_ID
 from gateway.core.model.traffic import wider
 from gateway.services.report import sources
-from gateway.services.report.coverage import Coverage, FilterIndex, Taken
-from gateway.services.report.state import SERVICE, stored_destinations
+from gateway.services.report.coverage import Coverage, FilterIndex, Span
+from gateway.services.report.destinations import RESUBSCRIBE_MS
+from gateway.services.report.state import NEVER, SERVICE, Destination, Taken, stored_destinations
 from gateway.services.report.traffic import Row, Run
 from gateway.settings.groups.source import SourceRule
 from gateway.settings.table import Settings
-from gateway.status.report import UNKNOWN, VERDICTS, Report, SourceRow
+from gateway.status.report import UNKNOWN, VERDICTS, Report, SourceRow, UncollectedRow
 
 
 @dataclass(slots=True)
@@ -86,7 +89,7 @@ def members(rules: Iterable[SourceRule], names: Iterable[str]) -> dict[str, list
 
 
 def with_sources(
-    report: Report, rows: Iterable[Row], stored: Mapping[str, bytes], last: int, source: str, settings: Settings
+    report: Report, rows: Sequence[Row], stored: Mapping[str, bytes], last: int, source: str, settings: Settings
 ) -> Report:
     """Add the sources. A selected ``source`` is ``unknown`` unless it has sent something, and all to a destination."""
     decoded = sources_of(settings.decoded_prefix, source.rstrip("/#") + "/#") if settings.decoded_enabled else []
@@ -94,9 +97,7 @@ def with_sources(
     seen = seen_in(rows, report["from"], last)
     if source:
         seen = {name: one for name, one in seen.items() if any(sources.selected_by(name, wanted) for wanted in names)}
-    reported = {row["name"] for row in report["destinations"] if row["kind"] != SERVICE and not row.get("ignored")}
-    destinations = (one for one in stored_destinations(stored).values() if one.name in reported)
-    coverage = Coverage((Taken(topic) for one in destinations for topic in one.topics), settings)
+    coverage = _coverage(report, stored, settings)
 
     def row(filter: str, declared: str | None, own: list[str]) -> SourceRow:
         sending = [name for name in own if seen[name].messages] or [filter]
@@ -116,10 +117,49 @@ def with_sources(
     report["sources"] = found
     if source:
         senders = [name for name, one in seen.items() if one.messages and _is_within(name, names)]
+        for rule in rules:
+            if source in (rule.topic, rule.node):  # it is no prefix
+                senders = [name for name in of_rule[rule.name] if seen[name].messages]
         report["source_messages"] = sum(seen[name].messages for name in senders)
-        if not senders or not all(map(coverage.takes, senders)):
+        report["uncollected"] = list(_uncollected(sorted(senders), rows, coverage, report["from"], report["to"]))
+        if not senders or report["uncollected"]:
             report["verdict"] = min(report["verdict"], UNKNOWN, key=VERDICTS.index)
     return report
+
+
+def _coverage(report: Report, stored: Mapping[str, bytes], settings: Settings) -> Coverage:
+    """Return what the destinations of a report have taken within its period."""
+    reported = {row["name"] for row in report["destinations"] if row["kind"] != SERVICE and not row.get("ignored")}
+    taken: list[Taken] = []
+    mapped: dict[str, list[Span]] = {}
+    for one in stored_destinations(stored).values():
+        if one.name in reported:
+            taken += (own for own in _taken_by(one) if own.first <= report["to"] and own.last >= report["from"])
+        elif one.name == MAPPING_ID:
+            for own in _taken_by(one):
+                mapped.setdefault(own.filter, []).append((own.first, own.last))
+    return Coverage(taken, settings, mapped)
+
+
+def _taken_by(one: Destination) -> Iterator[Taken]:
+    """The recorder sees a subscription a moment after it has begun."""
+    for filter, denied, first, last in one.taken or map(Taken, one.topics):
+        yield Taken(filter, denied, (first or one.start) - RESUBSCRIBE_MS, min(last or NEVER, one.end or NEVER))
+
+
+def _uncollected(
+    senders: list[str], rows: Sequence[Row], coverage: Coverage, first: int, last: int
+) -> Iterator[UncollectedRow]:
+    """Yield the times in which a source may have sent while no destination took its messages."""
+
+    @cache
+    def seen(start: int, end: int) -> dict[str, Seen]:
+        return seen_in((row for row in rows if row.first <= end and row.last >= start), start, end)
+
+    for name in senders:
+        for start, end in coverage.untaken(name, first, last):
+            if (one := seen(start, end).get(name)) is not None and (one.messages or one.estimated):
+                yield {"source": sources.node_of(name) or name, "from": start, "to": end}
 
 
 def _is_within(recorded: str, names: list[str]) -> bool:

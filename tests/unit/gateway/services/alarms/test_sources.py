@@ -105,3 +105,16 @@ def test_removing_a_source_ends_its_interruption():
     site.watch.configure(site.settings, site.b.now)
     assert site.alarms() == set()
     assert [one["ongoing"] for one in site.lapses()] == [False]
+
+
+def test_a_restart_does_not_restart_a_long_silence():
+    site = Watched(PRESS | {"silence": "6h"})
+    site.collector()
+    site.put("line/press/count")
+    for _ in range(5):
+        site.wait(3_600_000)
+        site.put("line/oven/count")
+    site.stop()
+    site.restart(1000)
+    assert site.alarms(1_800_000) == set()
+    assert site.alarms(1_860_000) == {("source_silent", "press")}

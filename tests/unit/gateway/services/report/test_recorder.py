@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.core.base.acl import READ, WRITE, Acl, Rule
-from gateway.core.base.limits import Collector
+from gateway.core.base.limits import ClientRule, Collector
 from gateway.core.base.stamp import REQUEST
 from gateway.core.base.uplink_config import OUT
 from gateway.core.base.uplink_config import Rule as UplinkRule
@@ -724,3 +724,33 @@ def test_a_row_that_cannot_be_decoded_is_deleted_and_makes_the_past_unknown(kind
     assert site.report_from_disk(at, last=at)["gaps"][0]["cause"] == "no_records"
     site.wait(HOUR)
     assert site.report(site.utc - MINUTE)["verdict"] == "complete"
+
+
+@pytest.mark.parametrize(("steps", "gap_ms"), [((-9600 * HOUR, 9600 * HOUR), 0), ((-HOUR, 3 * HOUR), 130 * MINUTE)])
+def test_a_downtime_ends_where_the_last_step_of_the_clock_puts_the_start(steps, gap_ms):
+    site = Site()
+    site.collector()
+    site.wait(HOUR)
+    site.stop()
+    site.b.era = "boot-2 1"
+    site.restart(10 * MINUTE)
+    for step_ms in steps:
+        site.wait(5 * MINUTE)
+        site.b.utc_offset_ms += step_ms
+        site.tick()
+    for site.synchronised in (False, True):
+        site.tick()
+        site.stop()
+        site.restart(1000)
+        assert [gap["to"] - gap["from"] - 2000 for gap in site.report()["gaps"]] == [gap_ms] * bool(gap_ms)
+
+
+def test_a_gap_of_the_engine_concerns_only_the_sessions_that_have_read_from_it():
+    site = Site(client_types=[ClientRule("app", "", True)])
+    site.b.router.engine.configure(True, ["#"], site.b.now)
+    site.collector("app")
+    site.collector("plain")
+    site.wait(2000)
+    site.recorder.may_have_missed("$engine", "", "engine", 0)
+    rows = {row["name"]: row["verdict"] for row in site.report()["destinations"]}
+    assert (rows["app"], rows["plain"]) == ("unknown", "complete")

@@ -5,12 +5,14 @@ import random
 
 import pytest
 
+from gateway.core.base.acl import READ, WRITE, Acl, Rule
 from gateway.core.base.topics import overlap
 from gateway.core.model import traffic as tallies
 from gateway.core.model.outcomes import HOUR_MS
 from gateway.services.report import traffic
 from gateway.services.report.coverage import FilterIndex
-from gateway.services.report.state import NEVER
+from gateway.services.report.destinations import FORMER_MAX
+from gateway.services.report.state import NEVER, stored_destinations
 from gateway.services.report.traffic_summary import seen_in, with_sources
 from gateway.settings.groups.mapping import mapping_of
 from gateway.settings.groups.source import SourceRules
@@ -20,10 +22,11 @@ from tests.support.core.report_rig import YEAR_2026_MS, Site
 from tests.support.sparkplug import spb_bytes
 
 
-def report(site, first=0, last=NEVER, source="", **settings):
+def report(site, first=0, last=NEVER, source="", declared=(), **settings):
     site.stamp()
     rows, stored = site.recorder.traffic.rows(site.recorder.offset_ms()), dict(site.b.store.snapshot().bridge)
-    return with_sources(site.report(first, last=last, source=source), rows, stored, last, source, Settings(**settings))
+    found = site.report(first, last=last, source=source)
+    return with_sources(found, rows, stored, last, source, Settings(source=list(declared), **settings))
 
 
 def counts(found):
@@ -131,3 +134,82 @@ def test_index_finds_exactly_the_overlapping_filters():
         index.add(one, one)
     for one in filters:
         assert set(index.overlapping(one)) == {other for other in filters if overlap(one, other)}, one
+
+
+def uncollected(site, source, first=0):
+    found = report(site, first, source=source)
+    assert found["verdict"] == ("unknown" if found["uncollected"] else "complete")
+    return [(row["from"], row["to"]) for row in found["uncollected"]]
+
+
+def test_a_source_is_complete_only_for_the_time_of_a_subscription():
+    site = Site()
+    historian = site.collector(filter="other/#")
+    early = site.put("line/a")
+    site.wait(10_000)
+    historian.subscribe("line/#", qos=1)
+    site.wait(10_000)
+    taken = site.put("line/a")
+    historian.take_all()
+    site.wait(10_000)
+    [(first, last)] = uncollected(site, "line/a")
+    assert first <= early <= last < taken and not uncollected(site, "line/a", taken)
+    historian.unsubscribe("line/#")
+    site.wait(10_000)
+    assert not uncollected(site, "line/a", taken), "it has sent nothing since"
+    late = site.put("line/a")
+    site.stop()
+    site.restart(1000)
+    [(first, last)] = uncollected(site, "line/a", taken)
+    assert taken < first <= late <= last
+    assert not report(site, late)["sources"][0]["collected"]
+
+
+def test_a_source_that_sent_before_its_destination_existed_is_not_complete():
+    site = Site()
+    site.put("line/a")
+    site.wait(10_000)
+    historian = site.collector()
+    since = site.put("line/a")
+    historian.take_all()
+    assert uncollected(site, "line/a") and not uncollected(site, "line/a", since)
+
+
+def test_neither_a_denied_topic_nor_a_neighbour_of_many_filters_is_collected():
+    site = Site(acl=Acl([Rule(True, READ | WRITE, "#"), Rule(False, READ, "line/secret/#")], [], {}))
+    historian = site.collector()
+    for number in range(20):
+        historian.subscribe(f"cell/{number}/#", qos=1)
+    lacking = {"line/a": False, "line/secret/a": True, "cell/19/a": False, "cell/20/a": True}
+    for topic in lacking:
+        site.put(topic)
+    historian.take_all()
+    assert {topic: bool(uncollected(site, topic)) for topic in lacking} == lacking
+
+
+def test_subscriptions_move_with_a_step_of_the_clock_and_stay_bounded():
+    site = Site()
+    historian = site.collector(filter="other/#")
+    for number in range(FORMER_MAX + 5):
+        historian.subscribe(f"reply/{number}", qos=1)
+        site.wait(1000)
+        historian.unsubscribe(f"reply/{number}")
+    historian.subscribe("line/#", qos=1)
+    site.wait(5000)
+    site.put("line/a")
+    historian.take_all()
+    site.b.utc_offset_ms -= 24 * HOUR_MS
+    site.wait(2000)
+    assert not uncollected(site, "line/a")
+    [one] = stored_destinations(dict(site.b.store.snapshot().bridge)).values()
+    assert len(one.taken) == FORMER_MAX + 2
+
+
+def test_a_declared_topic_is_no_prefix():
+    site = Site()
+    historian = site.collector()
+    site.put("line/press/command")
+    historian.take_all()
+    rule = SourceRules().row({"name": "press", "topic": "line/press"}, "")
+    found = report(site, source="line/press", declared=[rule])
+    assert (found["verdict"], found["source_messages"]) == ("unknown", 0)
