@@ -1,7 +1,7 @@
 """Derive the one health verdict from the alarms, the doctor's errors and the open gaps."""
 
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import Final
 
 from gateway.doctor.finding import ALWAYS, ERROR, GATEWAY, Finding
@@ -44,11 +44,15 @@ _GRAVE_WARNINGS: Final = ("no_volume",)
 
 
 def judge(
-    alarms: Iterable[AlarmRow], findings: Iterable[Finding], gaps: Iterable[GapRow], restart_pending: Sequence[str] = ()
-) -> Health:
-    """``gaps`` are the open ones, and ``restart_pending`` names the changed settings that are not in effect yet."""
+    alarms: Iterable[AlarmRow], findings: Iterable[Finding], gaps: Iterable[GapRow],
+    restart_pending: Sequence[str] = (), undeclared: Container[str] = (),
+) -> Health:  # fmt: skip
+    """``gaps`` are the open ones, ``restart_pending`` names the changed settings that are not in effect yet, and
+    ``undeclared`` the destinations that can be ignored.
+    """
     errors = [one for one in findings if one.severity == ERROR or one.code in _GRAVE_WARNINGS]
-    reasons = [*map(_of_error, errors), *_of_alarms(alarms, {one.code for one in errors}), *_of_gaps(gaps)]
+    reasons = [*map(_of_error, errors), *_of_alarms(alarms, {one.code for one in errors})]
+    reasons += _of_gaps(gaps, undeclared)
     if restart_pending:
         text = f"restart needed for {', '.join(restart_pending)}"
         reasons.append(_reason(False, "restart_pending", text, "forebay restart"))
@@ -73,7 +77,7 @@ def _of_alarms(alarms: Iterable[AlarmRow], errors: set[str]) -> Iterator[Reason]
             yield _reason(name in _FAILING, name, row["text"], step)
 
 
-def _of_gaps(gaps: Iterable[GapRow]) -> Iterator[Reason]:
+def _of_gaps(gaps: Iterable[GapRow], undeclared: Container[str]) -> Iterator[Reason]:
     by_destination: dict[str | None, list[GapRow]] = {}
     for gap in gaps:
         by_destination.setdefault(gap["destination"], []).append(gap)
@@ -83,9 +87,10 @@ def _of_gaps(gaps: Iterable[GapRow]) -> Iterator[Reason]:
         causes = ", ".join(sorted({gap["cause"] for gap in own}))
         first = min(gap["from"] for gap in own)
         text = f"{amount} missing{f' for {name}' if name else ''}{f' since {utc_text(first)}' if first else ''}"
-        step = (
-            "read forebay report; fill the gaps with forebay resend, or accept them: forebay report --acknowledge NOTE"
-        )
+        fill = "fill them with forebay resend, or" if missing and name else "once their cause has ended,"
+        step = f"read the gaps in forebay report; {fill} accept them: forebay report --acknowledge NOTE"
+        if name is not None and name in undeclared:
+            step = f"if nobody needs that session: forebay sessions ignore {shlex.quote(name)}; otherwise {step}"
         yield _reason(missing > 0, "gap", f"{text} ({causes})", step)
 
 

@@ -12,8 +12,12 @@ def health(gateway: Gateway) -> Health:
     from gateway.doctor.health import judge  # most commands need none of these
     from gateway.doctor.report import report
     from gateway.doctor.snapshot import Ask
-    from gateway.manage.operations.report import open_gaps
+    from gateway.manage.operations.report import open_gaps, read_stored
+    from gateway.services.report.state import stored_destinations
 
     facts: HealthFacts = gateway.ask("health")
     findings = report(gateway.ask("doctor"), Ask(with_qos0=False)).findings
-    return judge(facts["alarms"], findings, open_gaps(gateway), facts["restart_pending"])
+    gaps = open_gaps(gateway)
+    known = stored_destinations(read_stored(gateway).rows) if gaps else {}
+    undeclared = {one.name for one in known.values() if one.may_be_ignored}
+    return judge(facts["alarms"], findings, gaps, facts["restart_pending"], undeclared)

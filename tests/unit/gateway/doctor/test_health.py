@@ -48,3 +48,9 @@ def test_one_cause_is_one_reason_and_many_alike_are_counted():
     reasons = judge([alarm("disk_error"), *silent], [finding("store_fails", loses=(ALWAYS,))], [])["reasons"]
     assert [one["code"] for one in reasons] == ["store_fails", *["source_silent"] * 3]
     assert reasons[-1]["text"].endswith("and 2997 more like this")
+
+
+def test_the_next_step_fits_the_gap():
+    reasons = judge([], [], [gap(3), gap(3, "laptop"), gap(None, "mes")], undeclared={"laptop"})["reasons"]
+    steps = [("resend" in one["next_step"], "sessions ignore laptop" in one["next_step"]) for one in reasons]
+    assert steps == [(True, False), (True, True), (False, False)]
