@@ -152,7 +152,8 @@ def test_every_expression_of_the_dashboard_names_metrics_that_exist() -> None:
     dashboard = json.loads((ROOT / "docs" / "grafana.json").read_text())
     expressions = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
     assert len(expressions) > 15
-    found = {name.partition("{")[0] for name in made()}
+    text = encode(report(pid=os.getpid()), "", 100, {"verdict": "ok", "reasons": []})[0]
+    found = {name.partition("{")[0] for name in samples(text)}
     for expression in expressions:
         names = re.findall(r"\bforebay_\w+", expression)
         assert names, expression
