@@ -284,21 +284,12 @@ class Campaign:
 
     def _make_mistake(self, one: Receiver, returns: bool) -> None:
         if returns:
-            one.clean, one.qos = self._rarely(0.5), self.rare.choice([0, 1])
-            if one.clean:
-                self._note_unsubscribed(one)
+            one.clean, one.qos = self.rare.random() < 0.5, self.rare.choice([0, 1])
             self.seen.update(["clean start"] * one.clean + ["subscription at QoS 0"] * (not one.qos))
-        elif one.ready and self._rarely(0.5):
+        elif one.ready and self.rare.random() < 0.5:
             self._say("unsubscribe", one.name)
-            self._note_unsubscribed(one)
             one.unsubscribe()
             self.site.network.until(lambda: one.idle, "UNSUBACK")
-
-    def _note_unsubscribed(self, one: Receiver) -> None:
-        """Its Sparkplug topics are not kept if its permissions make it a possible Sparkplug host."""
-        self._unsubscribed.append(since := self._incident("unsubscribed", one.name))
-        first = self.site.oldest_unmapped() or since.first
-        self.facts.incidents.append(Incident("unsubscribed", first, since.first, one.name))
 
     def _session_may_end(self, one: Receiver) -> None:
         if one is self.site.mes and "session_end" in self.facts.causes:
@@ -498,7 +489,7 @@ class Campaign:
         self._has_filled_disk, self.facts.exact_totals = True, False
         self.facts.causes |= {"disk", "seq_gap"}
         hour = Moment(self._drained.ms // HOUR_MS * HOUR_MS)  # of backdated messages, only the hours are known
-        incidents = [Incident(cause, hour) for cause in ("no_records", "disk", *["crash"] * kill)]
+        incidents = [Incident(cause, hour) for cause in ("no_records", *["crash"] * kill)]
         self.facts.incidents += incidents
         began = self.clock.moment()
         site.settings |= FULL_DISK
@@ -520,6 +511,7 @@ class Campaign:
         for inbox in self.facts.inboxes:  # their acknowledgements were not stored
             inbox.unconfirmed |= inbox.got
         self._unsaved += incidents
+        self.facts.incidents.append(Incident("disk", hour, self.clock.moment()))  # the next run may have another clock
         return self.clock.moment()
 
     def _lose_database(self, down: Incident, crash: Incident | None) -> None:

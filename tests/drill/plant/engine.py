@@ -25,6 +25,8 @@ class Engine:
             "application_log.engine": "nats",
             "application_log.nats.servers": [self.server.url],
             "application_log.nats.replicas": 1,
+            # Without "flush": a full disk would refuse it, so that the nodes would reconnect for ever.
+            "application_log.capture": ["line/#", "cell/#", "meter/#", "spBv1.0/#"],
         }
 
     def lose_stream(self) -> None:
