@@ -34,6 +34,12 @@ PARTS: Final = (
     "LICENSE",
     "tools/build_hook.py",
 )
+LIBRARIES: Final = """The Python libraries in /opt/forebay have their own licences, in their .dist-info folders.
+Among them, asyncua is under the LGPL-3.0-or-later: see /usr/share/common-licenses/LGPL-3.
+
+Forebay itself is under this licence:
+
+"""
 PINS: Final = ROOT / "requirements" / "deb.txt"
 BUILD_PINS: Final = ROOT / "requirements" / "builder.txt"
 SCRIPTS: Final = ROOT / "images" / "deb"
@@ -327,7 +333,7 @@ def _units(tree: Path) -> None:
         _write(tree / "usr/lib" / kind / "forebay.conf", (systemd / kind / "forebay.conf").read_text())
     for page in sorted((ROOT / "docs").rglob("*.md")):
         _write(tree / "usr/share/doc/forebay" / page.relative_to(ROOT / "docs"), page.read_text())
-    _write(tree / "usr/share/doc/forebay/copyright", (ROOT / "LICENSE").read_text())
+    _write(tree / "usr/share/doc/forebay/copyright", LIBRARIES + (ROOT / "LICENSE").read_text())
 
 
 def _manual(tree: Path, python: Path) -> None:

@@ -23,6 +23,7 @@ NEW_KEYS: Final = frozenset(
         "uplink.values",
         "mapping.values",
         "source",
+        "input",
         "store.plain_qos0_delay_ms",
     }
 )

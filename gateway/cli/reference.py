@@ -3,7 +3,8 @@
 import sys
 from collections.abc import Iterator
 
-from gateway.settings.groups import mapping, source, uplink
+from gateway.settings.groups import input, mapping, source, uplink
+from gateway.settings.row_kinds import Key, Unset
 from gateway.settings.table import GROUPS
 
 _HEAD = """# Settings
@@ -95,6 +96,14 @@ Each `[[source]]` table accepts these keys, which a reload applies.
 | Key | Default | Allowed | Description |
 |---|---|---|---|
 """
+_INPUT = """
+## Keys of an input
+
+Each `[[input]]` table accepts these keys, which a reload applies; [inputs.md](inputs.md) explains their use.
+
+| Key | Default | Allowed | Description |
+|---|---|---|---|
+"""
 
 
 def lines() -> Iterator[str]:
@@ -106,11 +115,16 @@ def lines() -> Iterator[str]:
             env = f"`{entry.env}`" + (f" or `{entry.foreign_env}`" if entry.foreign_env else "")
             applies = "restart" if entry.restart else "reload"
             yield _row(f"`{entry.name}`", f"`{default}`", entry.kind.allowed, applies, env, entry.help)
-    for head, fields in ((_TAIL, uplink.FIELDS), (_MAPPING, mapping.FIELDS), (_SOURCE, source.FIELDS)):
+    for head, rows in ((_TAIL, uplink), (_MAPPING, mapping), (_SOURCE, source), (_INPUT, input)):
         yield head
-        for key, field in fields.items():
-            default = "required" if field.default is None else f"`{field.kind.show(field.kind.parse(field.default))}`"
-            yield _row(f"`{key}`", default, field.kind.allowed, field.help)
+        for key, field in rows.FIELDS.items():
+            yield _row(f"`{key}`", _default(field), field.kind.allowed, field.help)
+
+
+def _default(key: Key) -> str:
+    if isinstance(key.default, Unset):
+        return "not set"
+    return "required" if key.default is None else f"`{key.kind.show(key.kind.parse(key.default))}`"
 
 
 def _row(*cells: str) -> str:

@@ -11,6 +11,7 @@ from gateway.core.base.limits import NEVER
 from gateway.core.base.stamp import OFF
 from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.doctor.snapshot import Gateway
+from gateway.services.inputs.job import missing_memory
 from gateway.settings.table import Settings
 from gateway.status.alarms import AlarmsStatus
 from gateway.status.broker import Status
@@ -56,6 +57,7 @@ def collect(
         "webhook": alarms and alarms["webhook"],
         "decoded": status.get("decoded"),
         "mapping": status.get("mapping"),
+        "input_memory": missing_memory(settings.input),
         "profiles": str(settings.data_dir.absolute() / "profiles"),
         "engine": status.get("engine", {}),
     }

@@ -6,6 +6,7 @@ from typing import Final
 
 from gateway.doctor.finding import ALWAYS, ERROR, GATEWAY, Finding
 from gateway.services.alarms import conditions as alarm
+from gateway.settings.groups.input import USER_PREFIX
 from gateway.status.alarms import AlarmRow
 from gateway.status.health import ATTENTION, FAILING, OK, VERDICTS, Health, Reason
 from gateway.status.report import GapRow
@@ -21,6 +22,8 @@ NEXT_STEPS: Final = {
     alarm.DISK: "replace the disk, or free up space",
     alarm.PACING: "forebay size shows the write rate; use storage with a higher endurance",
     alarm.CERTIFICATE: "renew or replace the file",
+    alarm.INPUT: "check the PLC and its network; forebay input test {subject} tries it again",
+    alarm.INPUT_TAGS: "forebay input test {subject} shows each tag; correct them with forebay input set",
     alarm.SILENT: "check the device and its connection; if it is gone: forebay source remove {subject}",
     alarm.UNCOLLECTED: "add its topics to a collector or uplink; if it is gone: forebay source remove {subject}",
     alarm.UNTAKEN: "compare forebay source list --suggest with the topics of forebay collector list",
@@ -74,6 +77,7 @@ def _of_alarms(alarms: Iterable[AlarmRow], errors: set[str]) -> Iterator[Reason]
         name = row["alarm"]
         if name not in _LOSSES and errors.isdisjoint(_EXPLAINED_BY.get(name, ())):
             step = NEXT_STEPS.get(name, "forebay doctor").format(subject=shlex.quote(row["subject"]))
+            step = step.replace(f"source remove {USER_PREFIX}", "input remove ")
             yield _reason(name in _FAILING, name, row["text"], step)
 
 

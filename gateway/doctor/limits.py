@@ -38,6 +38,11 @@ def check(case: Case) -> Iterator[Finding]:
             "webhook_fails", WARNING, f"the alarm webhook fails ({webhook['pending']} undelivered)", webhook["error"],
             "check the receiver and the alarms.webhook* settings, then: forebay alarms --test", GATEWAY, HERE,
         )  # fmt: skip
+    if case.snapshot.input_memory:
+        yield Finding(
+            "input_memory", WARNING, case.snapshot.input_memory, "an input is killed when the memory runs out",
+            "more RAM, or fewer inputs: one input can read all tags of a PLC", GATEWAY, HERE,
+        )  # fmt: skip
     yield from progress.check(case)
     yield from replays.check(case.snapshot.replays)
     yield from engines.check(case.snapshot.engine)

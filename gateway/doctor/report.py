@@ -38,6 +38,7 @@ def report(told: Mapping[str, Any], ask: Ask) -> Report:
         uplinks=tuple(told["uplinks"]),
         replays=tuple(told.get("replays", ())),
         webhook=told.get("webhook"),
+        input_memory=told.get("input_memory", ""),
         decoded=told.get("decoded"),
         timestamped=frozenset(told["timestamped"]) if "timestamped" in told else None,
         mapping=told.get("mapping"),

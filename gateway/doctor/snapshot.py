@@ -82,6 +82,7 @@ class Snapshot:
     # The client id patterns and uplink sessions that get arrival times; None = the gateway is too old to send them.
     timestamped: frozenset[str] | None = None
     mapping: MappingStatus | None = None
+    input_memory: str = ""  # why there is too little
     engine: EngineStatus = field(default_factory=lambda: LocalEngine(name="sqlite"))
 
 

@@ -1,10 +1,13 @@
 """Put a gateway's secrets back into values that it printed with ``***`` in their place."""
 
 import json
+from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from gateway.manage.errors import ForbiddenError
 from gateway.manage.gateway import Gateway
+from gateway.settings.groups.input import InputRow
 from gateway.settings.groups.uplink import FIELDS, UplinkRow
 from gateway.settings.table import TABLE
 from gateway.util.masking import MASK, mask_urls
@@ -18,18 +21,25 @@ def has_mask(value: object) -> bool:
 
 
 def unmasked(gateway: Gateway, name: str, value: Any, missing: list[str]) -> Any:
-    """Return a setting's TOML value with the gateway's secrets. An uplink that names no password keeps its own.
+    """Return a setting's TOML value with the gateway's secrets. An uplink or input that names no password keeps
+    its own.
 
     Each secret that the gateway lacks is named in ``missing`` and gets a valid stand-in, which must not be saved.
     """
     own = getattr(gateway.settings, TABLE[name].field)
-    if name != "uplink" or not isinstance(value, list):
+    if name not in ("uplink", "input") or not isinstance(value, list):
         return _url(value, [own] if isinstance(own, str) else [], name, missing)
     rows = {row.name: row for row in own}
-    return [
-        _uplink(gateway, row, rows.get(str(row.get("name"))), missing) if isinstance(row, dict) else row
-        for row in value
-    ]
+    restore: Callable[..., dict[str, Any]] = with_input_password if name == "input" else partial(_uplink, gateway)
+    return [restore(row, rows.get(str(row.get("name"))), missing) if isinstance(row, dict) else row for row in value]
+
+
+def with_input_password(row: dict[str, Any], own: InputRow | None, missing: list[str]) -> dict[str, Any]:
+    if row.get("password", MASK) == MASK and own is not None and own.password and row.get("user") == own.user:
+        return row | {"password": own.password}
+    if row.get("password") == MASK:
+        missing.append(f"input.{row.get('name')}.password")
+    return row
 
 
 def _url(value: Any, own: list[str], name: str, missing: list[str]) -> Any:

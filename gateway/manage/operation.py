@@ -56,7 +56,7 @@ class Operation(Generic[P, R]):
     audited: bool
     control: str  # its command at /api/control, if any
     slow: bool  # may take minutes, and runs beside other changes
-    upload_bytes_max: int
+    upload_bytes_max: int  # of the file, or of a JSON body that may be larger than usual
 
     @property
     def name(self) -> str:

@@ -221,7 +221,7 @@ def _check_rights(gateway: Gateway, old: Settings | None, new: Settings) -> None
     needs = f"{gateway.caller.name} is {gateway.caller.role}:"
     if old is None:
         raise ForbiddenError(f"{needs} repairing an invalid settings file requires the admin role")
-    for name in (*_USER_SETTINGS, "mapping"):  # a mapping copies values to topics with another ACL
+    for name in (*_USER_SETTINGS, "mapping", "input"):  # a mapping copies values to topics with another ACL
         if getattr(old, name) != getattr(new, name):
             raise ForbiddenError(f"{needs} changing {name} requires the admin role")
     uploads = gateway.data_dir.resolve() / UPLOADS  # it also holds the password files from the card

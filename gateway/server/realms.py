@@ -72,4 +72,6 @@ class UserFiles:
         collectors = [row for row in settings.collector if row.client_id and row.name in self.passwords.names()]
         users.reserved = {row.client_id: row.name if is_own else "" for row in collectors}
         users.reserved |= {HEALTH_ID: "", f"{HEALTH_ID}-publisher": ""}
+        users.inputs = {row.user_name: row.topic for row in settings.input if is_own}
+        users.reserved |= {name: name for name in users.inputs}
         return users

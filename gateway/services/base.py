@@ -8,6 +8,7 @@ from gateway.net.connection import Turn
 from gateway.services.report.recorder import Recorder
 from gateway.settings.table import Settings
 from gateway.status.broker import Status
+from gateway.status.inputs import Progress
 from gateway.util.log import Log
 
 
@@ -23,7 +24,7 @@ class Request(TypedDict, total=False):
     metric: str
     datatype: str
     value: int | bool | str
-    name: str  # an uplink's name; ``to`` is its new one
+    name: str  # of an input or an uplink; ``to`` is its new one
     to: str
     id: int  # identifies a resend
     destination: str
@@ -36,6 +37,8 @@ class Request(TypedDict, total=False):
     filled: bool
     ignored: bool
     force: bool
+    progress: Progress
+    missed: tuple[str, int, int]  # a cause and two times
 
 
 @final

@@ -53,6 +53,9 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         rows=("engine ",),
     ),
     Registration(
+        "inputs", "gateway.services.inputs.service:Inputs", lambda settings: settings.input, [], commands=("input",),
+    ),
+    Registration(
         "resend", "gateway.services.resend.service:Resends", lambda settings: False,
         commands=("resend", "resend_progress", "resend_copies"), in_status=False,
     ),

@@ -27,6 +27,7 @@ from gateway.settings.groups.decoded import DecodedSettings
 from gateway.settings.groups.engine import EngineSettings
 from gateway.settings.groups.general import GeneralSettings
 from gateway.settings.groups.http import HttpSettings
+from gateway.settings.groups.input import InputSettings
 from gateway.settings.groups.kafka import KafkaSettings
 from gateway.settings.groups.listeners import ListenerSettings
 from gateway.settings.groups.mapping import MappingSettings
@@ -34,7 +35,7 @@ from gateway.settings.groups.mqtt import MqttSettings
 from gateway.settings.groups.outbound import OutboundSettings
 from gateway.settings.groups.replay import NODE_TOPICS, ReplaySettings
 from gateway.settings.groups.security import SecuritySettings
-from gateway.settings.groups.source import SourceSettings
+from gateway.settings.groups.source import SourceRule, SourceSettings
 from gateway.settings.groups.store import StoreSettings
 from gateway.settings.groups.timestamps import TimestampSettings
 from gateway.settings.groups.uplink import UplinkSettings, inbound_only
@@ -71,6 +72,7 @@ class Settings(
     DecodedSettings,
     MappingSettings,
     SourceSettings,
+    InputSettings,
     UplinkSettings,
     EngineSettings,
     KafkaSettings,
@@ -96,6 +98,11 @@ class Settings(
     @property
     def control_socket(self) -> Path:
         return self.data_dir / "control.sock"
+
+    @property
+    def expected_sources(self) -> list[SourceRule]:
+        """The declared sources and the inputs."""
+        return [*self.source, *(row.source for row in self.input)]
 
     def limits(self) -> Limits:
         limits = Limits()
@@ -184,7 +191,7 @@ def _resolve_paths(settings: Settings, folder: Path) -> None:
 
     for name, path in resolved(settings, (entry.field for entry in TABLE.values())).items():
         setattr(settings, name, path)
-    for name in ("realm", "uplink"):
+    for name in ("realm", "uplink", "input"):
         rows = getattr(settings, name)
         setattr(settings, name, [dataclasses.replace(row, **resolved(row, row.__dataclass_fields__)) for row in rows])
 

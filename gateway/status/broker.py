@@ -9,6 +9,7 @@ from typing import NotRequired, TypedDict
 
 from gateway.status.engine import EngineStatus
 from gateway.status.health import Health
+from gateway.status.inputs import InputStatus
 from gateway.status.process import ProcessStatus
 from gateway.status.sessions import SessionRow
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, NodeTotals, ReplayRow
@@ -74,6 +75,7 @@ class ServicesStatus(TypedDict):
     decoded: DecodedStatus | None
     mapping: MappingStatus | None
     engine: EngineStatus
+    inputs: list[InputStatus]
 
 
 class BrokerStatus(TrafficStatus, ProcessStatus, ServicesStatus):

@@ -36,6 +36,8 @@ CONNECTION: Final = "connection"
 OFFLINE: Final = "offline"
 SILENCE: Final = "silence"
 NO_DESTINATION: Final = "no_destination"
+INPUT_GAP: Final = "input_gap"
+MISSED_POLLS: Final = "missed_polls"
 
 _DESCRIPTIONS: Final = {
     SEQ_GAP: "the node's sequence numbers show that messages did not reach the gateway",
@@ -52,6 +54,8 @@ _DESCRIPTIONS: Final = {
     OFFLINE: "the node went offline",
     SILENCE: "the declared source sent nothing for longer than it may",
     NO_DESTINATION: "no destination collected the declared source",
+    INPUT_GAP: "the OPC UA server has not kept all values that the input missed",
+    MISSED_POLLS: "the Modbus device was polled less often than it should be",
 }
 
 Totals = TypedDict(

@@ -48,7 +48,11 @@ def utc_now() -> str:
 
 
 def read_clocks() -> Reading:
-    return Reading(boot_id(), boottime_ms(), time.time_ns() // 1_000_000, ntp_synchronised())
+    return Reading(boot_id(), boottime_ms(), wall_ms(), ntp_synchronised())
+
+
+def wall_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def boottime_ms() -> int:

@@ -63,7 +63,8 @@ class Api:
             caller = await callers.by_password(request) if by_password else callers.by_token_or_session(request)
             caller = with_host(caller, request)
             self._admit(request, operation, caller)
-            arguments = await _json_body(request, "{}") if operation.has_json_body else _query(request, operation)
+            most = operation.upload_bytes_max or BYTES_MAX
+            arguments = await _json_body(request, "{}", most) if operation.has_json_body else _query(request, operation)
             if faults := check(arguments, operation.schema):
                 raise HttpError(422, "; ".join(faults[:5]))
             if UPLOAD not in operation.parameters:
@@ -162,14 +163,14 @@ async def _copy(request: Request, file: BinaryIO, length: int) -> None:
     file.seek(0)
 
 
-async def _json_body(request: Request, when_empty: str = "") -> dict[str, Any]:
-    invalid = HttpError(400, f"expected a JSON object of at most {BYTES_MAX} bytes")
+async def _json_body(request: Request, when_empty: str = "", most: int = BYTES_MAX) -> dict[str, Any]:
+    invalid = HttpError(400, f"expected a JSON object of at most {most} bytes")
     body = bytearray()
     try:
         async with asyncio.timeout(REQUEST_S):
             async for part in request.stream():
                 body += part
-                if len(body) > BYTES_MAX:
+                if len(body) > most:
                     raise invalid
         found = json.loads(body or when_empty)
         json.dumps(found, ensure_ascii=False, allow_nan=False).encode()  # rejects NaN and lone surrogates

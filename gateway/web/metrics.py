@@ -5,7 +5,7 @@ decrease as a reset.
 """
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, Literal, final
 
 from prometheus_client import CollectorRegistry, ProcessCollector
@@ -22,6 +22,7 @@ from prometheus_client.registry import Collector
 from gateway.status.broker import Report
 from gateway.status.drop_reasons import DROP_REASONS
 from gateway.status.health import VERDICTS, Health
+from gateway.status.inputs import CONNECTED, InputStatus
 from gateway.status.sparkplug import DecodedStatus, MappingStatus
 from gateway.status.uplinks import UPLINK_UP
 
@@ -105,6 +106,14 @@ PACING_GAUGES: Final = (
     ("store_wear_allowance_bytes", "Wear allowance that is left for steady traffic.", "allowance_bytes"),
     ("store_wear_reserve_bytes", "Wear allowance that is reserved for outages.", "reserve_bytes"),
     ("disk_expected_life_seconds", "Remaining rated disk life at the write rate of the last ten minutes.", "life_s"),
+)
+INPUT_METRICS: Final[
+    tuple[tuple[type[GaugeMetricFamily | CounterMetricFamily], str, str, Callable[[InputStatus], int]], ...]
+] = (
+    (GaugeMetricFamily, "up", "1 while the input reads its PLC.", lambda row: row["state"] == CONNECTED),
+    (GaugeMetricFamily, "failed_tags", "Tags that the PLC refuses.", lambda row: row["failed_tags"]),
+    (CounterMetricFamily, "values", "Values that the input has published.", lambda row: row["values"]),
+    (CounterMetricFamily, "gaps", "Gaps that the input has recorded.", lambda row: row["gaps"]),
 )
 UPLINK_GAUGES: Final = (
     ("uplink_queue_messages", "Messages queued for the uplink.", "queue_messages", 1),
@@ -192,6 +201,7 @@ class Exposition(Collector):
             if value is not None:
                 yield GaugeMetricFamily(PREFIX + name, help, value=value / divisor)
         yield from self._sessions()
+        yield from self._inputs()
         yield from self._uplinks()
         yield from self._replays()
         yield from self._service("decoded", self._status.get("decoded"), DECODED_METRICS)
@@ -249,6 +259,14 @@ class Exposition(Collector):
             for reason, count in sorted(row["drops"].items()):
                 dropped.add_metric([row["client_id"], reason], count)
         yield dropped
+
+    def _inputs(self) -> Iterator[Metric]:
+        rows = self._status.get("inputs", [])
+        for kind, name, help, value_of in INPUT_METRICS if rows else ():
+            family = kind(f"{PREFIX}input_{name}", help, labels=["input"])
+            for row in rows:
+                family.add_metric([row["name"]], value_of(row))
+            yield family
 
     def _uplinks(self) -> Iterator[Metric]:
         rows = self._status["uplinks"]

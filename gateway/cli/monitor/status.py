@@ -19,6 +19,7 @@ from gateway.manage.operations import broker
 from gateway.status.broker import DelayedStatus, DrainStatus, Status
 from gateway.status.engine import ExternalEngine
 from gateway.status.health import Health
+from gateway.status.inputs import input_text
 from gateway.status.process import SafeModeStatus
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
 from gateway.status.store import WearStatus
@@ -129,6 +130,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
         ),
         ("disk", _wear(answer["wear"])),
         ("store error", store["error"] or "none"),
+        *((f"input {row['name']}", input_text(row)) for row in answer.get("inputs", ())),
         *((f"uplink {row['name']}", _uplink(row)) for row in answer["uplinks"]),
         *map(_replay, answer.get("replays", ())),
         *([("decoded topics", _decoded(decoded))] if decoded else ()),

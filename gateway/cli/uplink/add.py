@@ -1,8 +1,5 @@
 """``forebay uplink add`` and ``set``: write an ``[[uplink]]`` to the settings file."""
 
-import contextlib
-import secrets
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -12,13 +9,11 @@ from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.delivery_options import QueueQos0
 from gateway.cli.common.mqtt_options import password_of
 from gateway.cli.common.options import PasswordFileOption, UsageError
-from gateway.cli.common.target import Target
 from gateway.cli.common.terminal import shown
 from gateway.cli.common.timestamp_options import TimestampOptions
-from gateway.cli.common.transfer import open_upload
+from gateway.cli.common.uploads import uploaded
 from gateway.cli.common.value_options import with_value_options
-from gateway.manage.errors import NoBrokerError, RefusedError
-from gateway.manage.operations import certificates, uplinks
+from gateway.manage.operations import uplinks
 from gateway.settings.groups.replay import KEYS
 from gateway.settings.groups.uplink import FIELDS
 from gateway.settings.groups.values import Given
@@ -110,7 +105,7 @@ def add(
     if user:
         row["user"] = user
     gateway = cli.gateway
-    with _uploaded(gateway, {"ca": ca, "cert": cert, "key": key}) as paths:
+    with uploaded(gateway, "uplink", {"ca": ca, "cert": cert, "key": key}) as paths:
         added = gateway.call(uplinks.add, row | paths)
     but = "but " if added["state"].startswith("the running broker") else ""
     cli.say(shown(f"{name}: added to {added['file']}, {but}{added['state']}"), **added)
@@ -122,28 +117,6 @@ def set_uplink(cli: Invocation, name: str, queue_qos0: QueueQos0 = None) -> None
     if queue_qos0 is None:
         raise UsageError("nothing to change: expected --queue-qos0 or --no-queue-qos0")
     cli.say(shown(f"{name}: changed"), **cli.call(uplinks.set_, name, queue_qos0))
-
-
-@contextlib.contextmanager
-def _uploaded(gateway: Target, files: dict[str, Path | None]) -> Iterator[dict[str, str]]:
-    """Copy files to the gateway under new names and yield their paths on the gateway. Delete the copies on failure."""
-    stored: dict[str, certificates.Upload] = {}
-    try:
-        for key, file in files.items():
-            if file is not None:
-                with open_upload(file) as source:
-                    try:
-                        stored[key] = gateway.call(
-                            certificates.upload, f"uplink-{secrets.token_hex(4)}-{key}.pem", source
-                        )
-                    except UsageError as error:
-                        raise UsageError(f"{file}: {str(error).partition('.pem: ')[2] or error}") from None
-        yield {key: one["path"] for key, one in stored.items()}
-    except BaseException:
-        for one in stored.values():
-            with contextlib.suppress(NoBrokerError, RefusedError):
-                gateway.call(certificates.delete_upload, one["name"])
-        raise
 
 
 def _sparkplug_table(sets: list[str]) -> dict[str, object]:

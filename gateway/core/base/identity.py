@@ -31,10 +31,15 @@ class Users:
         self.certificates: bool = False  # client certificates identify users
         self.removed: set[str] = set()
         self.reserved: dict[str, str] = {}  # client id -> the only user who may create its session
+        self.inputs: dict[str, str] = {}  # the user name of each input -> its topic
+
+    def input_topic(self, user: str, proof: int) -> str:
+        """Return the only topic of an input, or "" for any other user. No password file can hold an input's name."""
+        return self.inputs.get(user, "") if proof == PASSWORD else ""
 
     def is_removed(self, user: str, proof: int) -> bool:
         """Tell whether a user who once logged in with this authentication method no longer exists."""
-        if not user or proof == UNVERIFIED:
+        if not user or proof == UNVERIFIED or self.input_topic(user, proof):
             return False
         passwords = self.passwords
         return user in self.removed or (proof == PASSWORD and passwords is not None and user not in passwords)

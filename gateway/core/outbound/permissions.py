@@ -1,6 +1,6 @@
 """A session's user, its permissions under the ACL, and its client type."""
 
-from gateway.core.base.acl import DEFAULT_REALM, REALM_COUNTER, Rights
+from gateway.core.base.acl import DEFAULT_REALM, REALM_COUNTER, WRITE, Rights, Rule
 from gateway.core.base.identity import CERTIFICATE, UNVERIFIED
 from gateway.core.base.limits import ClientRule, Limits, users_of
 from gateway.core.base.name_patterns import matches
@@ -29,7 +29,10 @@ def of_session(core: Core, s: Session) -> ClientRule | None:
 
 def rights_for(core: Core, client_id: str, user: str, proof: int, realm: int = DEFAULT_REALM) -> Rights | None:
     """Return a client's permissions under the current users and rules; None = unrestricted."""
-    if users_of(core.limits, realm).is_removed(user, proof):
+    users = users_of(core.limits, realm)
+    if topic := users.input_topic(user, proof):
+        return Rights(user, client_id, [Rule(True, WRITE, topic)])
+    if users.is_removed(user, proof):
         nothing = Rights(user, client_id, [])
         nothing.revoked = True
         return nothing

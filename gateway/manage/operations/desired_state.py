@@ -12,7 +12,7 @@ from gateway.manage.operation import operation
 from gateway.manage.settings_edit import Saved, save
 from gateway.settings import file, sources
 
-BYTES_MAX: Final = 1 << 20
+BYTES_MAX: Final = 8 << 20
 
 
 class Applied(Saved):

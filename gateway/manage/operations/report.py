@@ -101,7 +101,7 @@ def query_of(
     if first > last:
         raise UsageError(f"the period ends ({utc_text(last)}) before it begins ({utc_text(first)})")
     settings = _settings(gateway)
-    source = next((rule.topic or rule.node for rule in settings.source if rule.name == source), source)
+    source = next((rule.topic or rule.node for rule in settings.expected_sources if rule.name == source), source)
     hosts = tuple((host.primary_host, uplink.name) for uplink, host in settings.sparkplug_uplinks)
     return Query(
         first, last, destination, source, strict, hours, settings.primary_host_id, _declared(settings),

@@ -73,7 +73,7 @@ def list_(gateway: Gateway, suggest: bool = False) -> SourceList:
         }
         for rule in rules
     ]  # fmt: skip
-    known = {name for names in own.values() for name in names}
+    known = {name for names in own.values() for name in names} | {row.topic for row in gateway.settings.input}
     others = {name: one for name, one in seen.items() if suggest and one.messages and name not in known}
     return {"sources": declared, "suggestions": _suggestions(others, set(own))}
 

@@ -12,6 +12,7 @@ from gateway.settings.groups.alarms import AlarmSettings
 from gateway.status.alarms import AlarmRow
 from gateway.status.broker import Status
 from gateway.status.drop_reasons import drop_reason
+from gateway.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text
 from gateway.status.uplinks import UPLINK_UP
 from gateway.system.commit_pacer import life_text
 from gateway.util.safe_csv import utc_text
@@ -37,8 +38,12 @@ SETTINGS: Final = "settings_not_applied"
 SILENT: Final = "source_silent"
 UNCOLLECTED: Final = "source_uncollected"
 UNTAKEN: Final = "nothing_collected"
+INPUT: Final = "input_offline"
+INPUT_TAGS: Final = "input_tags_failing"
 
 RECOVERED: Final = {
+    INPUT: "the input {subject} is no longer offline",
+    INPUT_TAGS: "the input {subject} has no more failing tags",
     SILENT: "the source {subject} is no longer silent",
     UNCOLLECTED: "the source {subject} no longer lacks a destination",
     UNTAKEN: "messages no longer arrive without any destination",
@@ -60,7 +65,13 @@ RECOVERED: Final = {
     CERTIFICATE: "the certificate {subject} no longer expires soon",
 }
 # The time without the condition before a recovery.
-QUIET_MS: Final = {DROPS: 300_000, NOT_QUEUED: 300_000, DISK: 60_000, BEHIND: 60_000}  # these come in bursts
+QUIET_MS: Final = {
+    DROPS: 300_000,
+    NOT_QUEUED: 300_000,
+    DISK: 60_000,
+    BEHIND: 60_000,
+    INPUT_TAGS: 10_000,
+}  # these come in bursts
 _RANGE: Final = re.compile(r"; the gaps are between (\S+Z) and (\S+Z) ")
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
 
@@ -109,6 +120,7 @@ class Conditions:
         """Return each change: the alarm, whether it is active, and a readable text."""
         true = dict([*self._buffers(seen, settings), *self._faults(seen), *self._offline(seen, settings, now)])
         true |= dict([*self._uplinks(seen.status, settings), *_dead_letters(seen.status), *seen.delivery])
+        true |= dict(self._inputs(seen.status, settings.alarms_offline_after))
         true |= {key: text for key, text in seen.sources if key.alarm != UNTAKEN}
         changes = [(key, True, text) for key, text in true.items() if key not in self.active]
         self.active |= true
@@ -132,6 +144,7 @@ class Conditions:
             for row in seen.status["uplinks"]
             if row["state"] not in (*UPLINK_UP, "orphaned")
         }
+        found |= {Key(INPUT, row["name"]): _down(row) for row in seen.status["inputs"] if row["state"] in INPUT_DOWN}
         waiting = {
             *backlogs,
             *(row["primary_host"] or row["uplink"] for row in seen.status["replays"] if row["backlog"]),
@@ -209,6 +222,18 @@ class Conditions:
                 text = f"the {kind} {key.subject} has been offline for at least {span(max(now - since, after_ms))}"
                 yield key, untaken.get(key, text)
 
+    def _inputs(self, status: Status, after_s: int) -> Iterator[tuple[Key, str]]:
+        """Yield the input alarms. Only a connection ends one; a restart does not."""
+        for row in status["inputs"]:
+            offline, tags = Key(INPUT, row["name"]), Key(INPUT_TAGS, row["name"])
+            if row["state"] != CONNECTED:
+                if after_s and (row["down_s"] >= after_s or offline in self.active):
+                    yield offline, _down(row)
+                if tags in self.active:
+                    yield tags, self.active[tags]
+            elif row["failed_tags"]:
+                yield tags, f"the input {row['name']} cannot read {failed_tags_text(row)}"
+
     def _uplinks(self, status: Status, settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
         """Yield the uplink alarms. Only progress ends the offline alarm; a pause or a restart does not."""
         after_s = settings.alarms_offline_after
@@ -222,6 +247,10 @@ class Conditions:
             key, stuck_s = Key(UPLINK, name), row["no_progress_s"] or 0
             if after_s and (stuck_s >= after_s or (key in self.active and not row["has_progressed"])):
                 yield key, f"the uplink {name} has been offline for at least {span(1000 * max(stuck_s, after_s))}"
+
+
+def _down(row: InputStatus) -> str:
+    return f"the input {row['name']} is {row['state']}" + (f": {row['error']}" if row["error"] else "")
 
 
 def _dead_letters(status: Status) -> Iterator[tuple[Key, str]]:

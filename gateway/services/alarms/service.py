@@ -133,9 +133,11 @@ class Alarms(Service):
             cleaned = {name: n for name, n in self._turn.router.outcomes.take_cleaned().items() if name not in ignored}
             self._delivery_alarms = self._delivery.check(settings, sessions, own, self._conditions.active, now, cleaned)
         delivery = tuple(self._delivery_alarms.items())
-        sources = () if self._sources is None else tuple(self._sources.check(settings, sessions, now).items())
+        status = self.context.broker_status()
+        watch = self._sources
+        sources = () if watch is None else tuple(watch.check(settings, sessions, now, status["inputs"]).items())
         dropped = recorder and recorder.take_dropped_range()
-        seen = Observed(self.context.broker_status(), collectors, dropped, delivery, sources)
+        seen = Observed(status, collectors, dropped, delivery, sources)
         for key, active, text in self._conditions.update(seen, settings, now):
             self._tell(key, "alarm" if active else "recovered", text)
         backlogs = [name for name, found in own.items() if any(s.owed() for s in found)]

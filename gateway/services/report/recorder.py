@@ -56,7 +56,7 @@ from gateway.services.report.state import (
 from gateway.services.report.traffic import TrafficRecords
 from gateway.services.report.witness import Marks, Witness, stored_mark
 from gateway.status.drop_reasons import DROP_REASONS
-from gateway.status.report import CONNECTION, NO_RECORDS, OFFLINE, SEQ_GAP
+from gateway.status.report import CONNECTION, INPUT_GAP, NO_RECORDS, OFFLINE, SEQ_GAP
 
 T = TypeVar("T")
 
@@ -327,6 +327,10 @@ class Recorder:
         first, last = self._missed_step.time(first), self._missed_step.time(last)
         self._pending.add((ALL, sources.of_node(node), SEQ_GAP, LOST if missing else UNCERTAIN), first, last, missing)
         self._store_soon()
+
+    def source_missed(self, topic: str, cause: str, first: int, last: int) -> None:
+        """Record an input's gap or interruption."""
+        self._pending.add((ALL if cause == INPUT_GAP else INTERRUPTIONS, topic, cause, UNCERTAIN), first, last)
 
     def may_have_missed(self, client_id: str, node: str, cause: str, since: int) -> None:
         """Record that a destination may lack messages from ``since`` to now, of one node or, with "", of any source."""

@@ -109,7 +109,7 @@ def with_sources(
             "collected": any(map(coverage.takes, sending)),
         }  # fmt: skip
 
-    rules = [rule for rule in settings.source if not source or _is_within(rule.filter, names)]
+    rules = [rule for rule in settings.expected_sources if not source or _is_within(rule.filter, names)]
     of_rule = members(rules, seen)
     in_rules = {name for own in of_rule.values() for name in own}
     found = [row(rule.filter, rule.name, of_rule[rule.name]) for rule in rules]

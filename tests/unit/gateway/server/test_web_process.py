@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 
 from gateway.server import web_process
-from gateway.server.web_process import ChildProcess, StatusPage
+from gateway.server.web_process import StatusPage
 from gateway.settings.table import Sources, load
+from gateway.system import child_process
+from gateway.system.child_process import ChildProcess
 from gateway.system.process import loop_factory
 from gateway.util.log import Log
 from tests.support.process.status_page import until
@@ -54,7 +56,7 @@ def test_ctrl_c_does_not_reach_a_child_that_is_starting(loop) -> None:
 
 
 async def test_killed_child_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(web_process, "RESTART_S", 0.01)
+    monkeypatch.setattr(child_process, "RESTART_S", 0.01)
     text = io.StringIO()
     one = ChildProcess("helper", [sys.executable, "-c", WAITS], Log(text))
     one.start()
@@ -68,7 +70,7 @@ async def test_killed_child_is_restarted(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 async def test_failed_start_is_logged_and_retried(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(web_process, "RESTART_S", 0.01)
+    monkeypatch.setattr(child_process, "RESTART_S", 0.01)
     text = io.StringIO()
     one = ChildProcess("helper", ["/nothing/there"], Log(text))
     one.start()
@@ -77,7 +79,7 @@ async def test_failed_start_is_logged_and_retried(monkeypatch: pytest.MonkeyPatc
 
 
 async def test_child_that_does_not_exit_is_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(web_process, "STOP_S", 0.1)
+    monkeypatch.setattr(child_process, "STOP_S", 0.1)
     ready = tmp_path / "ready"
     stubborn = (
         "import pathlib, signal, sys, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); "

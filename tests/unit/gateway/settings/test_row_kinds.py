@@ -6,6 +6,7 @@ from gateway.settings.row_kinds import Rows
 from gateway.settings.table import TABLE, SettingsError, parsed
 
 FIRST_ROWS = {
+    "input": {"name": "press", "address": "modbus://plc"},
     "source": {"name": "press", "topic": "a"},
     "client_type": {"client_id": "a", "type": "device"},
     "collector": {"name": "a"},

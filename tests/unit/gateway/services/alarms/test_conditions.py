@@ -23,6 +23,7 @@ def seen(store: dict | None = None, connected: bool = True, **status: Any) -> Ob
     usual = {
         "uplinks": [UPLINK],
         "replays": [HOST],
+        "inputs": [],
         "drops": {},
         "certificates": [],
         "read_only": None,
@@ -139,3 +140,12 @@ def test_the_recovery_names_the_range_of_all_drops_also_across_a_restart() -> No
     assert "between 2026-01-01T00:00:00.000Z and 2026-01-01T00:01:00.000Z" in text
     [(_, _, text)] = update(9, 4, (at + 9 * MINUTE, at + 9 * MINUTE))
     assert "between 2026-01-01T00:09:00.000Z and" in text
+
+
+def test_an_input_is_offline_after_the_delay_and_until_it_connects():
+    def plc(state, down_s=0):
+        return seen(inputs=[{"name": "plc", "state": state, "down_s": down_s, "error": None, "failed_tags": 0}])
+
+    steps = plc("disconnected", 60), plc("disconnected", 3600), plc("starting"), plc("connected")
+    key = Key("input_offline", "plc")
+    assert run(Conditions({}, {}, 0), *steps) == [(1, key, True), (3, key, False)]

@@ -1,0 +1,34 @@
+"""Copy the certificates and keys that a setting names to the gateway."""
+
+import contextlib
+import secrets
+from collections.abc import Iterator
+from pathlib import Path
+
+from gateway.cli.common.target import Target
+from gateway.cli.common.transfer import open_upload
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.operations import certificates
+
+
+@contextlib.contextmanager
+def uploaded(gateway: Target, kind: str, files: dict[str, Path | None], keep: bool = True) -> Iterator[dict[str, str]]:
+    """Copy files to the gateway under new names, and yield their paths there. Delete the copies on failure, or unless
+    they are to be kept. A copy that the settings use is never deleted.
+    """
+    stored: dict[str, certificates.Upload] = {}
+    try:
+        for key, file in files.items():
+            if file is not None:
+                with open_upload(file) as source:
+                    name = f"{kind}-{secrets.token_hex(4)}-{key}.pem"
+                    try:
+                        stored[key] = gateway.call(certificates.upload, name, source)
+                    except UsageError as error:
+                        raise UsageError(f"{file}: {str(error).partition('.pem: ')[2] or error}") from None
+        yield {key: one["path"] for key, one in stored.items()}
+        stored = {} if keep else stored
+    finally:
+        for one in stored.values():
+            with contextlib.suppress(NoBrokerError, RefusedError):
+                gateway.call(certificates.delete_upload, one["name"])

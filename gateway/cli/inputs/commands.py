@@ -1,0 +1,248 @@
+"""``forebay input``: read PLCs over OPC UA and Modbus TCP."""
+
+import contextlib
+import ssl
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import typer
+
+from gateway.cli.common.command import Invocation, command, with_options
+from gateway.cli.common.target import for_target
+from gateway.cli.common.terminal import confirm, json_text, print_error, shown, stdout, table, time_of
+from gateway.cli.common.transfer import require_new
+from gateway.cli.common.uploads import uploaded
+from gateway.cli.inputs.options import FILES, ConnectionOptions, ReadOptions
+from gateway.manage.errors import RefusedError, UsageError
+from gateway.manage.operations import inputs
+from gateway.settings.groups.input import OPCUA
+from gateway.settings.tag_table import Tag, read_table, write_table
+from gateway.status.inputs import Node, Probe, TagValue, input_text
+from gateway.util.units import span
+
+app = typer.Typer(help="Read PLCs over OPC UA and Modbus TCP.", no_args_is_help=True)
+
+VALUES_SHOWN: Final = 10  # after a change
+_QUALITIES: Final = {192: "good", 64: "uncertain", 0: "bad"}
+NameArgument = Annotated[str, typer.Argument(help="Name of the input.", show_default=False)]
+PlcArgument = Annotated[str, typer.Argument(help="Name of an input, or the address of a PLC.", show_default=False)]
+Keys = dict[str, Any]
+
+
+@command(app)
+@with_options(ReadOptions)
+@with_options(ConnectionOptions)
+def add(
+    connection: ConnectionOptions,
+    reading: ReadOptions,
+    cli: Invocation,
+    name: NameArgument,
+    address: Annotated[str, typer.Argument(help="opc.tcp://HOST[:PORT] or modbus://HOST[:PORT].", show_default=False)],
+) -> None:
+    """Read a PLC, and publish its values on inputs/NAME. Nothing is ever written to it."""
+    with _keys(cli, connection, {"name": name, "address": address} | reading.keys(), keep=True) as keys:
+        _set_tags(keys, reading.all_tags(_browser(cli, "", keys)))
+        if address.lower().startswith(OPCUA) and not keys.get("trust"):
+            _trusting(keys, lambda: cli.call(inputs.try_, "", _new(keys) | {"tags": ""}))
+        _report(cli, "added to", cli.call(inputs.add, _new(keys)))
+
+
+@command(app, "set")
+@with_options(ReadOptions)
+@with_options(ConnectionOptions)
+def set_input(
+    connection: ConnectionOptions,
+    reading: ReadOptions,
+    cli: Invocation,
+    name: NameArgument,
+    address: Annotated[str | None, typer.Option(metavar="URL", help="Another address.", show_default=False)] = None,
+    remove_tag: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Stop reading a tag; may be repeated.")
+    ] = None,
+) -> None:
+    """Change an input. --tags replaces all tags; --tag and --folder add or replace some. '' restores a default."""
+    with _keys(cli, connection, ({"address": address} if address else {}) | reading.keys(), keep=True) as keys:
+        new = reading.all_tags(_browser(cli, name, keys))
+        if new or remove_tag:
+            old = [] if reading.tags else read_table(cli.call(inputs.show, name)["settings"].get("tags", ""))
+            tags = {tag.name: tag for tag in (*old, *new)}
+            for one in remove_tag or ():
+                if tags.pop(one, None) is None:
+                    raise UsageError(f"--remove-tag {one}: {name} has no such tag")
+            keys["tags"] = write_table(tags.values())
+        if not keys:
+            raise UsageError("nothing to change: expected an option such as --tag or --interval")
+        _report(cli, "changed in", cli.call(inputs.set_, name, keys))
+
+
+@command(app)
+def remove(cli: Invocation, name: NameArgument) -> None:
+    """Stop reading a PLC. What the input has published stays queued."""
+    cli.say(f"{shown(name)}: removed", **cli.call(inputs.remove, name))
+
+
+@command(app, "list")
+def list_inputs(cli: Invocation) -> None:
+    """List the inputs, with their states."""
+    found = cli.call(inputs.list_)
+    if cli.printed_json(found):
+        return
+    if not found:
+        typer.echo(for_target("There is no input; forebay input add reads a PLC."))
+        return
+    lines = [[row["name"], row["address"], row["topic"], row["tags"], _state(row)] for row in found]
+    stdout().print(table(("name", "address", "topic", "tags", "state"), lines, right=("tags",)))
+
+
+def _state(row: inputs.Input) -> str:
+    return "the gateway is not running" if row["status"] is None else input_text(row["status"])
+
+
+@command(app)
+def show(
+    cli: Invocation,
+    name: NameArgument,
+    tags: Annotated[bool, typer.Option("--tags", help="Print only its tags, as CSV.")] = False,
+) -> None:
+    """Show an input's state and settings, and how much downtime its OPC UA server covers."""
+    found = cli.call(inputs.show, name)
+    if cli.printed_json(found):
+        return
+    if tags:
+        typer.echo(found["settings"].get("tags", ""), nl=False)
+        return
+    rows: list[tuple[str, object]] = [("state", _state(found)), ("topic", found["topic"]), ("tags", found["tags"])]
+    if status := found["status"]:
+        if cover := status["cover"]:
+            granted = f"a queue of {cover['queue']} values per tag, kept for {span(1000 * cover['lifetime_s'])}"
+            rows.append(("covers", f"{cover['seconds']} s of downtime ({granted})"))
+        rows += [("down since", time_of(status["down_since"]))] if status["down_since"] else []
+        rows.append(("gaps", f"{status['gaps']} since the gateway started"))
+    rows += [(key, value) for key, value in found["settings"].items() if key not in ("name", "topic", "tags")]
+    stdout().print(table(None, rows))
+
+
+@command(app)
+@with_options(ReadOptions)
+@with_options(ConnectionOptions)
+def test(connection: ConnectionOptions, reading: ReadOptions, cli: Invocation, plc: PlcArgument) -> None:
+    """Show the current values. Options apply to this test only. Exit code 1 if a tag cannot be read."""
+    name, given = _selected(plc)
+    with _keys(cli, connection, given | reading.keys()) as keys:
+        _set_tags(keys, reading.all_tags(_browser(cli, name, keys)))
+        found = _trusting(keys, lambda: cli.call(inputs.try_, name, keys if name else _new(keys)))
+    values = found.get("values", [])
+    if not cli.printed_json(found):
+        if found["error"]:
+            raise RefusedError(f"{plc}: {found['error']}")
+        stdout().print(_values(values) if values else "No tag was given: see --tag, --tags and --folder.")
+    raise typer.Exit(bool(found["error"] or any(one["error"] for one in values)))
+
+
+@command(app)
+@with_options(ConnectionOptions)
+def browse(
+    connection: ConnectionOptions,
+    cli: Invocation,
+    plc: PlcArgument,
+    node: Annotated[str, typer.Argument(help="A node id, or a path below Objects.", show_default=False)] = "",
+    recursive: Annotated[bool, typer.Option("--recursive", "-r", help="Include all levels.")] = False,
+    csv: Annotated[bool, typer.Option("--csv", help="Print the variables as a file for --tags.")] = False,
+) -> None:
+    """List the folders and variables of an OPC UA server."""
+    name, given = _selected(plc)
+    with _keys(cli, connection, given) as keys:
+        found = _browser(cli, name, keys, recursive)(node)
+    if csv:
+        typer.echo(write_table(Tag(one["name"], one["address"]) for one in found if one["is_variable"]), nl=False)
+    elif not cli.printed_json(found):
+        lines = [(one["name"], "variable" if one["is_variable"] else "folder", one["address"]) for one in found]
+        stdout().print(table(("name", "kind", "address"), lines))
+
+
+@command(app)
+def certificate(
+    cli: Invocation,
+    der: Annotated[Path | None, typer.Option(metavar="FILE", help="Save it in the form that PLCs import.")] = None,
+) -> None:
+    """Print the gateway's certificate, which OPC UA servers must trust."""
+    found = cli.call(inputs.certificate)
+    if der is not None:
+        require_new(der)
+        der.write_bytes(ssl.PEM_cert_to_DER_cert(found["pem"]))
+    facts = f"URI: {found['uri']}\nSHA-1: {found['sha1']}\nSHA-256: {found['sha256']}"
+    cli.say(f"{facts}\n{found['pem'].strip()}" if der is None else f"{facts}\n{der}: saved", **found)
+
+
+def _selected(plc: str) -> tuple[str, Keys]:
+    return ("", {"address": plc}) if "://" in plc else (plc, {})
+
+
+@contextlib.contextmanager
+def _keys(cli: Invocation, connection: ConnectionOptions, others: Keys, keep: bool = False) -> Iterator[Keys]:
+    """Yield the given keys, with the paths of the files' copies on the gateway."""
+    keys = others | connection.keys()
+    with uploaded(cli.gateway, "input", {key: getattr(connection, key) for key in FILES}, keep) as paths:
+        yield keys | paths
+
+
+def _new(keys: Keys) -> Keys:
+    return {key: value for key, value in keys.items() if value is not None}
+
+
+def _set_tags(keys: Keys, tags: list[Tag]) -> None:
+    if tags:
+        keys["tags"] = write_table(tags)
+
+
+def _trusting(keys: Keys, attempt: Callable[[], Probe]) -> Probe:
+    """Make an attempt. If the server's certificate is unknown, ask whether to trust it, and repeat the attempt."""
+    found = attempt()
+    if "untrusted" not in found:
+        return found
+    if keys.get("trust") or not sys.stdin.isatty():
+        raise RefusedError(found["error"])
+    print_error(found["error"] or "")
+    confirm("Trust this certificate?")
+    keys["trust"] = found["untrusted"]
+    return attempt()
+
+
+def _browser(cli: Invocation, name: str, keys: Keys, recursive: bool = True) -> Callable[[str], list[Node]]:
+    def nodes(node: str) -> list[Node]:
+        found = _trusting(keys, lambda: cli.call(inputs.browse, name, keys if name else _new(keys), node, recursive))
+        if found["error"]:
+            raise RefusedError(f"{name or keys['address']}: {found['error']}")
+        return found["nodes"]
+
+    return nodes
+
+
+def _report(cli: Invocation, done: str, changed: inputs.ChangedInput) -> None:
+    """Print a change, and the first values, with those that cannot be read on top."""
+    name = changed["name"]
+    when = "" if changed["running"] else " from the gateway's next start"
+    cli.say(shown(f"{name}: {done} {changed['file']}; it publishes on {changed['topic']}{when}"), **changed)
+    if cli.as_json:
+        return
+    found = cli.call(inputs.try_, name)
+    if found["error"]:
+        print_error(f"{name}: not connected yet: {found['error']}")
+        return
+    values = sorted(found["values"], key=lambda one: not one["error"])
+    stdout().print(_values(values[:VALUES_SHOWN]))
+    if len(values) > VALUES_SHOWN:
+        typer.echo(for_target(f"and {len(values) - VALUES_SHOWN} more: forebay input test {name}"))
+
+
+def _values(values: list[TagValue]) -> Any:
+    lines = [
+        (
+            one["name"], one["address"], "" if one["value"] is None else json_text(one["value"]), one["unit"],
+            one["error"] or _QUALITIES[one["quality"]], time_of(one["time"]),
+        )
+        for one in values
+    ]  # fmt: skip
+    return table(("name", "address", "value", "unit", "quality", "time"), lines)

@@ -1,0 +1,244 @@
+"""Read an OPC UA server through one subscription, which outlives the connection and this process.
+
+One Publish request is outstanding at a time, and it acknowledges only what the broker has stored. Everything else waits
+in the server. Whatever the server has not kept is read from its history, or else recorded as a gap.
+"""
+
+import asyncio
+import math
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final, final
+
+from asyncua import ua
+
+from gateway.inputs.model import BAD, InputError, Sample, Sink
+from gateway.inputs.opcua import history, saved
+from gateway.inputs.opcua.connection import Connection, input_errors
+from gateway.inputs.opcua.items import Items
+from gateway.inputs.opcua.nodes import STRUCTURE, Nodes, ms_of, sample_of
+from gateway.settings.groups.input import InputRow
+from gateway.settings.tag_table import Tag
+from gateway.status.inputs import FOLDER, Cover, Node
+from gateway.status.report import INPUT_GAP
+from gateway.system.clock import boottime_ms, wall_ms
+
+KEEP_ALIVE_MS: Final = 2000
+UPKEEP_MS: Final = 60_000  # between two saves of the progress, and two attempts at refused tags
+PER_NOTIFICATION: Final = 10_000
+PROBE_SESSION_MS: Final = 30_000
+_OVERFLOW: Final = 0x480  # in a status code: older values were discarded from the item's queue
+_GONE: Final = (ua.StatusCodes.BadNoSubscription, ua.StatusCodes.BadSubscriptionIdInvalid)
+_UNKNOWN_NODE: Final = ("BadNodeIdUnknown", "BadNotReadable", "BadUserAccessDenied", STRUCTURE)
+
+
+@final
+class OpcUa:
+    """Unless it ``resumes``, it uses a session of its own and saves nothing."""
+
+    def __init__(self, row: InputRow, data_dir: Path, resumes: bool) -> None:
+        self.failures: dict[str, str] = {}
+        self.cover: Cover | None = None
+        self._row, self._data_dir = row, data_dir
+        self._path = data_dir / FOLDER / f"{row.name}.json" if resumes else None
+        found = saved.Saved() if self._path is None else saved.load(self._path)
+        found = found or saved.Saved(complete_to=wall_ms() - row.buffer)  # a damaged file: the downtime is unknown
+        peer = f"{row.address} {row.security} {row.user} {row.user_certificate}"
+        self._saved = (
+            found
+            if found.peer == peer
+            else saved.Saved(peer, complete_to=found.complete_to, clock_offset=found.clock_offset)
+        )
+        self._connection: Connection | None = None
+        self._nodes: Nodes
+        self._items: Items
+        self._sink: Sink
+        self._is_resumed = False  # the session
+        self._next = 0  # the expected sequence number; 0 = unknown
+        self._silence_s = 0.0  # the longest time that a Publish request may take
+        self._clock_offset = 0
+
+    def _save(self) -> None:
+        if self._path is not None:
+            saved.save(self._path, self._saved)
+
+    async def connect(self) -> None:
+        self._connection = connection = Connection(self._row, self._data_dir)
+        with input_errors():
+            await connection.open()
+            self._is_resumed = await connection.resume_session(self._saved)
+            if not self._is_resumed:
+                await connection.create_session(self._saved, self._row.buffer if self._path else PROBE_SESSION_MS)
+            self._save()
+            self._nodes = Nodes(connection.session)
+            await self._nodes.load_namespaces()
+
+    async def disconnect(self, for_good: bool) -> None:
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            if for_good:
+                await connection.close_session()
+            elif self.cover is not None:
+                self._save()
+            self.cover = None
+            connection.close()
+
+    async def read(self) -> list[Sample]:
+        with input_errors():
+            return await self._nodes.read_tags(self._row.tags, wall_ms())
+
+    async def browse(self, node: str, recursive: bool) -> list[Node]:
+        with input_errors():
+            return await self._nodes.browse(node, recursive)
+
+    async def run(self, sink: Sink, on_progress: Callable[[], None]) -> None:
+        self._sink = sink
+        with input_errors():
+            try:
+                await self._subscribe()
+                on_progress()
+                await self._follow(on_progress)
+            except ua.UaStatusCodeError as error:
+                if error.code in _GONE:
+                    self._saved.subscription = 0
+                raise
+
+    async def _server_now(self) -> int:
+        now = await self._nodes.server_time() or wall_ms()
+        self._clock_offset = wall_ms() - now
+        return now
+
+    async def _subscribe(self) -> None:
+        state, row, session = self._saved, self._row, self._nodes.session
+        interval, keep_alive = row.interval, math.ceil(KEEP_ALIVE_MS / row.interval)
+        lifetime = max(math.ceil(row.buffer / interval), 3 * keep_alive)
+        if state.subscription and not self._is_resumed and not await self._transfer():
+            state.subscription = 0
+        granted: ua.CreateSubscriptionResult | ua.ModifySubscriptionResult
+        if not state.subscription:
+            wanted = ua.CreateSubscriptionParameters(interval, lifetime, keep_alive, PER_NOTIFICATION, True)
+            granted = await session.create_subscription(wanted, lambda _: None)
+            state.items, self._next = {}, 1
+            state.subscription, state.is_new = granted.SubscriptionId, True
+        else:
+            same = ua.ModifySubscriptionParameters(state.subscription, interval, lifetime, keep_alive, PER_NOTIFICATION)
+            try:
+                granted = await session.update_subscription(same)
+            except (ua.uaerrors.BadServiceUnsupported, ua.uaerrors.BadNotImplemented):
+                assert self._connection is not None
+                await self._connection.close_session()
+                state.token, state.subscription = "", 0
+                raise InputError("the server cannot resume its subscription") from None
+        self._items = Items(row, state, self._save)
+        await self._create_items()
+        now = await self._server_now()
+        interval = max(int(granted.RevisedPublishingInterval), 1)
+        self._silence_s = (interval * (granted.RevisedMaxKeepAliveCount + 1) + row.timeout) / 1000
+        queue, queue_ms = self._items.granted()
+        lifetime_s = min(interval * granted.RevisedLifetimeCount, state.session_ms) // 1000
+        self.cover = {"seconds": min(queue_ms // 1000, lifetime_s), "queue": queue, "lifetime_s": lifetime_s}
+        if state.is_new or not state.retransmits or queue == 1:  # a queue of one does not flag an overflow
+            if state.complete_to:
+                await self._fill(self._monitored(), now)
+            state.is_new = False
+            self._complete(now)
+            self._save()
+
+    async def _transfer(self) -> bool:
+        try:
+            request = ua.TransferSubscriptionsParameters([self._saved.subscription], False)
+            results = await self._nodes.session.transfer_subscriptions(request)
+        except ua.UaStatusCodeError:
+            return False
+        return bool(results) and results[0].StatusCode.is_good()
+
+    async def _create_items(self) -> None:
+        await self._items.create(self._nodes)
+        refused = self._items.refused
+        new = [Sample(tag.name, None, wall_ms(), BAD, tag.unit) for tag in refused if tag.name not in self.failures]
+        self.failures |= {tag.name: why for tag, why in refused.items()}
+        await self._sink.publish(new)
+
+    def _monitored(self) -> list[Tag]:
+        return [tag for tag in self._row.tags if tag not in self._items.refused]
+
+    async def _follow(self, on_progress: Callable[[], None]) -> None:
+        state, session = self._saved, self._nodes.session
+        stored: list[int] = []  # sequence numbers
+        upkeep = boottime_ms()
+        while True:
+            acks = [ua.SubscriptionAcknowledgement(state.subscription, number) for number in stored]
+            async with asyncio.timeout(self._silence_s):
+                response = await session.publish(acks)
+            result, stored, received = response.Parameters, [], boottime_ms()
+            if result.SubscriptionId != state.subscription:  # left by a crash before it was saved
+                await session.delete_subscriptions([result.SubscriptionId])
+                continue
+            now = ms_of(response.ResponseHeader.Timestamp) or wall_ms()
+            self._clock_offset = wall_ms() - now
+            message, available = result.NotificationMessage, result.AvailableSequenceNumbers or []
+            stored = await self._recover(message.SequenceNumber, available, now)
+            if message.NotificationData:
+                await self._store(message)
+                stored.append(message.SequenceNumber)
+                if state.retransmits != (message.SequenceNumber in available):
+                    state.retransmits = not state.retransmits
+                    self._save()
+            self._next = message.SequenceNumber + bool(message.NotificationData)
+            on_progress()
+            if self.cover and self.cover["queue"] == 1 and boottime_ms() - received > 2 * self._row.interval:
+                await self._fill(self._monitored(), await self._server_now())
+            if not result.MoreNotifications:
+                self._complete(ms_of(message.PublishTime) or now)
+                if received >= upkeep:
+                    upkeep = received + UPKEEP_MS
+                    await self._create_items()
+                    await self._items.delete_unwanted(self._nodes)
+                    self._save()
+
+    def _complete(self, time: int) -> None:
+        self._saved.complete_to, self._saved.clock_offset = time, self._clock_offset
+
+    async def _recover(self, number: int, available: Sequence[int], now: int) -> list[int]:
+        """Store the notifications before ``number`` that did not reach the broker. Return those to acknowledge."""
+        earlier = sorted(one for one in available if one < number)
+        wanted = [one for one in earlier if one >= self._next]
+        is_whole = not self._next or number - self._next <= len(wanted)
+        for one in wanted:
+            try:
+                await self._store(await self._nodes.session.republish(self._saved.subscription, one))
+            except ua.uaerrors.BadMessageNotAvailable:
+                is_whole = False
+        if not is_whole:
+            await self._fill(self._monitored(), now)
+        return earlier
+
+    async def _store(self, message: ua.NotificationMessage) -> None:
+        samples: list[Sample] = []
+        overflowed: dict[Tag, int] = {}
+        time, tags = ms_of(message.PublishTime), self._items.tags
+        for data in message.NotificationData or ():
+            if isinstance(data, ua.StatusChangeNotification):
+                self._saved.subscription = 0
+                raise InputError(f"the server has ended the subscription: {data.Status.name}")
+            for item in getattr(data, "MonitoredItems", None) or ():
+                value = item.Value
+                for tag in tags.get(item.ClientHandle, ()):
+                    samples.append(one := sample_of(tag, value, time))
+                    if value.StatusCode is not None and value.StatusCode.value & _OVERFLOW == _OVERFLOW:
+                        overflowed[tag] = one.time
+                    if one.error in _UNKNOWN_NODE:
+                        self.failures[tag.name] = one.error
+                    elif self.failures:
+                        self.failures.pop(tag.name, None)
+        if overflowed:
+            await self._fill(list(overflowed), max(overflowed.values()))
+        await self._sink.publish(samples)
+
+    async def _fill(self, tags: Sequence[Tag], last: int) -> None:
+        """Account for the values that these tags may lack up to ``last``."""
+        state = self._saved
+        first = min(state.complete_to, last) - max(self._row.interval, self._row.sampling or 0)  # not sampled by then
+        missing_to = await history.fill(self._nodes, self._sink, tags, first, last)
+        if missing_to is not None:
+            await self._sink.missed(INPUT_GAP, first + state.clock_offset, missing_to + self._clock_offset)

@@ -1,0 +1,57 @@
+"""Test or browse a PLC: over the connection of a running input if there is one, and else in a process of its own."""
+
+import contextlib
+import dataclasses
+import json
+import pickle
+import subprocess
+import time
+from typing import Final
+
+from gateway.manage import control
+from gateway.manage.errors import NoBrokerError, RefusedError
+from gateway.manage.gateway import Gateway
+from gateway.services.inputs.job import COMMAND, Job, missing_library, socket_of
+from gateway.settings.groups.input import InputRow
+from gateway.status.inputs import STARTING, InputStatus, Probe
+
+START_S: Final = 30.0  # for the process of a new or changed input
+PROBE_S: Final = 300.0  # browsing a large server takes long
+
+
+def states(gateway: Gateway) -> dict[str, InputStatus]:
+    """Raises NoBrokerError."""
+    return {row["name"]: row for row in gateway.ask("status").get("inputs", ())}
+
+
+def ask(gateway: Gateway, row: InputRow, node: str | None, recursive: bool) -> Probe:
+    """Browse a node, or without one read the tags."""
+    if problem := missing_library(row):
+        raise RefusedError(problem)
+    for own in gateway.settings.input:
+        if _connection(own) == _connection(row) and (node is not None or own == row):
+            with contextlib.suppress(NoBrokerError):
+                _await_start(gateway, own.name)
+                request = {"node": node, "recursive": recursive}
+                found: Probe = control.ask(socket_of(gateway.data_dir, own.name), request, PROBE_S)
+                return found
+    job = pickle.dumps(Job(row, gateway.data_dir, None, node, recursive))
+    try:
+        done = subprocess.run(COMMAND, input=job, capture_output=True, timeout=PROBE_S, check=False)
+    except subprocess.TimeoutExpired:
+        return {"error": f"no result within {PROBE_S:.0f} s"}
+    if done.returncode:
+        last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        return {"error": f"the test ended with status {done.returncode}: {last or 'probably for lack of memory'}"}
+    found = json.loads(done.stdout)
+    return found
+
+
+def _connection(row: InputRow) -> InputRow:
+    return dataclasses.replace(row, name="", topic="", tags=(), interval=0, sampling=None, buffer=0)
+
+
+def _await_start(gateway: Gateway, name: str) -> None:
+    end = time.monotonic() + START_S + max(row.timeout for row in gateway.settings.input) / 1000
+    while (found := states(gateway).get(name)) and found["state"] == STARTING and time.monotonic() < end:
+        time.sleep(0.1)

@@ -1,0 +1,193 @@
+"""Inputs: the PLCs that the gateway reads."""
+
+import contextlib
+import hashlib
+from typing import Any, Final, TypedDict
+
+import tomlkit
+
+from gateway.auth.tokens import ADMIN, READ_ONLY
+from gateway.manage import input_probe
+from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.masked import complaint, with_input_password
+from gateway.manage.operation import operation
+from gateway.manage.settings_edit import save_or_warn
+from gateway.services.inputs.job import missing_library, missing_memory
+from gateway.settings.entry import RowError
+from gateway.settings.file import read
+from gateway.settings.groups.input import InputRow, Inputs
+from gateway.settings.row_kinds import table_of
+from gateway.settings.rows import with_keys, with_rows, without_rows
+from gateway.settings.sources import parse
+from gateway.settings.tag_table import write_table
+from gateway.status.inputs import InputStatus, Probe
+from gateway.util.masking import MASK
+
+BYTES_MAX: Final = 8 << 20  # of a request with tags
+
+
+class Input(TypedDict):
+    name: str
+    address: str
+    topic: str
+    tags: int
+    status: InputStatus | None  # None while the broker is not running
+
+
+class ShownInput(Input):
+    settings: dict[str, Any]  # the keys of its [[input]] that differ from their defaults; the password is masked
+
+
+class ChangedInput(TypedDict):
+    name: str
+    topic: str
+    file: str
+    running: bool
+
+
+class Certificate(TypedDict):
+    pem: str
+    uri: str
+    sha1: str
+    sha256: str
+
+
+@operation("GET", "/inputs", READ_ONLY)
+def list_(gateway: Gateway) -> list[Input]:
+    """List the inputs, with their states."""
+    found: dict[str, InputStatus] = {}
+    with contextlib.suppress(NoBrokerError):
+        found = input_probe.states(gateway)
+    return [
+        {"name": row.name, "address": str(row.address), "topic": row.topic, "tags": len(row.tags),
+         "status": found.get(row.name)}
+        for row in gateway.settings.input
+    ]  # fmt: skip
+
+
+@operation("GET", "/inputs/show", READ_ONLY)
+def show(gateway: Gateway, name: str) -> ShownInput:
+    """Return an input's state and settings. Its `settings.tags` is CSV text."""
+    row = _named(gateway, name)
+    listed = next(one for one in list_.function(gateway) if one["name"] == name)
+    return {**listed, "settings": table_of(Inputs().show_row(row))}
+
+
+@operation("POST", "/inputs", ADMIN, upload_bytes_max=BYTES_MAX)
+def add(gateway: Gateway, input: dict[str, Any]) -> ChangedInput:
+    """Add an input, which has the keys of an `[[input]]` table. The PLC need not be reachable."""
+    path, row = gateway.settings_file, _usable(gateway, input)
+    if any(other.name == row.name for other in gateway.settings.input):
+        raise UsageError(f"{row.name}: input already exists; change it with forebay input set {row.name}")
+    return _save(gateway, row, with_rows(path, read(path), {"input": [_for_file(input, row)]}))
+
+
+@operation("POST", "/inputs/set", ADMIN, upload_bytes_max=BYTES_MAX)
+def set_(gateway: Gateway, name: str, changes: dict[str, Any]) -> ChangedInput:
+    """Change keys of an input; null restores a default. The other keys stay, and so does a password given as `***`."""
+    path = gateway.settings_file
+    if changes.get("name", name) != name:
+        raise UsageError(f"{name}: an input cannot be renamed; add another, and remove this one")
+    changes = {key: value for key, value in changes.items() if (key, value) != ("password", MASK)}
+    row = _usable(gateway, _changed(gateway, name, changes))
+    text = with_keys(path, read(path), "input", lambda one: one.get("name") == name, _for_file(changes, row))
+    return _save(gateway, row, text)
+
+
+@operation("DELETE", "/inputs", ADMIN)
+def remove(gateway: Gateway, name: str) -> ChangedInput:
+    """Stop reading a PLC. What the input has published stays queued."""
+    path, row = gateway.settings_file, _named(gateway, name)
+    return _save(gateway, row, without_rows(path, read(path), {"input": lambda one: one.get("name") == name}))
+
+
+@operation("POST", "/inputs/test", ADMIN, audited=False, slow=True, upload_bytes_max=BYTES_MAX)
+def try_(gateway: Gateway, name: str = "", input: dict[str, Any] | None = None) -> Probe:
+    """Read the current values, and publish nothing. `input` has changes to the input `name`, or all keys of a new one.
+
+    A failure is in `error`. If the server's certificate is not trusted, `untrusted` has its fingerprint.
+    """
+    return input_probe.ask(gateway, _draft(gateway, name, input or {}), None, False)
+
+
+@operation("POST", "/inputs/browse", ADMIN, audited=False, slow=True, upload_bytes_max=BYTES_MAX)
+def browse(
+    gateway: Gateway, name: str = "", input: dict[str, Any] | None = None, node: str = "", recursive: bool = False
+) -> Probe:
+    """List an OPC UA server's nodes below `node`: a node id, or a path below Objects. See also `/inputs/test`."""
+    return input_probe.ask(gateway, _draft(gateway, name, input or {}), node, recursive)
+
+
+@operation("GET", "/inputs/certificate", READ_ONLY)
+def certificate(gateway: Gateway) -> Certificate:
+    """Return the certificate that OPC UA servers must trust."""
+    from gateway.auth import opcua_identity  # cryptography takes several megabytes
+
+    try:
+        own = opcua_identity.load(gateway.data_dir)
+    except (OSError, ValueError) as error:
+        raise RefusedError(f"{gateway.data_dir / opcua_identity.FILE}: cannot be used: {error}") from None
+    der = own.der
+    return {
+        "pem": own.pem, "uri": own.uri, "sha1": hashlib.sha1(der).hexdigest(),
+        "sha256": hashlib.sha256(der).hexdigest(),
+    }  # fmt: skip
+
+
+def _named(gateway: Gateway, name: str) -> InputRow:
+    for row in gateway.settings.input:
+        if row.name == name:
+            return row
+    raise UsageError(f"{name}: no such input; forebay input list shows them")
+
+
+def _changed(gateway: Gateway, name: str, changes: dict[str, Any]) -> dict[str, Any]:
+    """Return an input's table in the settings file, with changes."""
+    path, own = gateway.settings_file, _named(gateway, name)
+    tables = [one for one in parse(read(path).encode(), str(path)).get("input", []) if one.get("name") == name]
+    if not tables:
+        raise RefusedError(f"{name}: this input is not in {path}, but set by the environment or an option")
+    return {key: value for key, value in (tables[0] | changes | {"name": own.name}).items() if value is not None}
+
+
+def _draft(gateway: Gateway, name: str, given: dict[str, Any]) -> InputRow:
+    if name and not given:
+        return _named(gateway, name)
+    return _parsed(gateway, _changed(gateway, name, given) if name else {"name": "test"} | given)
+
+
+def _parsed(gateway: Gateway, given: dict[str, Any]) -> InputRow:
+    missing: list[str] = []
+    if given.get("password") == MASK:
+        own = next((row for row in gateway.settings.input if row.name == given.get("name")), None)
+        given = with_input_password(given, own, missing)
+    if missing:
+        raise UsageError(complaint(missing))
+    try:
+        return Inputs().row(given, "input")
+    except RowError as error:
+        raise UsageError(str(error)) from None
+
+
+def _usable(gateway: Gateway, given: dict[str, Any]) -> InputRow:
+    row = _parsed(gateway, given)
+    if not row.tags:
+        raise UsageError(f"{row.name}: expected at least one tag (--tag, --tags or --folder)")
+    if problem := missing_library(row):
+        raise RefusedError(problem)
+    return row
+
+
+def _for_file(given: dict[str, Any], row: InputRow) -> dict[str, Any]:
+    """Write the tags in their plain form, one on each line."""
+    if "tags" not in given:
+        return given
+    return given | {"tags": tomlkit.string(write_table(row.tags), multiline=True)}
+
+
+def _save(gateway: Gateway, row: InputRow, text: str) -> ChangedInput:
+    saved = save_or_warn(gateway, text)
+    if problem := missing_memory(gateway.settings.input):
+        gateway.warn(problem)
+    return {"name": row.name, "topic": row.topic, "file": saved["file"], "running": saved["running"]}

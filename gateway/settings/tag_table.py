@@ -1,0 +1,153 @@
+"""An input's tags as a CSV table: read one as a spreadsheet saves it, and write it in one plain form."""
+
+import codecs
+import csv
+import io
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+TAGS_MAX: Final = 20_000
+_NAME_CHARS_MAX: Final = 512
+_TITLE_ROWS_MAX: Final = 20
+
+
+class TagError(ValueError):
+    """A tag table cannot be used; the message names the place and the cause."""
+
+
+class Tag(NamedTuple):
+    """One row, as text. An OPC UA tag has only a name, an address and a unit."""
+
+    name: str
+    address: str
+    table: str = ""
+    type: str = ""
+    word_order: str = ""
+    scale: str = ""
+    offset: str = ""
+    unit: str = ""
+    unit_id: str = ""
+
+
+_COLUMNS: Final = {
+    **{name.replace("_", ""): name for name in Tag._fields},
+    "tag": "name", "tagname": "name", "node": "address", "nodeid": "address", "register": "address",
+    "datatype": "type", "factor": "scale", "units": "unit", "slave": "unit_id", "slaveid": "unit_id",
+    "comment": "", "comments": "", "description": "", "note": "", "notes": "",
+}  # fmt: skip
+_NEXT_OPTION: Final = re.compile(rf",\s*({'|'.join(name.replace('_', '[_-]') for name in Tag._fields[2:])})=")
+
+
+def decode(data: bytes) -> str:
+    """Return the text of a file in UTF-8, UTF-16 or Windows-1252. Raises TagError."""
+    if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
+        raise TagError("this is a workbook: save its sheet as CSV")
+    encodings = ["utf-8-sig", "cp1252"]
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        encodings = ["utf-16"]
+    elif b"\0" in data[:2]:
+        encodings = ["utf-16-le" if data[0] else "utf-16-be"]
+    for encoding in encodings:
+        try:
+            return data.decode(encoding)
+        except UnicodeDecodeError:
+            continue
+    raise TagError("its encoding is unknown: save it as CSV in UTF-8")
+
+
+def read_table(text: str) -> list[Tag]:
+    """Read a table whose header, which may follow a title, has at least a name and an address. Raises TagError."""
+    if not text.strip():
+        return []
+    problem = "no header was found: expected the columns name and address, separated by commas, semicolons or tabs"
+    for separator in ",;\t|":
+        rows = _rows(text, separator)
+        try:
+            header = next(
+                (cells for _, (_, cells) in zip(range(_TITLE_ROWS_MAX), rows, strict=False) if _is_header(cells)), None
+            )
+        except TagError:  # the quotes fit another separator
+            continue
+        if header is not None:
+            columns = _columns(header)
+            return checked(_tag(columns, cells, line) for line, cells in rows if cells != header)
+    raise TagError(problem)
+
+
+def _rows(text: str, separator: str) -> Iterator[tuple[int, list[str]]]:
+    reader = csv.reader(io.StringIO(text.lstrip("\ufeff"), newline=""), delimiter=separator, skipinitialspace=True)
+    try:
+        for row in reader:
+            if any(cells := [cell.strip() for cell in row]):
+                yield reader.line_num, cells
+    except csv.Error as error:
+        raise TagError(f"line {reader.line_num}: {error}") from None
+
+
+def _column(heading: str) -> str | None:
+    return _COLUMNS.get(re.sub(r"[\s_-]", "", heading.lower()))
+
+
+def _is_header(cells: list[str]) -> bool:
+    return {"name", "address"} <= set(map(_column, cells))
+
+
+def _columns(header: list[str]) -> list[str | None]:
+    """Return each column's field: "" for comments, and None if it has no heading."""
+    columns = [_column(heading) for heading in header]
+    for heading, column in zip(header, columns, strict=True):
+        if heading and column is None:  # ignoring a misspelt scale would store wrong values
+            raise TagError(f"the column {heading!r} is unknown: expected {', '.join(Tag._fields)} or comment")
+        if column and columns.count(column) > 1:
+            raise TagError(f"two columns give the {column}")
+    return columns
+
+
+def _tag(columns: list[str | None], cells: list[str], line: int) -> Tag:
+    given = dict.fromkeys(("name", "address"), "")
+    for at, cell in enumerate(cells):
+        column = columns[at] if at < len(columns) else None
+        if cell and column is None:
+            raise TagError(f"line {line}: {cell!r} is in no column: put quotes around a cell that has the separator")
+        if column:
+            given[column] = cell
+    if missing := [column for column in ("name", "address") if not given[column]]:
+        raise TagError(f"line {line}: the {missing[0]} is missing")
+    return Tag(**given)
+
+
+def read_option(text: str) -> Tag:
+    """Read ``NAME=ADDRESS[,COLUMN=VALUE]...``. Raises TagError."""
+    first, *rest = _NEXT_OPTION.split(text)
+    name, _, address = (part.strip() for part in first.partition("="))
+    if not name or not address or name in ("ns", "nsu"):
+        raise TagError(f"{text}: expected NAME=ADDRESS, such as Speed=40001,type=int16 or 'Speed=ns=2;s=Speed'")
+    return Tag(
+        name, address, **{key.replace("-", "_"): one.strip() for key, one in zip(rest[::2], rest[1::2], strict=True)}
+    )
+
+
+def checked(tags: Iterable[Tag]) -> list[Tag]:
+    """Return the tags if they are printable, their names differ, and there are not too many. Raises TagError."""
+    found: dict[str, Tag] = {}
+    for tag in tags:
+        if not "".join(tag).replace("\xa0", " ").isprintable() or len(tag.name) > _NAME_CHARS_MAX:
+            raise TagError(
+                f"tag {tag.name[:60]!r}: expected one line of text, and a name of at most {_NAME_CHARS_MAX} characters"
+            )
+        if tag.name in found:
+            raise TagError(f"two tags have the name {tag.name!r}")
+        if len(found) == TAGS_MAX:
+            raise TagError(f"an input can have {TAGS_MAX} tags")
+        found[tag.name] = tag
+    return list(found.values())
+
+
+def write_table(tags: Iterable[Tag]) -> str:
+    """Return CSV text with the columns that are in use."""
+    rows = list(tags)
+    used = [at for at in range(len(Tag._fields)) if any(tag[at] for tag in rows)]
+    text = io.StringIO()
+    csv.writer(text, lineterminator="\n").writerows([row[at] for at in used] for row in (Tag._fields, *rows) if used)
+    return text.getvalue()

@@ -1,0 +1,118 @@
+"""Servers that stand in for PLCs: node-opcua, gopcua and libmodbus."""
+
+import functools
+import hashlib
+import json
+import shutil
+import socket
+import ssl
+import subprocess
+import tempfile
+import time
+import zlib
+from pathlib import Path
+
+from tests.support.peers.engines import CACHE
+from tests.support.process.harness import REPO, START_TIMEOUT_S, Server, build_c
+
+HERE = Path(__file__).parent
+NODE_MODULES = REPO / "tests/system/node/node_modules"
+GOPCUA = "github.com/gopcua/opcua@v0.8.0"
+SINCE = 1_750_000_000_000  # the source time of node-opcua's constants
+
+
+def _built(source):
+    return CACHE / "plc" / f"{source.name}-{zlib.crc32(source.read_bytes()):08x}"
+
+
+@functools.cache
+def gopcua():
+    """Return the program's path, or why there is none."""
+    source = HERE / "opcua_server.go"
+    if not (there := _built(source)).exists():
+        if shutil.which("go") is None:
+            return "", "no gopcua: Go is needed to build it"
+        with tempfile.TemporaryDirectory() as folder:
+            shutil.copy(source, folder)
+            for words in (["mod", "init", "plc"], ["get", GOPCUA], ["build", "-mod=mod", "-o", str(there)]):
+                done = subprocess.run(["go", *words], cwd=folder, capture_output=True, text=True, check=False)
+                if done.returncode:
+                    return "", f"gopcua cannot be built: {done.stderr}"
+    return str(there), ""
+
+
+class Plc(Server):
+    scheme = "opc.tcp"
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        folder.mkdir(parents=True, exist_ok=True)
+
+    @property
+    def address(self):
+        return f"{self.scheme}://127.0.0.1:{self.port}"
+
+    def wait_ready(self, timeout=START_TIMEOUT_S):
+        deadline = time.monotonic() + timeout
+        while True:
+            with socket.socket() as probe:
+                if probe.connect_ex(("127.0.0.1", self.port)) == 0:
+                    return
+            assert self.running() and time.monotonic() < deadline, self.log()
+            time.sleep(0.05)
+
+    def lines(self, name):
+        path = self.data_dir / name
+        return path.read_text().splitlines() if path.exists() else []
+
+    def steps(self):
+        """Return the time and value of each step of the counters."""
+        return {int(at): float(value) for value, at in map(str.split, self.lines("steps"))}
+
+    def hold(self):
+        """Stop the counters."""
+        (self.data_dir / "hold").touch()
+        time.sleep(0.1)
+
+
+class NodeOpcua(Plc):
+    """See opcua_server.js for the keys of ``plan``."""
+
+    def __init__(self, folder, count=3, period_ms=200, **plan):
+        super().__init__(folder)
+        self.plan = {"count": count, "period_ms": period_ms, "since": SINCE, **plan}
+        self.env = {"NODE_PATH": str(NODE_MODULES), "HOME": str(folder)}
+
+    @staticmethod
+    def missing():
+        return "" if shutil.which("node") and (NODE_MODULES / "node-opcua").exists() else "node-opcua is not installed"
+
+    def command(self):
+        plan = self.plan | {"port": self.port, "folder": str(self.data_dir)}
+        return ["node", str(HERE / "opcua_server.js"), json.dumps(plan)]
+
+    def fingerprint(self):
+        pem = (self.data_dir / "pki/own/certs/certificate.pem").read_text()
+        return hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem.strip())).hexdigest()
+
+
+class Gopcua(Plc):
+    def command(self):
+        return [gopcua()[0], str(self.port), str(self.data_dir)]
+
+
+class Libmodbus(Plc):
+    scheme = "modbus"
+
+    @staticmethod
+    def missing():
+        return "" if Path("/usr/include/modbus/modbus.h").exists() else "libmodbus-dev is not installed"
+
+    def command(self):
+        program = self.data_dir / "server"
+        if not program.exists():
+            build_c(HERE / "modbus_server.c", program, "-lmodbus")
+        return [str(program), str(self.port), str(self.data_dir)]
+
+    def delay(self, ms):
+        (self.data_dir / "delay").write_text(str(ms))

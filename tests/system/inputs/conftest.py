@@ -1,0 +1,25 @@
+import pytest
+
+from tests.support.peers.plc import Libmodbus, NodeOpcua
+from tests.system.inputs.plant import Plant
+
+
+@pytest.fixture
+def plant(tmp_path):
+    with Plant(tmp_path) as made:
+        yield made
+    assert "Traceback" not in made.broker.log(), made.broker.log()
+
+
+@pytest.fixture
+def node_opcua(plant):
+    if why := NodeOpcua.missing():
+        pytest.skip(why)
+    return lambda **plan: plant.enter_context(NodeOpcua(plant.folder / "opcua", **plan))
+
+
+@pytest.fixture
+def modbus(plant):
+    if why := Libmodbus.missing():
+        pytest.skip(why)
+    return plant.enter_context(Libmodbus(plant.folder / "modbus"))

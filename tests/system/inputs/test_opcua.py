@@ -1,0 +1,101 @@
+"""Setting up an OPC UA input against node-opcua: trust, logins, browsing, types and changes."""
+
+import csv
+import io
+import shutil
+import subprocess
+
+from gateway.manage.control import ControlConnection
+from gateway.system.clock import wall_ms
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.mqtt.wire import Wire
+from tests.support.peers.plc import SINCE
+
+TYPES = {
+    "Float": (21.3, 192), "Bool": (True, 192), "Text": ("Größe <b>", 192), "Large": (2**64 - 1, 192),
+    "List": ([1, -2], 192), "Doubtful": (1.5, 64), "Broken": (None, 0),
+}  # fmt: skip
+READING = {
+    "GetEndpoints", "CreateSession", "ActivateSession", "CloseSession", "Read", "Browse", "CreateSubscription",
+    "ModifySubscription", "CreateMonitoredItems", "DeleteMonitoredItems", "Publish", "Republish", "HistoryRead",
+}  # fmt: skip
+
+
+def test_from_the_first_connection_to_removal(plant, node_opcua):
+    server = node_opcua(distrusts=True)
+    (plant.folder / "password").write_text("s3cret-word")
+    add = f"input add plc {server.address} --folder Types --user lab --password-file password"
+    trust = f"--trust {server.fingerprint()}"
+    assert trust in plant.run(add, 1).err
+    assert "has changed" in plant.run(f"{add} --trust {'0' * 64}", 1).err
+    assert "forebay input certificate" in plant.run(f"{add} {trust}", 1).err
+    (rejected,) = (server.data_dir / "pki/rejected").iterdir()
+    assert plant.json("input certificate")["pem"].split() == rejected.read_text().split()
+    shutil.move(rejected, server.data_dir / "pki/trusted/certs")
+    server.restart()
+    assert "check the user and the password" in plant.run(f"input browse {server.address} {trust} --user eve", 1).err
+    assert "Types" in plant.run(f"input browse {server.address} {trust}").out
+    assert "s3cret" not in plant.config.read_text()
+
+    plant.run(f"{add} {trust}")
+    plant.until(lambda: len(plant.received()) >= len(TYPES), "values arrive")
+    assert {one["name"]: (one["value"], one["quality"]) for one in plant.values} == TYPES
+    assert {one["timestamp"] for one in plant.values} == {SINCE}
+    assert "600 s of downtime" in plant.run("input show plc").out
+    listed = list(csv.DictReader(io.StringIO(plant.run("input browse plc Line --csv").out)))
+    assert listed[0] == {"name": "v0", "address": "ns=1;s=v0"}
+    assert plant.reasons() == []
+
+    plant.run("input set plc --tag 'Counter=ns=1;s=v0,unit=mm' --tag 'Typo=ns=1;s=w0' --remove-tag Text")
+    plant.gets_newer_than(wall_ms())
+    assert plant.values[-1] | {"value": 0, "timestamp": 0} == {
+        "name": "Counter", "value": 0, "timestamp": 0, "quality": 192, "unit": "mm",
+    }  # fmt: skip
+    assert "1 of 8 tags (Typo: BadNodeIdUnknown)" in plant.run("status").out
+    assert plant.json("report")["gaps"] == []
+
+    (plant.folder / "plant.toml").write_text(plant.run("config export").out)
+    assert "no differences" in plant.run("config apply plant.toml").out
+    for line in ("config export", "config show", "config diff", "input show plc --json", "audit", "status --json"):
+        assert "s3cret" not in plant.run(line, None).out, line
+    plant.run("input remove plc")
+    plant.until(lambda: server.lines("sessions")[-1] == "0", "the session is closed")
+    assert max(map(int, server.lines("sessions"))) == 1
+    assert {name.removesuffix("Request") for name in server.lines("requests")} <= READING
+    assert "s3cret" not in plant.broker.log()
+
+
+def test_logins_by_certificate_and_without_encryption(plant, node_opcua):
+    server = node_opcua()
+    (plant.folder / "password").write_text("s3cret-word")
+    make = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=lab -keyout user.key -out user.crt"
+    subprocess.run(make.split(), cwd=plant.folder, check=True, capture_output=True)
+    test, trust = f"input test {server.address} --tag 'a=ns=1;s=Float'", f"--trust {server.fingerprint()}"
+    login = "--user lab --password-file password"
+    for options in (
+        "--user-certificate user.crt --user-key user.key",
+        f"--security sign {login}",
+        f"--security none {login}",
+    ):
+        assert "21.3" in plant.run(f"{test} {trust} {options}").out, options
+    assert "input-" not in plant.run("cert uploads").out
+    assert "--trust" in plant.run(f"{test} --security none {login}", 1).err, "an impostor could read the password"
+    assert "21.3" in plant.run(f"{test} --security none {login} --plain-password").out
+
+    server.plan["plain"] = True
+    server.restart()
+    assert "use --security none" in plant.run(f"{test} {trust}", 1).err
+
+
+def test_an_input_publishes_only_on_its_topic_whatever_the_acl(plant, modbus):
+    plant.run("user add someone --role device --password-file -", stdin="a-long-password\n")
+    plant.run("acl allow read # --user *")
+    plant.run(f"input add plc {modbus.address} --tag a=40001")
+    plant.gets_newer_than(wall_ms())
+    with ControlConnection(plant.folder / "data/control.sock") as control:
+        wire = Wire(control.become_mqtt(), 5)
+        wire.send(mqtt.connect("same-user", 5, True, 60, None, (), "input:plc", None))
+        wire.expect(mqtt.CONNACK, code=0)
+        wire.publish("inputs/other", b"1", qos=1)
+        wire.expect(mqtt.PUBACK, code=0x87)
+        assert wire.subscribe("inputs/plc") == [0x87]
