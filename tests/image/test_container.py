@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.image.laptop import Laptop, fingerprint_on
+from tests.image.plcs import read_plcs
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
+from tests.support.peers.plc import Libmodbus, NodeOpcua
 from tests.support.process.harness import free_port
 from tests.support.process.status_page import wait_for
 
@@ -120,3 +122,15 @@ def test_acknowledged_messages_survive_the_container_in_128_mib(container, tmp_p
             assert packet["payload"] == b"%d" % number
     podman("healthcheck", "run", NAME)
     assert not re.search("ended by signal|exited with status", container.log())
+
+
+def test_inputs_read_plcs(container, tmp_path):
+    laptop, log = Laptop(tmp_path), container.start(f"--volume={NAME}:/data")
+    (tmp_path / "pw").write_text(PASSWORD)
+    code = re.findall(r"Setup code: (\S+)", log)[0]
+    laptop.run(
+        f"login localhost:{container.https} --name box --fingerprint {fingerprint_on(log)} --setup-code {code} "
+        "--password-file pw"
+    )
+    with NodeOpcua(tmp_path / "opcua") as opcua, Libmodbus(tmp_path / "modbus") as modbus:
+        read_plcs(laptop, "box", opcua.address, modbus.address, container.tls)

@@ -13,7 +13,7 @@ from gateway.system.container import LIMIT_BYTES_MIN, memory_limit
 
 COMMAND: Final = [sys.executable, *["-P"] * sys.flags.safe_path, "-m", "gateway.inputs"]
 _LIBRARIES: Final = {OPCUA: "asyncua", MODBUS: "pymodbus"}
-_PROCESS_BYTES: Final = {OPCUA: 120 << 20, MODBUS: 35 << 20}
+_PROCESS_BYTES: Final = {OPCUA: 80 << 20, MODBUS: 35 << 20}
 _SYSTEM_BYTES: Final = 96 << 20  # of the operating system, outside a container
 
 

@@ -78,5 +78,5 @@ def test_inputs_need_memory(monkeypatch, limit_mib, enough):
     monkeypatch.setattr(job, "memory_limit", lambda: limit_mib << 20)
     rows = Inputs().parse([{"name": name, "address": "opc.tcp://plc"} for name in "ab"])
     assert job.missing_memory(rows) == (
-        "" if enough else "the gateway and its inputs need 368 MiB of RAM, but the memory limit is 256 MiB"
+        "" if enough else "the gateway and its inputs need 288 MiB of RAM, but the memory limit is 256 MiB"
     )
