@@ -78,7 +78,7 @@ def _of_alarms(alarms: Iterable[AlarmRow], errors: set[str]) -> Iterator[Reason]
         if name not in _LOSSES and errors.isdisjoint(_EXPLAINED_BY.get(name, ())):
             step = NEXT_STEPS.get(name, "forebay doctor").format(subject=shlex.quote(row["subject"]))
             step = step.replace(f"source remove {USER_PREFIX}", "input remove ")
-            yield _reason(name in _FAILING, name, row["text"], step)
+            yield _reason(name in _FAILING, name, row["text"], step) | {"subject": row["subject"]}
 
 
 def _of_gaps(gaps: Iterable[GapRow], undeclared: Container[str]) -> Iterator[Reason]:

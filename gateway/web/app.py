@@ -46,7 +46,7 @@ def application(state: PageState) -> ASGIApp:
         *Api(state).routes(),
         Route("/", guard.wrap(pages.overview)),
         Route("/sources", guard.wrap(pages.sources)),
-        Route("/values", guard.wrap(manage.topics)),
+        Route("/values", guard.wrap(pages.values)),
         Route("/destinations", guard.wrap(pages.destinations)),
         Route("/diagnostics", guard.wrap(pages.diagnostics)),
         Route("/report", guard.wrap(pages.report)),

@@ -14,9 +14,9 @@ QUIET_S: Final = 15.0  # keep-alive interval
 
 
 async def live(state: PageState, request: Request) -> Response:
-    """GET /live?view=NAME&id=SUBJECT."""
+    """GET /live?view=NAME&id=SUBJECT. Without a view, only the header is sent."""
     name, subject = request.query_params.get("view", ""), request.query_params.get("id", "")
-    if name not in VIEWS:
+    if name and name not in VIEWS:
         return PlainTextResponse("no such view\n", 404)
     if state.poll.viewers >= STREAMS_MAX:
         return PlainTextResponse("too many pages are open\n", 503, {"retry-after": "30"})
@@ -29,10 +29,11 @@ async def _events(state: PageState, request: Request, name: str, subject: str) -
     try:
         while state.access.admits(request, visitor := state.access.visitor(request)):
             number, is_admin = state.poll.number, state.callers.of_visitor(request, visitor).is_admin
-            view = await state.view(name, subject, is_admin)  # first: it may be what asks the broker
+            # first: it may be what asks the broker
+            view = await state.view(name, subject, is_admin) if name else ""
             await state.health()
             for kind, text in (("state", state.status_line()), ("view", view)):
-                if sent.get(kind) != text:
+                if sent.get(kind, "") != text:
                     sent[kind] = text
                     yield event(kind, text)
             try:

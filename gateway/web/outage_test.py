@@ -42,7 +42,7 @@ class OutageTest:
 
     def take(self, status: Status, sessions: Iterable[SessionRow], now: int) -> None:
         """Look at the queues. ``sessions`` may leave out short ones."""
-        old = self.progress
+        old = saved = self.progress
         if old.passed:
             return
         hosts = {row["session"]: row["state"] in ("live", "replaying") for row in status.get("replays", [])}
@@ -53,6 +53,8 @@ class OutageTest:
         }
         offline = [row for name, row in rows.items() if row["queue_messages"] and not hosts.get(name, row["connected"])]
         new, own = old, rows.get(old.queue)
+        if own is not None and own["oldest_ms"] > 1000 * status["uptime_s"] + WAITED_MS:
+            old = new = old._replace(restarted=True)
         if own is not None and losses(own["drops"]) > old.dropped:
             new = Progress()
         elif own is not None and own not in offline and own["oldest_ms"] < WAITED_MS:
@@ -67,7 +69,7 @@ class OutageTest:
             restarted = new.restarted or latest["oldest_ms"] > 1000 * status["uptime_s"] + WAITED_MS
             new = new._replace(waited_ms=latest["oldest_ms"], restarted=restarted)
         self.progress = new
-        if _milestones(new) != _milestones(old):
+        if _milestones(new) != _milestones(saved):
             with contextlib.suppress(OSError):  # health reports a failing disk
                 replace(self._path, json.dumps(new._asdict()).encode())
 

@@ -35,6 +35,7 @@ from gateway.web.views.values import NodeValues
 
 HEALTH_SHARE: Final = 20  # the health takes at most a twentieth of the time,
 HEALTH_S_MAX: Final = 30.0  # unless it would get older than this
+LARGE: Final = 300  # with more sessions or declared sources, a page does not wait for the health
 _HEADER: Final = Caller("the web UI", READ_ONLY)
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
@@ -69,7 +70,7 @@ class PageState:
         self._profiles_until = 0.0
         self._health: Health | None = None
         self._health_error = ""
-        self._health_until = 0.0
+        self._health_at = self._health_until = 0.0
         self._judging = asyncio.Lock()
 
     async def view(self, name: str, subject: str = "", is_admin: bool = False) -> Markup:
@@ -94,12 +95,23 @@ class PageState:
         """Drop all that is cached, so that the next page shows the effect of a form."""
         self._made.clear()
         self._answers.clear()
-        self._health_until = 0.0
+        self._health, self._health_until = None, 0.0
 
     def status_line(self) -> Markup:
         """Return the status line at the top of each page."""
-        health = None if self.poll.report is None else self._health
-        return self.pages.fragment("live/state", advice.header(health, self.poll.error or self._health_error))
+        error = self.poll.error or self._health_error
+        return self.pages.fragment("live/state", advice.header(self._recent_health(), error))
+
+    def _recent_health(self) -> Health | None:
+        is_recent = time.monotonic() - self._health_at <= 2 * HEALTH_S_MAX
+        return self._health if self.poll.report is not None and is_recent else None
+
+    async def quick_health(self) -> Health | None:
+        """Return the health for a page that is loading. On a large gateway, its event stream brings a new one."""
+        sessions = 0 if self.poll.report is None else self.poll.report["status"]["sessions"]["total"]
+        if max(sessions, len((await self.plant.settings()).source)) <= LARGE:
+            return await self.health()
+        return self._recent_health()
 
     async def health(self) -> Health | None:
         """Return the health, or None if the broker does not answer. The longer that takes, the longer it is reused."""
@@ -113,7 +125,8 @@ class PageState:
                 except (NoBrokerError, RefusedError) as error:
                     self._health, self._health_error = None, str(error)
                 else:
-                    now = time.monotonic()
+                    now = self._health_at = time.monotonic()
+                    self._health_error = ""
                     self._health_until = now + min(max(0.9, HEALTH_SHARE * (now - began)), HEALTH_S_MAX)
         return self._health
 
@@ -161,7 +174,7 @@ async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
         state.outage.take(report["status"], (await plant.queues()).sessions, now)
     has_source = bool(senders or await plant.accounts())
     return "overview", {
-        "verdict": advice.verdict(await state.health(), wanted.is_admin), "tank": overview.tank(report, history),
+        "verdict": advice.verdict(await state.quick_health(), wanted.is_admin), "tank": overview.tank(report, history),
         "sources": overview.side(senders, history, "in"), "destinations": overview.side(receivers, history, "out"),
         "guide": overview.guide(
             has_source, coming.has_sent, bool(receivers), going.has_delivered, state.outage.progress, now

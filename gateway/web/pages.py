@@ -2,10 +2,8 @@
 
 import asyncio
 import contextlib
-import time
 import urllib.parse
 from collections.abc import Awaitable, Callable
-from datetime import date
 from typing import Any, Final, final
 
 from starlette.requests import ClientDisconnect, Request
@@ -75,9 +73,9 @@ class Guard:
                 if not access.is_own_form(visitor, form.pop("token", "")):
                     return PlainTextResponse("invalid or expired form: reload the page\n", 403)
             if not open:
-                await self._state.health()
                 with contextlib.suppress(NoBrokerError):  # for the header, which reports a missing broker itself
                     await self._state.poll.fresh()
+                await self._state.quick_health()
             response = await page(request, visitor, form)
             if request.method == "POST" and not open:
                 self._state.forget()
@@ -139,6 +137,7 @@ class PageHandlers:
         """Show the page of the sources or of the destinations, with the outcome of a form."""
         if request.method == "POST":
             self._state.forget()
+            await self._state.quick_health()
         text = request.query_params.get("find", "")[:FILTER_CHARS_MAX]
         values = {"name": name, "text": text, "token": self._state.access.form_token(visitor)}
         above = self._state.pages.fragment("list_tools", values)
@@ -149,6 +148,10 @@ class PageHandlers:
 
     async def destinations(self, request: Request, visitor: Visitor, _: Form) -> Response:
         return await self.listing(request, visitor, "destinations")
+
+    async def values(self, request: Request, visitor: Visitor, _: Form) -> Response:
+        values = self.frame(visitor, "Live values", "/values", filter=request.query_params.get("filter") or "#")
+        return HTMLResponse(self._state.pages.page("values", values))
 
     async def diagnostics(self, _: Request, visitor: Visitor, __: Form) -> Response:
         lead = "The gateway's own figures, for tuning and for support."
@@ -202,20 +205,20 @@ class PageHandlers:
         return RedirectResponse(f"/node?id={urllib.parse.quote(key)}&asked=1", 303)
 
     async def report(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        values: Values = {"first": "", "last": "", "fault": "", "report": None}
-        status = 200
+        values: Values = {"fault": "", "report": None, "recent": timeline.RECENT}
+        status, now, polled = 200, read_clocks().wall_ms, self._state.poll.report
         try:
-            values["first"], values["last"], period = _period(request)
-            found = await self.run(report.report, request, visitor, hours=True, **period)
-            values["report"] = timeline.report(found, read_clocks().wall_ms)
+            found = await self.run(report.report, request, visitor, hours=True, **_period(request))
+            oldest = {row["client_id"]: row["oldest_ms"] for row in polled["sessions"]} if polled else {}
+            values["report"] = timeline.report(found, now, oldest)
         except HttpError as error:
             values["fault"], status = str(error), error.status
-        frame = self.frame(visitor, "Report", "/report", zone=time.strftime("%Z"), **values)
+        frame = self.frame(visitor, "Report", "/report", query=request.query_params, **values)
         return HTMLResponse(self._state.pages.page("report", frame), status)
 
     async def report_csv(self, request: Request, visitor: Visitor, _: Form) -> Response:
         try:
-            return respond(Outcome(await self.run(report.csv, request, visitor, **_period(request)[2]), []))
+            return respond(Outcome(await self.run(report.csv, request, visitor, **_period(request)), []))
         except HttpError as error:
             return PlainTextResponse(f"{error}\n", error.status)
 
@@ -267,12 +270,9 @@ def own_path(to: str) -> str:
     return to if to.startswith("/") and not to.startswith(("//", "/\\")) and to.isprintable() else "/"
 
 
-def _period(request: Request) -> tuple[str, str, dict[str, str]]:
-    """Return the first and last day that the request asks for, and the report's arguments. Raises HttpError."""
-    query, today = request.query_params, date(*time.localtime(read_clocks().wall_ms // 1000)[:3])
+def _period(request: Request) -> dict[str, str]:
+    """Return the report's arguments for the period that the request asks for. Raises HttpError."""
     try:
-        begin, end = timeline.period(query.get("from", ""), query.get("to", ""), today)
+        return timeline.period(*(request.query_params.get(name, "") for name in ("last", "from", "to")))
     except ValueError as error:
         raise HttpError(422, str(error)) from None
-    chosen = query.get("from") or query.get("to")  # the default period begins no earlier than the records
-    return begin.isoformat(), end.isoformat(), timeline.arguments(begin, end) if chosen else {}

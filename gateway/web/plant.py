@@ -45,7 +45,7 @@ class Plant:
     def __init__(self, settings: Settings, ask: Ask) -> None:
         self._settings = settings
         self._ask = ask
-        self._version: FileVersion = None
+        self._version = settings.sources.config and file_version(settings.sources.config)
         self._accounts: tuple[FileVersion, list[str]] = (None, [])
         self._source_rates, self._queue_rates = Rates(), Rates()
 
@@ -94,7 +94,7 @@ class Plant:
         return destinations.destinations(await self.settings(), status, await self.queues(), alarms)
 
     async def _alarms(self) -> list[AlarmRow]:
-        return await self._answer("health", lambda facts: facts["alarms"], [])
+        return await self._answer("alarms", lambda found: found["active"], [])
 
     async def _answer(self, command: str, made: Callable[[Any], T] | None, absent: T) -> T:
         try:

@@ -15,7 +15,7 @@ from tests.browser.plant import Plant
 from tests.support.process.harness import Broker, free_port
 from tests.support.process.status_page import Page, broker_with_page
 
-WIDTHS = (360, 1280)
+WIDTHS = (390, 1280)
 USER, PASSWORD = "ann", "correct horse"
 CONFIG = """\
 # The gateway of hall 3.

@@ -13,6 +13,7 @@ from tests.support.sparkplug import spb_bytes as spb
 NODE: Final = "presses/press 7"
 _PATH: Final = "spBv1.0/presses/{}/press 7"
 _REBIRTH: Final = spb.chunk(1, b"Node Control/Rebirth") + spb.number(4, 11) + spb.number(14, 0)
+_ZONES: Final = b'[{"tag": "Zone 1", "value": %.1f, "unit": "C"}, {"tag": "<b>O2</b>", "value": 0, "quality": "bad"}]'
 
 
 @final
@@ -22,13 +23,16 @@ class Plant:
     def __init__(self, port: int) -> None:
         self.births = 0
         self.commands = 0
+        self.collecting = threading.Event()  # clear it to stop the historian
         self._port = port
         self._ended = threading.Event()
         self._threads: list[threading.Thread] = []
 
-    def start(self) -> "Plant":
-        with Wire.connect(self._port, "historian-away", clean=False) as away:
-            away.subscribe("plant/#", qos=1)
+    def start(self, away: bool = True) -> "Plant":
+        self.collecting.set()
+        for name in ("historian", "historian-away")[: 1 + away]:
+            with Wire.connect(self._port, name, clean=False) as wire:
+                wire.subscribe("plant/#", *["spBv1.0/#"] * (name == "historian"), qos=1)
         for run in (self._machine, self._collector, self._node):
             thread = threading.Thread(target=self._safely, args=(run,), daemon=True)
             thread.start()
@@ -54,12 +58,12 @@ class Plant:
                     f"plant/press-7/{('temperature', 'force', 'count')[number % 3]}", b"%d" % number, qos=1
                 )
                 if number % 10 == 0:
-                    wire.publish("plant/press-7/live", b"%d" % number)
+                    wire.publish_done("plant/oven/zones", _ZONES % (180 + number / 100 % 3), qos=1)
 
     def _collector(self) -> None:
         with Wire.connect(self._port, "historian", clean=False) as wire:
             wire.subscribe("plant/#", "spBv1.0/#", qos=1)
-            while not self._ended.is_set():
+            while self.collecting.is_set() and not self._ended.is_set():
                 with contextlib.suppress(TimeoutError):
                     packet = wire.read_packet(0.2)
                     if packet is not None and packet.type == mqtt.PUBLISH:

@@ -104,6 +104,14 @@ def test_node_values_update_live_and_a_rebirth_request_reaches_the_node(visitor:
     wait_for(lambda: stand.plant.commands == commands + 1, "the node was not asked")
 
 
+def test_live_values_of_plain_and_sparkplug_topics(visitor: Any, stand: Stand) -> None:
+    visitor.goto(f"{stand.address}/values")
+    for row in (r"Zone 1 18\d(\.\d)? C good \d s", r"<b>O2</b> 0 bad \d s", r"Oil temperature 6\d good \d s"):
+        visitor.get_by_role("row", name=re.compile(f"^{row}$".replace("/", r"\/"))).wait_for()
+    visitor.get_by_label("Name contains").fill("oil")
+    assert visitor.get_by_role("rowheader").all_inner_texts() == [NODE, "Oil temperature"]
+
+
 def test_setting_is_saved_after_reviewing_the_diff(visitor: Any, stand: Stand, width: int) -> None:
     wanted = str(40 + width % 100)
     visitor.goto(f"{stand.address}/settings")
@@ -213,7 +221,7 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
     stranger.get_by_role("heading", name="Log in").wait_for()
 
 
-@pytest.mark.parametrize(("width", "scheme"), [(360, "dark"), (1280, "light")])
+@pytest.mark.parametrize(("width", "scheme"), [(390, "dark"), (1280, "light")])
 def test_axe_finds_no_serious_accessibility_violation(
     browser: Any, stand: Stand, login: Any, width: int, scheme: str
 ) -> None:

@@ -1,59 +1,110 @@
-"""Screenshots in light and dark mode, at phone and desktop sizes. They are saved below FOREBAY_PICTURES, if set."""
+"""The pages of an empty, a healthy and a failing gateway, at phone and desktop sizes, checked by axe.
+
+With FOREBAY_PICTURES set, all pages are visited, and their screenshots are saved below that folder.
+"""
 
 import base64
+import contextlib
 import os
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
-from tests.browser.conftest import WIDTHS, Stand, visit
-from tests.browser.test_page import NODE_PAGE
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import ADMIN, Access
+from tests.browser import chromium
+from tests.browser.conftest import PASSWORD, USER, WIDTHS, visit
+from tests.browser.plant import Plant
+from tests.browser.test_page import PAGES, see, serious
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import broker_with_page, status_of, wait_for
+from tests.support.sparkplug.replay_rig import control
 
 WHERE: Final = os.environ.get("FOREBAY_PICTURES", "")
-SEEN: Final = {
-    "overview": "/",
-    "sessions": "/sessions",
-    "session": "/session?id=historian-away",
-    "flows": "/flows",
-    "sparkplug": "/sparkplug",
-    "node": NODE_PAGE,
-    "uplinks": "/uplinks",
-    "settings": "/settings",
-    "log": "/log",
-    "change": "/settings",
-}
-# of these docs/how-to/monitor.md shows the first screen
-SHOWN: Final = ("overview-1280-light", "overview-360-dark", "flows-1280-light", "node-1280-dark", "change-1280-light")
-SOMETHING_HELD: Final = "() => Number(document.querySelector('.held b').textContent.replaceAll(',', '')) > 500"
+CHANGING: Final = ("/", "/sources", "/destinations", "/report")  # the pages that differ most between the states
+IN_DOCS: Final = ("healthy-overview-1280", "empty-overview-1280", "failing-overview-390", "failing-report-1280")
+DECLARED: Final = """
+[[collector]]
+name = "historian"
+topics = ["plant/#", "spBv1.0/#"]
+[[source]]
+name = "press-7"
+topic = "plant/press-7/#"
+[[source]]
+name = "oven"
+topic = "plant/oven/#"
+[[uplink]]
+name = "head-office"
+addresses = ["mqtt://127.0.0.1:{port}"]
+rules = [{{ direction = "out", filter = "plant/#" }}]
+"""
 
 
-@pytest.mark.parametrize("width", WIDTHS)
-@pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_screenshot_is_taken_of_each_page(
-    browser: Any, stand: Stand, login: Any, width: int, scheme: str, tmp_path: Path
-) -> None:
-    folder = Path(WHERE or tmp_path)
-    for kind in ("screenshots", "pictures"):
-        (folder / kind).mkdir(parents=True, exist_ok=True)
-    pages = visit(browser, width, login, color_scheme=scheme)
-    page = next(pages)
-    # all of them for the docs; else only what shows that a picture can be made
-    for name, path in SEEN.items() if WHERE else [("overview", SEEN["overview"])]:
-        page.goto(stand.address + path)
-        page.wait_for_function("() => document.querySelector('#view, form.setting, main .card, main details') !== null")
-        if WHERE and name == "overview":
-            page.wait_for_function(SOMETHING_HELD, timeout=120_000)
-        if name == "change":
-            page.locator("summary", has_text="mqtt").click()
-            page.get_by_label("mqtt.max_inflight").fill("64")
-            page.get_by_role("button", name="Review changes").click()
-            page.get_by_role("heading", name="Change these settings?").wait_for()
-        picture = f"{name}-{width}-{scheme}"
-        if picture in SHOWN:
-            shot = page.context.new_cdp_session(page).send("Page.captureScreenshot", {"format": "webp", "quality": 85})
-            (folder / "pictures" / f"{picture}.webp").write_bytes(base64.b64decode(shot["data"]))
-        png = page.screenshot(path=str(folder / "screenshots" / f"{picture}.png"), full_page=True)
-        assert png.startswith(b"\x89PNG")
-        assert int.from_bytes(png[16:20], "big") == width
+def look(page: Any, address: str, state: str) -> None:
+    axe = chromium.axe()
+    paths = [path for path in PAGES if "?" not in path or state != "empty"] if WHERE else CHANGING
+    for path in paths:
+        page.goto(address + path.replace("historian-away", "historian"))
+        if WHERE and path in ("/", "/values", "/topics", "/sources", "/destinations"):
+            page.wait_for_timeout(2500)  # for rates and values
+        for width in WIDTHS:
+            page.set_viewport_size({"width": width, "height": 844})
+            picture = f"{state}-{path[1:].partition('?')[0] or 'overview'}-{width}"
+            if WHERE:
+                page.screenshot(path=str(Path(WHERE) / "screenshots" / f"{picture}.png"), full_page=True)
+            if WHERE and picture in IN_DOCS:
+                cdp = page.context.new_cdp_session(page)
+                shot = cdp.send("Page.captureScreenshot", {"format": "webp", "quality": 85})
+                (Path(WHERE) / "pictures" / f"{picture}.webp").write_bytes(base64.b64decode(shot["data"]))
+        page.set_viewport_size({"width": min(WIDTHS), "height": 844})
+        if path in CHANGING and not isinstance(axe, str):
+            serious(page, axe, f"{path} ({state})")
+
+
+@pytest.mark.timeout(900)
+def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_path: Path) -> None:
+    config = tmp_path / "forebay.toml"
+    config.write_text("")
+    settings = {"http.login": "always", "allow_anonymous": "true"}
+    broker, site = broker_with_page(tmp_path / "data", settings, arguments=["--config", str(config)])
+    broker.data_dir.mkdir()
+    Passwords(broker.data_dir / "passwd").add(USER, PASSWORD.encode())
+    with (access := Access(broker.data_dir / "access.toml")).change():
+        access.set_role(USER, ADMIN)
+    pages = visit(browser, max(WIDTHS), None, bypass_csp=True, timezone_id="Europe/Berlin")
+    page, address = next(pages), f"http://127.0.0.1:{site.port}"
+    with broker, Broker(tmp_path / "central") as central:
+        site.wait()
+        page.goto(address)
+        page.get_by_label("User").fill(USER)
+        page.get_by_label("Password").fill(PASSWORD)
+        page.get_by_role("button", name="Log in").click()
+        see(page, "0 of 4 done")
+        for link in page.get_by_role("navigation").get_by_role("link").all():
+            page.set_viewport_size({"width": min(WIDTHS), "height": 844})
+            box = link.bounding_box()
+            assert 0 <= box["x"] <= min(WIDTHS) - box["width"]
+        look(page, address, "empty")
+
+        config.write_text(DECLARED.format(port=central.port))
+        control(broker, "reload")
+        with contextlib.closing(Plant(broker.port).start(away=False)) as plant:
+            page.goto(address)
+            see(page, "3 of 4 done")
+            see(page, "Nothing needs your attention")
+            look(page, address, "healthy")
+
+            central.kill9()
+            plant.collecting.clear()
+            wait_for(lambda: status_of(broker)["queue"]["messages"] > 150, "nothing is queued")
+            control(broker, "discard", client_id="historian")
+            page.goto(address)
+            see(page, "Data is missing or at risk")
+            look(page, address, "failing")
+            page.goto(address)
+            page.get_by_role("link", name="Show the gaps").click()
+            assert "CE" in page.locator(".gap summary").first.inner_text().split()[-1], "CET or CEST"
+            page.goto("about:blank")
+        assert "Traceback" not in broker.log()
     next(pages, None)

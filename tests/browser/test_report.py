@@ -67,7 +67,7 @@ def page(browser: Any) -> Iterator[Any]:
 
 
 def states(page: Any, name: str) -> set[str]:
-    bars = page.get_by_role("img", name=f"Timeline of {name}:").locator("rect")
+    bars = page.get_by_role("group", name=f"Timeline of {name}:").locator("rect")
     return {bar.get_attribute("class") for bar in bars.all()}
 
 
@@ -78,10 +78,16 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
     assert "missing" in states(page, "unlucky")
     assert "missing" not in states(page, "historian") | states(page, "away")
     page.get_by_role("heading", name="incomplete Messages are missing").wait_for()
-    assert re.search(r"line/a\s+Messages: 30\s+Last seen: \d", page.locator("section", has_text="Sources").inner_text())
+    assert re.search(
+        r"line/a\s+Messages: 30\s+Last seen: \d", page.locator("section", has_text="Last seen").inner_text()
+    )
     assert page.evaluate("document.documentElement.scrollWidth") <= 360
     if not isinstance(axe := chromium.axe(), str):
         serious(page, axe, page.url)
+    page.get_by_role("group", name="Timeline of unlucky").get_by_role("link").first.click()
+    selected = page.locator(".gap:has(:target)")
+    assert re.search(r"30 messages are missing for unlucky.*Cause: dropped by an", selected.inner_text(), re.DOTALL)
+    assert selected.get_by_role("link").all_inner_texts() == ["Resend", "Acknowledge", "Zoom in"]
     with page.expect_download() as download:
         page.get_by_role("button", name="Download CSV").click()
     rows = csv.DictReader(Path(download.value.path()).read_text().splitlines())
@@ -91,19 +97,19 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
 
     for first, last, text in (
         ("2020-01-01", "2020-01-02", "There was no persistent"),
-        ("2020-01-03", "2020-01-02", "before the first"),
+        ("2020-01-03", "2020-01-02", "ends before it begins"),
     ):
-        page.get_by_label("First day").fill(first)
-        page.get_by_label("Last day").fill(last)
+        page.get_by_label("From", exact=True).fill(f"{first}T00:00")
+        page.get_by_label("Until").fill(f"{last}T00:00")
         page.get_by_role("button", name="Show").click()
         see(page, text)
 
 
 def test_collectors_show_state_and_backlog_and_link_to_their_queues(page: Any, site: Site) -> None:
-    page.goto(f"{site.address}/collectors")
-    assert re.search(r"scada \(primary host\)\s+\d+ queued", page.locator("li", has_text="ignition").first.inner_text())
+    page.goto(f"{site.address}/destinations")
+    assert "waiting for host" in page.locator("li", has_text="ignition").first.inner_text()
     away = page.locator("li", has_text="line/#").first
-    assert re.search(r"offline\s+away\s+30 queued", away.inner_text())
+    assert re.search(r"offline.*30 queued", away.inner_text(), re.DOTALL)
     away.get_by_role("link", name="away").click()
     page.get_by_role("heading", name="away").wait_for()
 

@@ -22,7 +22,7 @@ from gateway.status.resend import Resend
 
 _POLL_S: Final = 0.05
 _GAPS_MAX: Final = 100
-_OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, UNSUBSCRIBED, CRASH, RESTORE)  # causes of gaps
+OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, UNSUBSCRIBED, CRASH, RESTORE)  # causes of gaps
 
 
 @operation("POST", "/resend", OPERATOR, slow=True)
@@ -57,7 +57,7 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
     state["gaps"] = [
         gap
         for gap in found["gaps"]
-        if gap["cause"] in _OUTSIDE_LOG
+        if gap["cause"] in OUTSIDE_LOG
         and (gap["destination"] in state["queues"] or (gap["destination"] is None and gap["source"] == ANY))
     ][-_GAPS_MAX:]
     own = (row for row in found["destinations"] if row["name"] in state["queues"] and row["kind"] != SPARKPLUG_HOST)
@@ -68,7 +68,7 @@ def _result(gateway: Gateway, state: Resend, before: Stored) -> Resend:
 
 def _is_covered(gap: Gap, state: Resend) -> bool:
     """Tell whether the log had all messages of a gap's range, and none was left out."""
-    if gap.cause in _OUTSIDE_LOG or state["error"] or state["expired"] or state["unnamed"]:
+    if gap.cause in OUTSIDE_LOG or state["error"] or state["expired"] or state["unnamed"]:
         return False
     # The range of a queue that was dropped unread begins well before its first commit.
     first = min(gap.first + LATE_MS, gap.last) if _is_filter(gap.source) else gap.first

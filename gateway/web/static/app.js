@@ -90,6 +90,12 @@
     document.addEventListener("visibilitychange", () => (document.hidden ? close() : open()));
     addEventListener("pagehide", close);
     addEventListener("pageshow", open);
+  } else if (state?.querySelector(".checking")) {
+    const once = new EventSource("/live");
+    once.addEventListener("state", (event) => {
+      put(state, event.data);
+      once.close();
+    });
   }
 
   // In the capture phase, so that it comes before a form's own handler.

@@ -17,6 +17,7 @@ HEADLINES: Final = {
     ATTENTION: "Attention needed",
     FAILING: "Data is missing or at risk",
 }
+CHECKING: Final = "Checking the health"
 _SETTING: Final = re.compile(r"[a-z_]+(?:\.[a-z_0-9]+)+")
 
 
@@ -31,19 +32,14 @@ class Step(NamedTuple):
 
 _DESTINATIONS: Final = Step("Show the destinations", "/destinations")
 _EXPLAIN: Final = Step("Explain", "/flows")
-_UPLINK: Final = Step(
-    "Change the uplink",
-    "/uplinks/edit?name={}",
-    "Test the uplink under Destinations, and correct its address or login.",
-)
 STEPS: Final = {
     "gap": Step("Show the gaps", "/report#gaps", "Resend the missing messages, or acknowledge the gap."),
     "restart_pending": Step("Open System", "/system", "Restart the gateway.", True),
     alarm.BUFFER: Step(
         "Raise the limit", "/settings/storage", "Connect the destination with the longest backlog, or raise the limit."
     ),
-    alarm.COLLECTOR: _DESTINATIONS,
-    alarm.STALLED: _DESTINATIONS,
+    alarm.COLLECTOR: _DESTINATIONS._replace(text="Start the collector, or restore its connection."),
+    alarm.STALLED: _DESTINATIONS._replace(text="Read the collector's log, or restart it."),
     alarm.BEHIND: _DESTINATIONS._replace(text="Check the load of the receiver, and the link to it."),
     alarm.WAITING: Step(
         "Change the collector",
@@ -51,8 +47,8 @@ STEPS: Final = {
         "Let the collector subscribe to its declared topics, or change them.",
         True,
     ),
-    alarm.UPLINK: _UPLINK,
-    alarm.TAKEOVER: _UPLINK._replace(text="Give this uplink a client id of its own."),
+    alarm.UPLINK: Step("Test the uplink", "/uplinks/test?name={}", "Check the remote broker, and the link to it."),
+    alarm.TAKEOVER: Step("Change the uplink", "/uplinks/edit?name={}", "Give this uplink a client id of its own."),
     alarm.DEAD_LETTERS: Step(
         "Show the dead letters", "/dead-letters?id={}", "Read why they were refused, then requeue or drop them."
     ),
@@ -82,7 +78,7 @@ STEPS: Final = {
 def header(health: Health | None, error: str) -> Values:
     """Return the health as shown at the top of every page. ``error`` says why there is none."""
     if health is None:
-        return {"level": BAD, "text": f"No broker: {error}"}
+        return {"level": BAD, "text": f"No broker: {error}"} if error else {"level": "checking", "text": CHECKING}
     verdict, reasons = health["verdict"], health["reasons"]
     why = localized(reasons[0]["text"]) if reasons else "no alarm, error or open gap"
     more = f" (and {len(reasons) - 1} more)" * (len(reasons) > 1)
@@ -91,7 +87,7 @@ def header(health: Health | None, error: str) -> Values:
 
 def verdict(health: Health | None, is_admin: bool) -> Values:
     if health is None:
-        return {"level": WARN, "headline": "The health is unknown", "reasons": []}
+        return {"level": "", "headline": CHECKING, "reasons": []}
     reasons = [_reason(one, is_admin) for one in health["reasons"]]
     return {"level": LEVELS[health["verdict"]], "headline": HEADLINES[health["verdict"]], "reasons": reasons}
 
@@ -99,6 +95,10 @@ def verdict(health: Health | None, is_admin: bool) -> Values:
 def _reason(reason: Reason, is_admin: bool) -> Values:
     step = STEPS.get(reason["code"]) or _step_of_finding(reason["next_step"])
     text = step.text or reason["next_step"]
+    if reason["code"] == "gap" and "sessions ignore" in reason["next_step"]:
+        text = "If nobody needs that subscriber, end its session under Destinations. Then acknowledge the gap."
+    elif reason["code"] == "gap" and "resend" not in reason["next_step"]:
+        text = "Read the cause. Once it has ended, acknowledge the gap."
     is_offered = is_admin or not step.needs_admin
     return {
         "level": LEVELS[reason["level"]], "text": _capitalized(localized(reason["text"])), "step": text,
@@ -116,4 +116,8 @@ def _step_of_finding(next_step: str) -> Step:
 
 def _capitalized(text: str) -> str:
     """Begin with a capital, unless the first word may be a name."""
-    return text[0].upper() + text[1:] if text.startswith(("the ", "no ", "messages ", "nothing ", "restart ")) else text
+    return (
+        text[0].upper() + text[1:]
+        if text.startswith(("the ", "no ", "messages ", "nothing ", "restart ", "uplink "))
+        else text
+    )

@@ -74,7 +74,7 @@ def destinations(
         collectors.append(row)
     running = {} if status is None else {row["name"]: row for row in status.get("uplinks", [])}
     remote = {host["uplink"]: host for host in hosts}
-    uplinks = [_uplink(row, remote.get(name)) for name, row in running.items()]
+    uplinks = [_uplink(row, remote.get(name), queues) for name, row in running.items()]
     uplinks += [
         Row(one.name, "uplink", "not running", WARN, key=one.name) for one in settings.uplink if one.name not in running
     ]
@@ -171,14 +171,15 @@ def _with_host(row: Row, host: ReplayRow) -> Row:
     return row._replace(figure="; ".join(figures) or row.figure, error=row.error or other.error, facts=facts)
 
 
-def _uplink(row: UplinkStatus, host: ReplayRow | None) -> Row:
-    name, state = row["name"], row["state"]
+def _uplink(row: UplinkStatus, host: ReplayRow | None, queues: Queues) -> Row:
+    name, state = row["name"], "offline" if row["state"] == "waiting" else row["state"]
     waiting = row.get("queue_messages", 0) + row.get("inflight", 0)
     facts = [(f"{state} for", span(row["since_s"] * 1000)), ("queue size", size(row.get("queue_bytes", 0)))]
     facts.append(("dropped", count(sum(row.get("drops", {}).values()))))
     found = Row(
         name, "uplink", state, UPLINK_LEVELS.get(state, WARN), row["address"] or ", ".join(row["addresses"]),
-        per_second(row.get("rate_s", 0)), _backlog(waiting, row.get("oldest_ms", 0), row.get("eta_s")),
+        per_second(queues.rates.get(SESSION_PREFIX + name)),
+        _backlog(waiting, row.get("oldest_ms", 0), row.get("eta_s")),
         link("/session", id=SESSION_PREFIX + name), row["error"] or "", tuple(facts), name,
     )  # fmt: skip
     return found if host is None else _with_host(found, host)

@@ -13,14 +13,14 @@ class Rates:
         self._samples: list[tuple[float, Mapping[str, int]]] = []
 
     def take(self, totals: Mapping[str, int], at: float) -> dict[str, float]:
-        """Add a sample of monotonic time ``at``. Return the rates per second of the names that an earlier one has."""
+        """Add a sample of monotonic time ``at``. Return the rates per second; the first sample has none."""
         earlier = [one for one in self._samples if 0 < at - one[0] <= STALE_S]
         earlier = [one for one in earlier if at - one[0] <= WINDOW_S] or earlier[-1:]
         is_spaced = not earlier or at - earlier[-1][0] >= WINDOW_S / 4
         self._samples = [*earlier, (at, totals)] if is_spaced else earlier
         found: dict[str, float] = {}
         for then, before in reversed(earlier):  # the oldest has the last word
-            for name in totals.keys() & before.keys():
-                if totals[name] >= before[name]:
-                    found[name] = (totals[name] - before[name]) / (at - then)
+            for name, total in totals.items():
+                if (added := total - before.get(name, 0)) >= 0:
+                    found[name] = added / (at - then)
         return found

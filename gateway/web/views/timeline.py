@@ -1,10 +1,13 @@
 """Template values for the completeness report: a timeline for each destination, the gaps and the sources."""
 
-from collections.abc import Iterable
-from datetime import date, datetime, time, timedelta
+import re
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timedelta
 from itertools import groupby
-from typing import Final
+from typing import Final, NamedTuple
 
+from gateway.core.base.uplink_config import SESSION_PREFIX, dead_queue_of
+from gateway.manage.operations.resend import OUTSIDE_LOG
 from gateway.status.report import (
     COMPLETE,
     INCOMPLETE,
@@ -20,13 +23,29 @@ from gateway.status.report import (
 )
 from gateway.util.units import count
 from gateway.web.render import Values
-from gateway.web.views.times import clock_of
+from gateway.web.views.rows import link
+from gateway.web.views.times import clock_of, local, range_of, zone
 
 COLUMNS: Final = 240  # of a timeline; each shows the worst state of its time
-DEFAULT_DAYS: Final = 7
+RECENT: Final = {
+    "15m": "15 minutes",
+    "1h": "Hour",
+    "8h": "8 hours",
+    "24h": "Day",
+    "7d": "Week",
+    "30d": "30 days",
+    "90d": "90 days",
+}
+TICKS_MAX: Final = 6
+SOURCES_NAMED: Final = 5  # of one gap
 DESTINATIONS_MAX: Final = 100
 ROWS_MAX: Final = 200
 _HOUR_MS: Final = 3_600_000
+_DAY_S: Final = 86_400
+_STEPS_S: Final = (
+    5, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14_400, 21_600, 43_200,
+    *(days * _DAY_S for days in (1, 2, 7, 14, 30, 91, 365)),
+)  # fmt: skip
 STATES: Final = {  # from best to worst
     "": "no messages", "delivered": "delivered", "sent": "sent at QoS 0", "queued": "queued", "unknown": "unknown",
     "missing": "missing",
@@ -34,27 +53,67 @@ STATES: Final = {  # from best to worst
 _RANKS: Final = {state: rank for rank, state in enumerate(STATES)}
 
 
-def period(first: str, last: str, today: date) -> tuple[date, date]:
-    """Read the days of the date picker; the default is the last week. Raises ValueError."""
+class Gap(NamedTuple):
+    """The gaps of the report that one event has left: those of a destination and a cause that overlap in time."""
+
+    number: int
+    first: int
+    last: int
+    rows: list[GapRow]
+
+
+def period(recent: str, first: str, last: str) -> dict[str, str]:
+    """Return the report's ``since`` and ``until``, which are empty for the default period. Raises ValueError.
+
+    ``first`` and ``last`` are UTC ms, or days or minutes in the visitor's zone. The period includes both.
+    """
+    if not first and not last:
+        if recent and recent not in RECENT:
+            raise ValueError(f"Expected one of these periods: {', '.join(RECENT)}.")
+        return {"since": recent} if recent else {}
+    until = _bounds(last)[1] if last else None
+    since = _bounds(first)[0] if first else (until or 0) + 1 - 7000 * _DAY_S
+    if until is None:
+        return {"since": f"{since:011d}"}
+    if since > until:
+        raise ValueError("The period ends before it begins.")
+    return {"since": f"{since:011d}", "until": f"{until:011d}"}
+
+
+def _bounds(text: str) -> tuple[int, int]:
+    """Return the first and last UTC ms of a day, a minute or an instant."""
+    if re.fullmatch("[0-9]{11,13}", text):
+        return int(text), int(text)
     try:
-        end = date.fromisoformat(last) if last else today
-        begin = date.fromisoformat(first) if first else end - timedelta(DEFAULT_DAYS - 1)
-    except (ValueError, OverflowError):
-        raise ValueError("Expected dates such as 2026-01-31.") from None
-    if begin > end:
-        raise ValueError("The last day is before the first day.")
-    if begin.year < 1971 or end.year > 2999:
+        begin = datetime.fromisoformat(text)
+    except ValueError:
+        raise ValueError("Expected dates such as 2026-01-31 or 2026-01-31T06:00.") from None
+    if not 1971 <= begin.year <= 2999:
         raise ValueError("Expected dates from 1971 to 2999.")
-    return begin, end
+    begin = begin if begin.tzinfo else begin.replace(tzinfo=zone())
+    end = begin + (timedelta(minutes=1) if ":" in text else timedelta(1))
+    return round(begin.timestamp() * 1000), round(end.timestamp() * 1000) - 1
 
 
-def arguments(begin: date, end: date) -> dict[str, str]:
-    """Return the report's ``since`` and ``until`` for whole days in the gateway's time zone."""
-    since, after = (round(datetime.combine(day, time()).timestamp() * 1000) for day in (begin, end + timedelta(1)))
-    return {"since": f"{since:011d}", "until": f"{after - 1:011d}"}
+def ticks(since: int, until: int) -> list[Values]:
+    """Return the marks of the time axis, at round local times, with their positions in percent."""
+    length = until - since + 1
+    step = next((one for one in _STEPS_S if length <= 1000 * one * TICKS_MAX), length // (1000 * TICKS_MAX))
+    begin = local(since).replace(tzinfo=None)
+    midnight = begin.replace(hour=0, minute=0, second=0, microsecond=0)
+    passed, found = (begin - midnight).seconds // step, []
+    for number in range(passed, passed + TICKS_MAX + 2):
+        mark = midnight + timedelta(seconds=number * step)
+        x = 100 * (1000 * mark.replace(tzinfo=zone()).timestamp() - since) / length
+        if 6 <= x <= 94:  # its label needs room
+            day = f"{mark:%b %Y}" if step > 30 * _DAY_S else f"{mark.day} {mark:%b}"
+            clock = f"{mark:%H:%M:%S}" if step < 60 else f"{mark:%H:%M}"
+            found.append({"x": f"{x:.1f}", "label": day if clock == "00:00" else clock})
+    return found
 
 
-def report(found: Report, now_ms: int) -> Values:
+def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int]) -> Values:
+    """``oldest_ms`` has the age of the oldest message of the queues for which it is known."""
     since = found["from"]
     until = max(min(found["to"], now_ms), since + 1)
     destinations = sorted(
@@ -62,19 +121,24 @@ def report(found: Report, now_ms: int) -> Values:
     )
     sources = sorted(found.get("sources", []), key=lambda row: (row["declared"] is None, row["collected"]))
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
+    gaps = _grouped(found["gaps"])
     return {
         "verdict": found["verdict"], "meaning": MEANINGS[found["verdict"]], "level": _level(found["verdict"]),
-        "since": clock_of(since), "until": clock_of(until), "columns": COLUMNS, "legend": list(STATES.items()),
+        "period": range_of(since, until), "ticks": ticks(since, until), "legend": list(STATES.items()),
+        "first": f"{local(since):%Y-%m-%dT%H:%M}", "last": f"{local(until):%Y-%m-%dT%H:%M}",
         "running": found["running"], "inexact": "" if found["totals_exact"] else INEXACT_TOTALS,
         "merged_before": found["merged_before"] and clock_of(found["merged_before"]),
         "recorded_from": (first := found.get("recorded_from")) and clock_of(first),
         "destinations": [
-            _destination(row, [gap for gap in found["gaps"] if _concerns(gap, row, upstream)], since, until)
+            _destination(
+                row, [gap for gap in gaps if _concerns(gap.rows[0], row, upstream)], since, until,
+                now_ms - oldest_ms.get(row["name"], now_ms),
+            )
             for row in destinations[:DESTINATIONS_MAX]
         ],
         "more_destinations": max(0, len(destinations) - DESTINATIONS_MAX),
-        "gaps": [_gap(gap) for gap in reversed(found["gaps"][-ROWS_MAX:])],
-        "more_gaps": max(0, len(found["gaps"]) - ROWS_MAX),
+        "gaps": [_gap(gap) for gap in gaps[:ROWS_MAX]],
+        "more_gaps": max(0, len(gaps) - ROWS_MAX),
         "sources": [_source(row) for row in sources[:ROWS_MAX]],
         "more_sources": max(0, len(sources) - ROWS_MAX),
         "interruptions": [
@@ -88,6 +152,21 @@ def report(found: Report, now_ms: int) -> Values:
     }  # fmt: skip
 
 
+def _grouped(rows: list[GapRow]) -> list[Gap]:
+    """Join the gaps that differ only in their source. The open ones come first, and then the latest."""
+    found: list[Gap] = []
+    latest: dict[tuple[object, ...], int] = {}
+    for row in sorted(rows, key=lambda row: row["from"]):
+        key = row["destination"], row["cause"], row["dead_lettered"], row["messages"] is None, row["open"]
+        if key in latest and row["from"] <= (gap := found[latest[key]]).last:
+            gap.rows.append(row)
+            found[gap.number] = gap._replace(last=max(gap.last, row["to"]))
+        else:
+            latest[key] = len(found)
+            found.append(Gap(len(found), row["from"], row["to"], [row]))
+    return sorted(found, key=lambda gap: (not gap.rows[0]["open"], -gap.first))
+
+
 def _concerns(gap: GapRow, row: DestinationRow, upstream: set[str | None]) -> bool:
     """Tell whether a gap is the destination's own, or lies before it and has counted for its verdict."""
     if gap["destination"] == row["name"]:
@@ -96,21 +175,33 @@ def _concerns(gap: GapRow, row: DestinationRow, upstream: set[str | None]) -> bo
     return gap["destination"] in upstream and counted
 
 
-def _destination(row: DestinationRow, gaps: list[GapRow], since: int, until: int) -> Values:
-    spans = [("unknown" if gap["messages"] is None else "missing", gap["from"], gap["to"]) for gap in gaps]
+def _destination(row: DestinationRow, gaps: list[Gap], since: int, until: int, waits_since: int) -> Values:
+    spans = [("unknown" if gap.rows[0]["messages"] is None else "missing", gap.first, gap.last) for gap in gaps]
+    waits = False
     for hour in row["hours"]:
-        state = "queued" if hour["queued"] and row["backlog"] else "sent" if hour["sent"] else "delivered"
-        if hour["acknowledged"] or hour["sent"] or hour["queued"]:
-            spans.append((state, max(hour["from"], row["from"]), min(hour["from"] + _HOUR_MS - 1, row["to"])))
+        first, last = max(hour["from"], row["from"]), min(hour["from"] + _HOUR_MS - 1, row["to"])
+        if hour["queued"] and row["backlog"]:
+            waits = True
+            spans.append(("queued", min(max(first, waits_since), last), last))
+        if hour["acknowledged"] or hour["sent"] or (hour["queued"] and not row["backlog"]):
+            spans.append(("sent" if hour["sent"] else "delivered", first, last))
+    if waits and waits_since:  # the totals count a backlog in the hour in which it ends
+        spans.append(("queued", waits_since, row["to"]))
+    drawn, length = bars(spans, since, until), until - since + 1
+    for bar in drawn:
+        first, last = (since + at * length // COLUMNS for at in (bar["x"], bar["x"] + bar["width"]))
+        own = (gap.number for gap in gaps if gap.first <= last and gap.last >= first)
+        bar["gap"] = next(own, None) if bar["state"] in ("unknown", "missing") else None
+        bar["left"], bar["share"] = (f"{100 * bar[key] / COLUMNS:.2f}" for key in ("x", "width"))
     totals = {
         "acknowledged": row["acknowledged"], "sent at QoS 0": row["sent"], "queued": row["queued"],
         "dead-lettered": row["dead_lettered"], "dropped": row["dropped"],
     }  # fmt: skip
     parts = [f"{count(row['received'])} received", *(f"{count(n)} {name}" for name, n in totals.items() if n)]
     return {
-        "name": row["name"], "ended": row["ended"], "ignored": row.get("ignored"),
+        "name": _name(row["name"]), "ended": row["ended"], "ignored": row.get("ignored"),
         "verdict": row["verdict"], "level": _level(row["verdict"]),
-        "totals": ", ".join(parts), "bars": bars(spans, since, until),
+        "totals": ", ".join(parts), "bars": drawn,
     }  # fmt: skip
 
 
@@ -126,20 +217,40 @@ def bars(spans: Iterable[tuple[str, int, int]], since: int, until: int) -> list[
     for state, run in groupby(columns):
         width = len(list(run))
         if state:
-            times = " to ".join(clock_of(since + at * length // COLUMNS)[:-3] for at in (x, x + width))
+            times = range_of(since + x * length // COLUMNS, since + (x + width) * length // COLUMNS)
             found.append({"state": state, "x": x, "width": width, "title": f"{STATES[state]}: {times}"})
         x += width
     return found
 
 
-def _gap(gap: GapRow) -> Values:
-    seen = gap.get("acknowledged")
+def _name(destination: str) -> str:
+    return (
+        f"uplink {destination.removeprefix(SESSION_PREFIX)}" if destination.startswith(SESSION_PREFIX) else destination
+    )
+
+
+def _gap(gap: Gap) -> Values:
+    row, actions = gap.rows[0], []
+    to, seen = row["destination"] or "", row.get("acknowledged")
+    times = {"since": f"{gap.first:011d}", "until": f"{gap.last:011d}"}
+    if row["dead_lettered"] and to:
+        actions.append(("Show the dead letters", link("/dead-letters", id=dead_queue_of(to))))
+    elif to and row["cause"] not in OUTSIDE_LOG:  # the gateway has had these messages
+        actions.append(("Resend", link("/resend", to=to, **times)))
+    if row["open"]:
+        actions.append(("Acknowledge", link("/report/acknowledge", destination=to, **times)))
+    margin = max((gap.last - gap.first) // 2, 30_000)
+    zoom = {"from": f"{max(gap.first - margin, 0):011d}", "to": f"{gap.last + margin:011d}"}
+    total, names = sum(one["messages"] or 0 for one in gap.rows), sorted({one["source"] for one in gap.rows})
+    amount = (
+        "Messages may be" if row["messages"] is None else f"{count(total)} message{' is' if total == 1 else 's are'}"
+    )
     return {
+        "number": gap.number, "title": f"{amount} missing" + f" for {_name(to)}" * bool(to), "open": row["open"],
         "seen": f"Acknowledged by {seen['by']} at {clock_of(seen['at'])}: {seen['note']}" if seen else "",
-        "destination": gap["destination"] or "any", "source": gap["source"], "cause": gap["cause"],
-        "why": describe(gap["cause"]) + ", kept as dead letters" * gap["dead_lettered"],
-        "since": clock_of(gap["from"]), "until": clock_of(gap["to"] + 999),
-        "messages": "unknown" if gap["messages"] is None else count(gap["messages"]),
+        "sources": names[:SOURCES_NAMED], "more_sources": max(0, len(names) - SOURCES_NAMED), "cause": row["cause"],
+        "why": describe(row["cause"]) + ", kept as dead letters" * row["dead_lettered"],
+        "period": range_of(gap.first, gap.last + 999), "actions": [*actions, ("Zoom in", link("/report", **zoom))],
     }  # fmt: skip
 
 

@@ -1,10 +1,30 @@
-from datetime import date
-
 import pytest
 
-from gateway.web.views.timeline import COLUMNS, ROWS_MAX, arguments, bars, period, report
+from gateway.web.views import times
+from gateway.web.views.timeline import COLUMNS, ROWS_MAX, TICKS_MAX, bars, period, report, ticks
 
-TODAY = date(2026, 1, 31)
+NOON = 1_769_857_200_000  # 2026-01-31 12:00 in Berlin
+TOTALS = dict.fromkeys(("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped"), 0)
+ROW = {"name": "historian", "kind": "session", "verdict": "incomplete", "ended": False, "hours": [], **TOTALS}
+GAP = {
+    "destination": "historian", "source": "line/a", "cause": "evicted", "messages": 3, "dead_lettered": False,
+    "open": True, "from": 1000, "to": 2000,
+}  # fmt: skip
+
+
+@pytest.fixture(autouse=True)
+def berlin():
+    times.use_zone("Europe/Berlin:60")
+    yield
+    times.use_zone("")
+
+
+def shown(row=ROW, gaps=(), oldest=None):
+    found = {
+        "verdict": "incomplete", "from": 0, "to": 239_999, "running": True, "merged_before": None, "totals_exact": True,
+        "destinations": [row], "gaps": list(gaps), "interruptions": [],
+    }  # fmt: skip
+    return report(found, 239_999, oldest or {})
 
 
 def runs(*spans):
@@ -23,30 +43,72 @@ def test_spans_are_clipped_to_the_period():
     assert runs(("queued", -5000, 10**9), ("missing", -9, -1), ("missing", 10**8, 10**9)) == [("queued", 0, COLUMNS)]
 
 
-def test_default_period_is_the_last_week_in_whole_days():
-    assert period("", "", TODAY) == (date(2026, 1, 25), TODAY)
-    times = arguments(TODAY, TODAY)
-    assert int(times["until"]) - int(times["since"]) == 86_399_999
+def test_period_includes_its_last_day_or_minute_in_the_visitors_zone():
+    assert period("", "", "") == {}
+    assert period("1h", "", "") == {"since": "1h"}
+    assert period("", "2026-01-31T12:00", "2026-01-31T12:00") == {"since": f"{NOON}", "until": f"{NOON + 59_999}"}
+    days = period("", "2026-03-29", "2026-03-29")  # summer time begins
+    assert int(days["until"]) - int(days["since"]) == 23 * 3_600_000 - 1
 
 
 @pytest.mark.parametrize(
-    "days", [("x", ""), ("2026-02-01", ""), ("0001-01-01", ""), ("", "0001-01-01"), ("", "9999-12-31")]
+    "given",
+    [("", "x", ""), ("", "2026-02-01", "2026-01-31"), ("", "0001-01-01", ""), ("", "", "9999-12-31"), ("x", "", "")],
 )
-def test_bad_days_are_refused(days):
-    with pytest.raises(ValueError, match=r"day|dates"):
-        period(*days, TODAY)
+def test_bad_periods_are_refused(given):
+    with pytest.raises(ValueError, match=r"period|dates"):
+        period(*given)
+
+
+@pytest.mark.parametrize(
+    ("minutes", "first"), [(1, "12:00:15"), (15, "12:05"), (1440, "16:00"), (10_080, "2 Feb"), (129_600, "2 Mar")]
+)
+def test_ticks_fit_the_period(minutes, first):
+    found = ticks(NOON, NOON + 60_000 * minutes - 1)
+    assert 2 <= len(found) <= TICKS_MAX
+    assert found[0]["label"] == first
+
+
+def test_one_event_is_one_gap_that_its_bar_selects():
+    later = GAP | {"from": 100_000, "to": 101_000}
+    found = shown(gaps=[GAP, GAP | {"source": "line/b", "from": 1500, "to": 5000}, later])
+    assert [(gap["number"], gap["title"], gap["sources"]) for gap in found["gaps"]] == [
+        (1, "3 messages are missing for historian", ["line/a"]),
+        (0, "6 messages are missing for historian", ["line/a", "line/b"]),
+    ]
+    assert [bar["gap"] for bar in found["destinations"][0]["bars"]] == [0, 1]
+    assert dict(found["gaps"][1]["actions"])["Resend"] == "/resend?to=historian&since=00000001000&until=00000005000"
+
+
+@pytest.mark.parametrize(
+    ("more", "actions"),
+    [
+        ({}, ["Resend", "Acknowledge"]),
+        ({"open": False}, ["Resend"]),
+        ({"cause": "no_session", "messages": None}, ["Acknowledge"]),
+        ({"cause": "seq_gap", "destination": None}, ["Acknowledge"]),
+        ({"cause": "refused", "dead_lettered": True}, ["Show the dead letters", "Acknowledge"]),
+    ],
+)
+def test_gap_offers_the_actions_that_apply(more, actions):
+    assert list(dict(shown(gaps=[GAP | more])["gaps"][0]["actions"])) == [*actions, "Zoom in"]
+
+
+def test_backlog_is_drawn_from_its_oldest_message():
+    row = ROW | {
+        "from": 0,
+        "to": 239_999,
+        "backlog": True,
+        "hours": [TOTALS | {"from": 0, "acknowledged": 5, "queued": 5}],
+    }
+    drawn = shown(row, oldest={"historian": 59_999})["destinations"][0]["bars"]
+    assert [(bar["state"], bar["x"]) for bar in drawn] == [("delivered", 0), ("queued", 180)]
 
 
 @pytest.mark.parametrize(("verdict", "states"), [("pending", []), ("unknown", []), ("incomplete", ["missing"])])
 def test_gap_before_the_queues_is_drawn_only_if_it_has_counted_for_the_destination(verdict, states):
-    totals = dict.fromkeys(("received", "acknowledged", "sent", "queued", "dead_lettered", "dropped"), 0)
-    row = {"name": "historian", "kind": "session", "verdict": verdict, "ended": False, "hours": [], **totals}
-    gap = {"destination": None, "source": "g/n", "cause": "seq_gap", "messages": 3, "dead_lettered": False}
-    found = {
-        "verdict": "incomplete", "from": 0, "to": 9999, "running": True, "merged_before": None, "totals_exact": True,
-        "destinations": [row], "gaps": [gap | {"from": 1000, "to": 2000}], "interruptions": [],
-    }  # fmt: skip
-    assert [bar["state"] for bar in report(found, 9999)["destinations"][0]["bars"]] == states
+    found = shown(ROW | {"verdict": verdict}, [GAP | {"destination": None, "source": "g/n", "cause": "seq_gap"}])
+    assert [bar["state"] for bar in found["destinations"][0]["bars"]] == states
 
 
 def test_long_list_of_sources_keeps_the_declared_and_the_uncollected():
@@ -57,7 +119,7 @@ def test_long_list_of_sources_keeps_the_declared_and_the_uncollected():
         "destinations": [], "gaps": [], "interruptions": [],
         "sources": [*[plain] * ROWS_MAX, plain | {"collected": False}, silent],
     }  # fmt: skip
-    values = report(found, 9999)
+    values = report(found, 9999, {})
     first, second, *_ = values["sources"]
     assert (first["declared"], first["messages"], first["last_seen"]) == ("oven", "0", "never")
     assert (second["collected"], second["messages"]) == (False, "about 5")

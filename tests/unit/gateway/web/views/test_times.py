@@ -2,7 +2,9 @@
 
 import re
 
-from gateway.web.views.times import clock_of
+import pytest
+
+from gateway.web.views.times import clock_of, localized, use_zone
 
 
 def test_timestamp_is_formatted_as_date_and_time() -> None:
@@ -11,3 +13,20 @@ def test_timestamp_is_formatted_as_date_and_time() -> None:
 
 def test_out_of_range_timestamp_is_shown_as_a_number() -> None:
     assert clock_of(10**18) == str(10**18)
+
+
+@pytest.mark.parametrize(
+    ("cookie", "shown"),
+    [
+        ("Europe/Berlin:120", "2023-11-14 23:13:20 CET"),
+        ("America/Sao_Paulo:-180", "2023-11-14 19:13:20 UTC-03"),
+        ("No/Such_Zone:330", "2023-11-15 03:43:20 UTC+05:30"),
+        ("Europe:60", "2023-11-14 23:13:20 UTC+01:00"),
+    ],
+)
+def test_times_are_in_the_browsers_zone_and_name_it(cookie: str, shown: str) -> None:
+    use_zone(cookie)
+    try:
+        assert localized("missing since 2023-11-14T22:13:20.000Z (evicted)") == f"missing since {shown} (evicted)"
+    finally:
+        use_zone("")

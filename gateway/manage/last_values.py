@@ -1,0 +1,93 @@
+"""The last value of each tag, from plain and Sparkplug messages."""
+
+import json
+from typing import Any, Final, final
+
+from gateway.collect.value_table import Entry, ValueTable
+from gateway.core.base.commands import is_from_host
+from gateway.core.base.value_options import DEFAULTS
+from gateway.core.values.model import GOOD, UNCERTAIN
+from gateway.manage.sparkplug_preview import PAYLOAD_BYTES_MAX
+from gateway.status.values import LiveValue
+from sparkplug.topic import CERTIFICATES, MessageType, node_topic
+
+VALUES_MAX: Final = 1000
+CHARS_MAX: Final = 200  # of a value
+_DEATHS: Final = (MessageType.NDEATH, MessageType.DDEATH)
+_CONTROLS: Final = ("bdSeq", "Node Control/", "Device Control/")
+
+
+@final
+class LastValues:
+    """Follows the first ``VALUES_MAX`` tags that it sees. ``has_more`` tells whether there are others."""
+
+    def __init__(self) -> None:
+        self.has_more = False
+        self._table = ValueTable(DEFAULTS)
+        self._sources: dict[str, dict[str, LiveValue]] = {}
+        self._count = 0
+        self._changed: dict[tuple[str, str], LiveValue] = {}
+
+    def take(self, name: str, payload: bytes, now: int, stored: bool) -> None:
+        """Read a message. A ``stored`` one is retained, or a birth from before the subscription."""
+        name = name.removeprefix(CERTIFICATES)
+        if is_from_host(name) or not payload:
+            return
+        topic = node_topic(name)
+        source = name if topic is None else "/".join(filter(None, (topic.id.group, topic.id.node, topic.device)))
+        if topic is not None and topic.type in _DEATHS:
+            self._mark_stale(source)
+            return
+        if source not in self._sources and (self._count >= VALUES_MAX or len(self._sources) >= VALUES_MAX):
+            self.has_more = True
+            return
+        self._sources.setdefault(source, {})
+        if len(payload) > PAYLOAD_BYTES_MAX:
+            rows: list[dict[str, Any]] = [{"note": "too large to show", "value": ""}]
+        else:
+            rows = self._table.values(Entry(name, payload, now, now, "synchronised"))
+        for row in rows:
+            if "value" in row and not row.get("historical") and not row.get("name", "").startswith(_CONTROLS):
+                self._put(_value(source, row, now, stored, topic is not None))
+
+    def changes(self) -> list[LiveValue]:
+        """Return the values that have arrived since the last call."""
+        found, self._changed = self._changed, {}
+        return list(found.values())
+
+    def _put(self, value: LiveValue) -> None:
+        own, name = self._sources[value["source"]], value["name"]
+        if name not in own and self._count >= VALUES_MAX:
+            self.has_more = True
+        elif name not in own or not value["stored"]:
+            self._count += name not in own
+            own[name] = self._changed[value["source"], name] = value
+
+    def _mark_stale(self, dead: str) -> None:
+        for source, own in self._sources.items():
+            for value in list(own.values()) if source == dead or source.startswith(dead + "/") else ():
+                own[value["name"]] = self._changed[source, value["name"]] = value | {"quality": "stale"}
+
+
+def _value(source: str, row: dict[str, Any], now: int, stored: bool, is_sparkplug: bool) -> LiveValue:
+    value, time = row["value"], row.get("timestamp") or now
+    if isinstance(value, float) and value.is_integer() and abs(value) < 1e15:
+        value = int(value)
+    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    if "name" not in row:
+        text, quality = row.get("note", ""), "unreadable"
+    else:
+        quality = _quality(row["quality"], is_sparkplug)
+    return {
+        "source": source, "name": row.get("name", ""), "unit": (row.get("unit") or "")[:CHARS_MAX], "quality": quality,
+        "value": text if len(text) <= CHARS_MAX else text[: CHARS_MAX - 3] + "...",
+        "time": None if stored and time == now else time, "stored": stored,
+    }  # fmt: skip
+
+
+def _quality(code: object, is_sparkplug: bool) -> str:
+    if not isinstance(code, int):
+        return str(code).lower()[:CHARS_MAX]
+    if is_sparkplug and code == 500:
+        return "stale"
+    return "good" if GOOD <= code <= 255 else "uncertain" if UNCERTAIN <= code < 128 else "bad"

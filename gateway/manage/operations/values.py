@@ -1,0 +1,67 @@
+"""Live values. Like the topic browser, a watch is an MQTT client with the caller's user name, so its ACL applies."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Annotated, Final
+
+from gateway.auth.tokens import OPERATOR
+from gateway.core.base.topics import check_filter, matches
+from gateway.manage.errors import UsageError
+from gateway.manage.gateway import Gateway
+from gateway.manage.held import Held
+from gateway.manage.operation import Range, operation
+from gateway.manage.operations.topics import _client as client_of
+from gateway.mqtt.packets import Publish
+from gateway.status.values import LiveValues
+from gateway.util.times import utc_ms
+from sparkplug.topic import CERTIFICATES
+
+_Read = Callable[[float], LiveValues]
+_watches: Final[Held[_Read]] = Held("value browser", 16, 15.0)
+
+
+@operation("POST", "/values/watch", OPERATOR, audited=False)
+def watch(gateway: Gateway, filter: str = "#") -> dict[str, str]:
+    """Follow the values on a topic filter, and return the `id` for reading. It ends after 15 s without a request."""
+    if not filter.isprintable() or not check_filter(filter, 0) or filter.startswith("$share/") or len(filter) > 9999:
+        raise UsageError(f"{filter}: expected a topic filter such as line/#")
+    return {"id": _watches.open(_following(gateway, filter))}
+
+
+@operation("GET", "/values/watch", OPERATOR, slow=True)
+def read(gateway: Gateway, id: str, seconds: Annotated[float, Range(0.1, 5)] = 1) -> LiveValues:
+    """Wait, and return the last of the values that have arrived since the previous request, for up to 1,000 tags."""
+    with _watches.use(id) as read_for:
+        return read_for(seconds)
+
+
+@operation("DELETE", "/values/watch", OPERATOR, audited=False)
+def unwatch(gateway: Gateway, id: str) -> None:
+    """Stop following values."""
+    _watches.close(id)
+
+
+@contextmanager
+def _following(gateway: Gateway, filter: str) -> Iterator[_Read]:
+    from gateway.manage.last_values import LastValues  # protobuf takes several megabytes
+
+    values, is_first = LastValues(), True
+
+    def read_for(seconds: float) -> LiveValues:
+        nonlocal is_first
+        for packet in client.packets(seconds):
+            if isinstance(packet, Publish):
+                name = packet.topic.decode(errors="replace")
+                if not name.startswith(CERTIFICATES):
+                    values.take(name, packet.payload, utc_ms(), is_first and packet.retain)
+                elif matches(filter, born := name.removeprefix(CERTIFICATES)) or matches(filter, _data_topic(born)):
+                    values.take(name, packet.payload, utc_ms(), True)
+        is_first = False
+        return {"values": values.changes(), "more": values.has_more, "now": utc_ms()}
+
+    with client_of(gateway, filter) as client:
+        yield read_for
+
+
+def _data_topic(birth: str) -> str:
+    return birth.replace("/NBIRTH/", "/NDATA/", 1).replace("/DBIRTH/", "/DDATA/", 1)

@@ -1,0 +1,19 @@
+"""The live values of the web UI and the API. Times are in UTC ms."""
+
+from typing import TypedDict
+
+
+class LiveValue(TypedDict):
+    source: str  # a topic, or GROUP/NODE[/DEVICE]
+    name: str
+    value: str
+    unit: str
+    quality: str  # good, uncertain, bad, stale, or unreadable; then ``value`` has the reason
+    time: int | None  # the device's, or that of its arrival; None if neither is known
+    stored: bool  # from a retained message or an earlier birth, so there may have been a later one
+
+
+class LiveValues(TypedDict):
+    values: list[LiveValue]
+    more: bool  # there are other tags, which are not followed
+    now: int

@@ -1,0 +1,125 @@
+"""The overview and the lists of sources and destinations, with a scripted broker."""
+
+import base64
+import re
+
+import pytest
+
+from gateway.services.report.traffic import row_of
+from gateway.util.times import utc_ms
+from gateway.web.navigation import TABS
+from gateway.web.page_state import LARGE
+from gateway.web.views import advice
+from gateway.web.views.rates import STALE_S, Rates
+from tests.unit.gateway.web.reports import session, uplink
+from tests.unit.gateway.web.rig import Rig
+
+CONFIG = """
+[[collector]]
+name = "historian"
+topics = ["line/#"]
+[[source]]
+name = "oven"
+topic = "line/oven/#"
+"""
+READS = [{"filter": "line/#", "qos": 1}]
+MARKUP = '"><script>alert(1)</script>'
+
+
+def heard(rig, *topics):
+    row = row_of(1, {topic: [(utc_ms() - 9000, utc_ms(), 10, 1000)] for topic in topics})
+    rig.answers["traffic"] = {"rows": [[row.key, base64.b64encode(row.pack()).decode()]]}
+
+
+async def words(rig, path):
+    rig.site.forget()
+    return " ".join(re.sub(r"<[^>]*>", " ", (await rig.get(path)).text).split())
+
+
+async def test_guide_is_ticked_by_what_the_gateway_observes(tmp_path):
+    async def done():
+        return re.findall(r"Done: (Add a \w+|See|Test)", await words(rig, "/"))
+
+    async with Rig(tmp_path, config="") as rig:
+        rig.answers["report"]["status"]["uplinks"] = []
+        assert await done() == []
+        rig.site.settings.access_file.write_text('[roles]\nplc = "device"\n')
+        assert await done() == ["Add a source"]
+        heard(rig, "line/oven/temp")
+        rig.answers["sessions"] = [session("historian", subscriptions=READS, acknowledged=0)]
+        assert await done() == ["Add a source", "See"]
+        rig.answers["sessions"][0]["acknowledged"] = 1
+        assert await done() == ["Add a source", "See", "Add a destination"]
+
+
+async def test_overview_has_the_state_and_backlog_of_each_side(tmp_path):
+    async with Rig(tmp_path, config=CONFIG) as rig:
+        heard(rig, "line/oven/temp", "line/press/force", "line/press/count")
+        rig.answers["alarms"] = {"active": [{"alarm": "source_silent", "subject": "oven", "text": ""}]}
+        rig.answers["sessions"] = [
+            session("historian", connected=False, subscriptions=READS, eta_s=None),
+            session("edge", subscriptions=[{"filter": "spBv1.0/g/NCMD/n", "qos": 1}]),
+        ]
+        text = await words(rig, "/")
+    assert re.search(r"Coming in.* oven silent .* line/press/# sending .* Queued .* Going out", text)
+    assert "historian offline 15 queued, oldest 5.6 s cloud offline 12 queued, oldest 1 min" in text
+    assert "edge" not in text
+
+
+async def test_declarations_are_listed_without_a_broker_and_offer_only_the_roles_actions(tmp_path):
+    async with Rig(tmp_path, config=CONFIG, broker=False) as rig:
+        for view, form in (("sources", "/sources/edit?name=oven"), ("destinations", "/collectors/edit?name=historian")):
+            assert form in await rig.site.view(view, "", is_admin=True)
+            for_operator = await rig.site.view(view)
+            assert form.partition("=")[2] in for_operator
+            assert set(re.findall(r'href="(/\w+)/(?:add|edit|remove)', for_operator)) <= {"/uplinks"}
+
+
+@pytest.mark.parametrize(
+    "path", ["/", "/sources", "/destinations", "/sources?find=%22%3E%3Cscript%3E", "/values?filter=%22%3E%3Cscript%3E"]
+)
+async def test_markup_stays_text(tmp_path, path):
+    async with Rig(tmp_path) as rig:
+        heard(rig, MARKUP)
+        rig.answers["sessions"] = [session(MARKUP, subscriptions=[{"filter": MARKUP, "qos": 1}]), session(MARKUP + "2")]
+        rig.answers["report"]["status"]["uplinks"] = [uplink(name=MARKUP, error=MARKUP)]
+        text = (await rig.get(path)).text
+    assert "&lt;script&gt;" in text
+    assert "<script>" not in text
+
+
+async def test_large_gateway_does_not_wait_for_its_health_and_claims_none(tmp_path):
+    async with Rig(tmp_path) as rig:
+        rig.answers["report"]["status"]["sessions"]["total"] = LARGE + 1
+        assert (await words(rig, "/")).count("Checking the health") == 2
+        assert "doctor" not in [one["cmd"] for one in rig.asked]
+
+
+async def test_every_tab_and_next_step_leads_to_a_page(tmp_path):
+    paths = {path for tab in TABS for path in (tab.path, *dict(tab.within))}
+    async with Rig(tmp_path) as rig:
+        assert paths <= {route.path for route in rig.app._app.routes}
+    assert len(TABS) <= 7
+
+
+@pytest.mark.parametrize(
+    ("code", "next_step", "is_admin", "href"),
+    [
+        ("source_silent", "forebay source remove", True, "/sources/edit?name=a%26b"),
+        ("source_silent", "forebay source remove", False, ""),
+        ("store_full", "store.max_bytes", False, "/settings#set.store.max_bytes"),
+        ("unheard_of", "forebay doctor", False, "/flows"),
+    ],
+)
+def test_next_step_links_to_its_form_and_names_no_command(code, next_step, is_admin, href):
+    reason = {"level": "attention", "code": code, "text": "x", "next_step": next_step, "subject": "a&b"}
+    (shown,) = advice.verdict({"verdict": "attention", "reasons": [reason]}, is_admin)["reasons"]
+    assert shown["href"] == href
+    assert "forebay" not in shown["step"]
+
+
+def test_rate_needs_a_recent_sample_and_ignores_a_counter_that_started_over():
+    rates = Rates()
+    assert rates.take({"a": 10, "b": 10}, 1) == {}
+    assert rates.take({"a": 30, "b": 2, "c": 1}, 3) == {"a": 10, "c": 0.5}
+    assert rates.take({"a": 90}, 4 + STALE_S) == {}
