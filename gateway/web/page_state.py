@@ -168,8 +168,11 @@ class PageState:
 
 async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     report, history, plant, now = await state.poll.fresh(), state.poll.history, state.plant, utc_ms()
-    coming, going = await plant.sources(), await plant.destinations(report["status"])
-    senders, receivers = [*coming.expected, *coming.others], [*going.collectors, *going.uplinks, *going.others]
+    coming, going = await plant.sources(report["status"]), await plant.destinations(report["status"])
+    senders, receivers = (
+        [*coming.inputs, *coming.expected, *coming.others],
+        [*going.collectors, *going.uplinks, *going.others],
+    )
     if state.outage.progress.queue not in ("", *(row["client_id"] for row in report["sessions"])):
         state.outage.take(report["status"], (await plant.queues()).sessions, now)
     has_source = bool(senders or await plant.accounts())
@@ -184,12 +187,13 @@ async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
 
 
 async def _sources(state: PageState, wanted: Wanted) -> tuple[str, Values]:
-    plant = state.plant
-    found, collectors = await plant.sources(), {rule.name for rule in (await plant.settings()).collector}
+    plant, settings = state.plant, await state.plant.settings()
+    found = await plant.sources(state.poll.report and state.poll.report["status"])
+    elsewhere = {*(rule.name for rule in settings.collector), *(one.user_name for one in settings.input)}
     accounts = await plant.accounts() if wanted.is_admin else []
     lists = {
-        "inputs": [], "expected": found.expected, "others": found.others,
-        "devices": sources.devices(accounts, (await plant.queues()).sessions, collectors),
+        "inputs": found.inputs, "expected": found.expected, "others": found.others,
+        "devices": sources.devices(accounts, (await plant.queues()).sessions, elsewhere),
     }  # fmt: skip
     return "sources", {name: matching(rows, wanted.subject) for name, rows in lists.items()} | wanted._asdict()
 

@@ -33,6 +33,7 @@ class Ask(Protocol):
 
 
 class Sources(NamedTuple):
+    inputs: list[Row]
     expected: list[Row]
     others: list[Row]
     has_sent: bool  # any of them, ever
@@ -74,8 +75,9 @@ class Plant:
 
         return await self._answer("sessions", made, _NO_QUEUES)
 
-    async def sources(self) -> Sources:
-        rules = (await self.settings()).source
+    async def sources(self, status: Status | None) -> Sources:
+        settings = await self.settings()
+        rules = settings.expected_sources
 
         def made(answer: dict[str, list[list[str]]]) -> Machines:
             rows = traffic.stored_rows({key: base64.b64decode(data) for key, data in answer["rows"]})
@@ -85,7 +87,10 @@ class Plant:
         listed: list[NodeRow] = await self._answer("sparkplug_nodes", None, [])
         nodes, now = {row["node"]: row for row in listed}, utc_ms()
         expected = sources.expected(rules, found, await self._alarms(), nodes, now)
-        return Sources(expected, sources.others(found, nodes, now), bool(found.declared or found.others))
+        declared, of_inputs = expected[: len(settings.source)], expected[len(settings.source) :]
+        running = [] if status is None else status.get("inputs", [])
+        inputs = sources.inputs(settings.input, running, {row.name: row for row in of_inputs})
+        return Sources(inputs, declared, sources.others(found, nodes, now), bool(found.declared or found.others))
 
     async def destinations(self, status: Status | None) -> Destinations:
         alarms: dict[str, set[str]] = {}

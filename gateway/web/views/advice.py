@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from gateway.services.alarms import conditions as alarm
+from gateway.settings.groups.input import USER_PREFIX
 from gateway.settings.table import TABLE
 from gateway.status.health import ATTENTION, FAILING, OK, Health, Reason
 from gateway.web.render import Values
@@ -60,6 +61,10 @@ STEPS: Final = {
         "Check the machine and its connection. If it is gone, remove the source.",
         True,
     ),
+    alarm.INPUT: Step(
+        "Change the input", "/inputs/edit?name={}", "Check the PLC and its network, or correct the input.", True
+    ),
+    alarm.INPUT_TAGS: Step("Change the input", "/inputs/edit?name={}", "Correct or remove these tags.", True),
     alarm.UNCOLLECTED: _DESTINATIONS._replace(
         text="Add its topics to a collector or an uplink. If it is gone, remove the source."
     ),
@@ -94,6 +99,9 @@ def verdict(health: Health | None, is_admin: bool) -> Values:
 
 def _reason(reason: Reason, is_admin: bool) -> Values:
     step = STEPS.get(reason["code"]) or _step_of_finding(reason["next_step"])
+    subject = reason.get("subject", "")
+    if reason["code"] == alarm.SILENT and subject.startswith(USER_PREFIX):
+        step, subject = STEPS[alarm.INPUT], subject.removeprefix(USER_PREFIX)
     text = step.text or reason["next_step"]
     if reason["code"] == "gap" and "sessions ignore" in reason["next_step"]:
         text = "If nobody needs that subscriber, end its session under Destinations. Then acknowledge the gap."
@@ -102,7 +110,7 @@ def _reason(reason: Reason, is_admin: bool) -> Values:
     is_offered = is_admin or not step.needs_admin
     return {
         "level": LEVELS[reason["level"]], "text": _capitalized(localized(reason["text"])), "step": text,
-        "label": step.label, "href": step.href.format(quote(reason.get("subject", ""), safe="")) * is_offered,
+        "label": step.label, "href": step.href.format(quote(subject, safe="")) * is_offered,
     }  # fmt: skip
 
 

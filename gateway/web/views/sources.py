@@ -10,11 +10,13 @@ from gateway.services.report import traffic
 from gateway.services.report.sources import node_of
 from gateway.services.report.state import NEVER
 from gateway.services.report.traffic_summary import machine_of, members, seen_in
+from gateway.settings.groups.input import InputRow
 from gateway.settings.groups.source import SourceRule
 from gateway.status.alarms import AlarmRow
+from gateway.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text
 from gateway.status.sessions import SessionRow
 from gateway.status.sparkplug import NodeRow
-from gateway.util.units import span
+from gateway.util.units import count, span
 from gateway.web.views.destinations import is_reader
 from gateway.web.views.rates import Rates
 from gateway.web.views.rows import BAD, GOOD, WARN, Row, link, per_second
@@ -69,6 +71,29 @@ def expected(
     return rows
 
 
+def inputs(declared: Iterable[InputRow], running: Iterable[InputStatus], as_sources: Mapping[str, Row]) -> list[Row]:
+    """``as_sources`` has the rows of the expected sources, among which each input has its user name."""
+    states, rows = {one["name"]: one for one in running}, []
+    for one in declared:
+        row = as_sources[one.user_name]._replace(name=one.name, kind="input", detail=str(one.address), key=one.name)
+        if (status := states.get(one.name)) is None:
+            rows.append(row._replace(state="not running", level=WARN))
+            continue
+        facts = [("topic", status["topic"]), ("tags", count(status["tags"]))]
+        if status["cover"]:
+            facts.append(("the PLC buffers", span(1000 * status["cover"]["seconds"])))
+        if status["state"] != CONNECTED:
+            row = row._replace(state=status["state"], level=WARN if status["state"] in INPUT_DOWN else "")
+        elif row.level in (GOOD, ""):
+            row = row._replace(
+                state="tags failing" if status["failed_tags"] else CONNECTED,
+                level=WARN if status["failed_tags"] else GOOD,
+            )
+        error = status["error"] or (f"Cannot read {failed_tags_text(status)}" if status["failed_tags"] else "")
+        rows.append(row._replace(error=error, facts=tuple(facts)))
+    return rows
+
+
 def others(found: Machines, nodes: Mapping[str, NodeRow], now: int) -> list[Row]:
     recent = ((name, heard) for name, heard in found.others.items() if now - heard.last < LISTED_MS)
     return [_machine(name, heard, QUIET_MS, nodes, now) for name, heard in recent]
@@ -91,15 +116,18 @@ def ago(age_ms: int) -> str:
     return "just now" if age_ms < 10_000 else f"{age_ms // 1000} s ago" if age_ms < 60_000 else f"{span(age_ms)} ago"
 
 
-def devices(accounts: Iterable[str], sessions: Iterable[SessionRow], collectors: Collection[str]) -> list[Row]:
-    """List the device accounts with their clients, and then the other clients that read no data."""
+def devices(accounts: Iterable[str], sessions: Iterable[SessionRow], elsewhere: Collection[str]) -> list[Row]:
+    """List the device accounts with their clients, and then the other clients that read no data.
+
+    ``elsewhere`` has the users that other lists show.
+    """
     by_user: dict[str, list[SessionRow]] = {name: [] for name in accounts}
     rows = []
     for one in sessions:
         user = one.get("user") or ""
         if user in by_user:
             by_user[user].append(one)
-        elif not (one["client_id"].startswith(("$", MONITOR_PREFIX)) or user in collectors or is_reader(one)):
+        elif not (one["client_id"].startswith(("$", MONITOR_PREFIX)) or user in elsewhere or is_reader(one)):
             rows.append(_device(one["client_id"] or "(no name)", f"user {user}" if user else "no login", [one]))
     return [_device(name, "device", own)._replace(key=name) for name, own in by_user.items()] + rows
 

@@ -66,6 +66,21 @@ async def test_overview_has_the_state_and_backlog_of_each_side(tmp_path):
     assert "edge" not in text
 
 
+async def test_input_is_listed_once_with_the_state_of_its_connection(tmp_path):
+    config = '[[input]]\nname = "kiln"\naddress = "opc.tcp://127.0.0.1"\ntags = "name,address\\nTemp,ns=2;s=Temp"\n'
+    async with Rig(tmp_path, config=config) as rig:
+        (row,) = rig.site.settings.input
+        heard(rig, row.topic)
+        running = {"name": "kiln", "topic": row.topic, "tags": 1, "cover": None, "failed_tags": 0, "error": None}
+        rig.answers["sessions"] = [session(row.user_name, user=row.user_name)]
+        for state, error in (("connected", None), ("disconnected", "connection refused")):
+            rig.answers["report"]["status"]["inputs"] = [running | {"state": state, "error": error}]
+            await rig.site.poll.ask()
+            text = await words(rig, "/sources")
+            assert re.search(rf"kiln input: opc.tcp://127.0.0.1\S* {state} .*{error or ''}", text)
+            assert row.user_name not in text and "Other sources" not in text
+
+
 async def test_declarations_are_listed_without_a_broker_and_offer_only_the_roles_actions(tmp_path):
     async with Rig(tmp_path, config=CONFIG, broker=False) as rig:
         for view, form in (("sources", "/sources/edit?name=oven"), ("destinations", "/collectors/edit?name=historian")):
