@@ -9,7 +9,6 @@ from mypy_extensions import i64
 
 from gateway.core.base.identity import quoted
 from gateway.core.base.ingest_properties import PREFIX, UNKNOWN, UNSEEN, ingest_flags
-from gateway.core.log.outcomes import arrived
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.session import Channel, Route
@@ -117,7 +116,6 @@ def publish_mapped(
     this QoS. ``clock`` is the state of that time, if it is not from the present clock.
     """
     route = route_of(core, topic)
-    arrived(core, route, now)
     expiry_ms: i64 = core.limits.message_expiry_s * 1000
     m = Message(route.topic, payload, 0, False, b"", now + expiry_ms if expiry_ms else 0)
     offset = core.log.next_seq

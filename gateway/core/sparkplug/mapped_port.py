@@ -3,6 +3,7 @@
 from typing import final
 
 from gateway.core.base.uplink_config import MAPPING_ID
+from gateway.core.log.outcomes import arrived
 from gateway.core.model.arrival_clock import CLOCK_STATES
 from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, PROVISIONAL, UNSYNCHRONISED
@@ -70,6 +71,12 @@ class MappedNodePort:
         node.will = will
         core.commit.put_bridge(MAPPED_KEY + key, b"%d" % bd_seq)
         core.commit_lazily(now)
+
+    def count_message(self, birth_topic: str, now: int) -> None:
+        """Count a plain message for the node that it is mapped to. The births that the gateway repeats are no
+        sign of its machine.
+        """
+        arrived(self._core, route_of(self._core, birth_topic), now)
 
     def publish_for_node(
         self, topic: str, payload: bytes, at: int, qos: int, now: int, clock: str = "", offset: int = 0

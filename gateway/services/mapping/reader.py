@@ -12,12 +12,13 @@ from typing import Final, final
 from gateway.core.base.uplink_config import MAPPING_ID, STREAM_PREFIX
 from gateway.services.base import Context
 from gateway.services.mapping.clock_wait import ClockWait
+from gateway.services.mapping.fields import UnfitError
 from gateway.services.mapping.mapper import SOURCE_KEY, Mapper
 from gateway.services.mapping.nodes import Message, Node, Source
 from gateway.services.worker import Worker
 from gateway.settings.groups.mapping import MappingRow
 from gateway.status.sparkplug import AWAITS_CLOCK, MappingStatus
-from sparkplug._cache.stored_message import Record
+from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._codec import compression
 from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.model import PayloadError
@@ -198,6 +199,8 @@ class Reader(Worker):
             fault = self._defect(e)
         row = self.mapper.targets.row_of(record.topic)
         name = row.name if row else ""
+        if row is not None and record.origin is not Origin.REQUEUED:
+            self._count(record.topic)
         if fault:
             self._refused[name] += 1
             self._refusals[name] = f"{record.topic:.200}: {fault}"
@@ -207,6 +210,14 @@ class Reader(Worker):
             self._undated += record.clock == "unsynchronised" and not (row and row.time_field)
         self._position = max(self._position, record.offset)
         self.keep(POSITION_KEY, b"%d" % self._position)
+
+    def _count(self, topic: str) -> None:
+        try:
+            node = self.mapper.nodes.get(self.mapper.targets.of(topic).node)
+        except UnfitError:
+            return
+        if node is not None:
+            self._node_port.count_message(node.birth_topic, self.context.turn.now())
 
     def _command(self, record: Record) -> str:
         """Note a rebirth request. Return why any other command is refused."""

@@ -9,10 +9,12 @@ from gateway.core.log import retention
 from gateway.services.base import Context
 from gateway.services.mapping.reader import SLICE, Reader
 from gateway.services.replay.pump import Options, Pump
+from gateway.services.report.traffic_summary import seen_in
 from gateway.settings.groups.mapping import mapping_of
 from tests.sparkplug_model.world import Log, finish
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.report_rig import Site
+from tests.support.sparkplug import spb_bytes
 from tests.support.sparkplug.replay_rig import Source, StrictHost
 
 HOUR = 3_600_000
@@ -167,3 +169,14 @@ def test_refused_messages_are_not_lost_after_a_crash():
     site.restart()
     assert site.b.router.drops(core_of(site.b).sessions[MAPPING].sid) == {"refused": 1}
     assert site.b.router.streams.lost("mapping") == 0
+
+
+def test_a_mapped_node_counts_the_messages_of_its_machine_and_not_the_births_of_the_gateway():
+    site = Site()
+    reader = Reader(context_of(site), [mapping_of(ROW)], {})
+    site.put(count=3)
+    finish(reader.step())
+    [node] = reader.mapper.nodes.values()
+    reader.publish(node, [(node.birth_topic, spb_bytes.nbirth(node.bd_seq))], site.utc, 0)
+    seen = seen_in(site.recorder.traffic.rows(site.recorder.offset_ms()), 0, site.utc + HOUR)
+    assert seen["spBv1.0/g/+/n/#"].messages == 3
