@@ -42,7 +42,8 @@ class EdgeNode:
     while offline; on overflow the oldest are dropped and counted in ``dropped``. ``host_wait_ms``: how long to wait for
     the primary host before trying the next server. ``fresh_aliases``: a device that is born again without an NBIRTH
     gets new aliases, since Eclipse Tahu rejects those that it has seen. ``values_of``: returns a device's current
-    metrics by name; with it, the caller keeps the last values of devices.
+    metrics by name; with it, the caller keeps the last values of devices. ``datatypes``: data has datatypes too, without
+    which Tahu drops the messages that closely follow a birth.
     """
 
     def __init__(
@@ -59,6 +60,7 @@ class EdgeNode:
         host_wait_ms: int = 30_000,
         fresh_aliases: bool = False,
         values_of: Callable[[str], Mapping[str, Metric]] | None = None,
+        datatypes: bool = False,
     ) -> None:
         self.id = id
         self.bd_seq = bd_seq
@@ -74,6 +76,7 @@ class EdgeNode:
         self._last_alias = 0
         self._fresh_aliases = fresh_aliases
         self._values_of = values_of
+        self._datatypes = datatypes
         self._born: set[str] = set()  # devices with a DBIRTH since the NBIRTH
         self._wait_ms = host_wait_ms
         self._since = 0
@@ -95,6 +98,10 @@ class EdgeNode:
     def is_online(self, device: str) -> bool:
         """Tell whether the device's birth is published and no death has followed."""
         return self.phase is Phase.BORN and device in self._devices and self._devices[device].online
+
+    def was_born(self, device: str) -> bool:
+        """Tell whether the device has had a birth since the current NBIRTH."""
+        return self.phase is Phase.BORN and device in self._born
 
     # What the program does
 
@@ -309,8 +316,8 @@ class EdgeNode:
 
     def _birth(self, source: Source, now: int) -> Publish:
         self._refresh(source)
-        if self._fresh_aliases and source.device is not None:
-            if source.device in self._born:
+        if source.device is not None:
+            if self._fresh_aliases and source.device in self._born:
                 fresh = Source(source.device)
                 self._define(fresh, source.metrics.values())
                 source.replace(fresh.metrics.values())
@@ -335,7 +342,7 @@ class EdgeNode:
     def _publish(self, type: MessageType, device: str | None, metrics: list[Metric], now: int) -> Publish:
         """Build the session's next message, assigning seq at send time."""
         born = type in (MessageType.NBIRTH, MessageType.DBIRTH)
-        payload = encode(Payload(now, metrics, self._seq), with_datatypes=born)
+        payload = encode(Payload(now, metrics, self._seq), with_datatypes=born or self._datatypes)
         self._seq = (self._seq + 1) % SEQ_COUNT
         return Publish(str(Topic(type, self.id, device)), payload, 0, False)
 

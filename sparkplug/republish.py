@@ -74,6 +74,7 @@ class Republisher:
             servers=servers,
             fresh_aliases=True,
             values_of=self._values_of,
+            datatypes=True,
         )
         self._budget = Budget()
         self._out = Destination(self.node, rate, replay_window_ms, pause_ms)
@@ -121,6 +122,7 @@ class Republisher:
         that the gateway sends again because it defines the messages that follow. ``qos``: the QoS at which the source
         published the message.
         """
+        self._early.heard(received, now)
         new = self._out.begin(key)
         actions: list[Output] = []
         try:
@@ -140,6 +142,10 @@ class Republisher:
     def settled(self) -> list[Hashable]:
         """Return the keys of the messages that became safe to acknowledge since the last call."""
         return self._out.settled()
+
+    def awaits_birth(self, key: Hashable) -> bool:
+        """Tell whether a message waits for a later one, so that its acknowledgement must not delay those of others."""
+        return key in self._early
 
     def ask_all(self, now: int) -> list[Output]:
         """Request rebirths from all online nodes, because restored births may be outdated."""
@@ -166,6 +172,7 @@ class Republisher:
 
     def gateway_lost(self, now: int) -> list[Output]:
         """Report all sources as dead. Each comes back online with its next birth or live value."""
+        self._early.gateway_lost()
         for target in self._out.targets.values():
             if target.alive:
                 self._die(target, None)
@@ -185,9 +192,12 @@ class Republisher:
         """Requeue unconfirmed data as historical. The next births replace unconfirmed births and deaths."""
         self.node.disconnected(now)
         self._out.lost()
+        self._early.busy()
 
     def confirmed(self, mark: int) -> None:
         """Record that the destination has received everything up to ``mark``, which is an earlier value of ``sent``."""
+        if self.unconfirmed:
+            self._early.busy()
         self._out.confirmed(mark)
 
     def message(self, topic: str, payload: bytes, now: int, *, retained: bool = False) -> list[Output]:
@@ -205,6 +215,8 @@ class Republisher:
     def tick(self, now: int) -> list[Output]:
         """Drain the backlog, time out devices without a new birth, and restate current values after the backlog."""
         actions: list[Output] = [*self.node.tick(now), *self._publish_definitions(now)]
+        if self.waiting or self.unconfirmed:
+            self._early.busy()
         actions += self._take_early(self._early.expired(now), now)
         for target in self._out.targets.values():
             if target.doubt_since is not None and due(target.doubt_since, _BORN_AGAIN_MS, now):
@@ -373,7 +385,10 @@ class Republisher:
             if all((metric.timestamp or 0) >= (latest[metric.name or ""].timestamp or 0) for metric in new):
                 return actions + (self._values(key, target, new, now, False, received) if new else [])
         target.latest, target.alive, target.restate = DeviceValues(metrics.values(), self._budget), True, set()
-        self._out.queue(QueuedPart(Kind.BIRTH, target, key, []))
+        entry = QueuedPart(Kind.BIRTH, target, key, [])
+        if self._out.needs_rebirth(entry):
+            entry.key = None  # the snapshot has it, and the births that it waits for may need its acknowledgement
+        self._out.queue(entry)
         return actions
 
     def _own(self, topic: Topic, source: Source) -> tuple[dict[str, Metric], list[Output]]:
@@ -437,8 +452,10 @@ class Republisher:
         """
         node = self._node(topic.id)
         rivals: list[Source] = []
+        mixed = False  # it is late only because its first value is historical
         if in_order:
             earlier = node.epochs.earlier(topic.device)
+            mixed = late and earlier is None
             source = earlier or node.epochs.then(topic.device, None)
             late |= earlier is not None and node.epochs.current(topic.device) is not None
             if source is not None:
@@ -489,6 +506,10 @@ class Republisher:
             values.append(to_own(one, topic.id))
         if not values:
             return actions
+        if mixed and target.alive:  # its seq may fit by chance, so the timestamps must agree
+            late = False
+            for one in values:
+                one.is_historical |= (one.timestamp or 0) < target.latest.times.get(one.name or "", 0)
         return actions + self._values(key, target, values, now, late, received)
 
     def _values(
@@ -510,16 +531,20 @@ class Republisher:
             else:
                 metric.is_historical = True
         latest.update(live)
-        entry = QueuedPart(Kind.DATA, target, key, metrics)
-        if direct:
+        actions: list[Output] = []
+        if direct and live:
             if target.restate and not target.queue:  # a template's update may be partial
                 target.restate.difference_update(one.name for one in live if one.datatype != DataType.Template)
-            return self._out.say(self._out.counted(entry), now)
-        self._out.queue(entry)
+            actions = self._out.say(self._out.counted(QueuedPart(Kind.DATA, target, key, live)), now)
+            metrics, live = [one for one in metrics if one.is_historical], []
+            if not metrics:
+                return actions
+        self._out.queue(QueuedPart(Kind.DATA, target, key, metrics))
         if self.node.phase is Phase.BORN:
             target.restate.update(metric.name or "" for metric in live)
-        self._backlog_at = now
-        return []
+        if not actions:
+            self._backlog_at = now
+        return actions
 
     def _values_of(self, device: str) -> dict[str, Metric]:
         target = self._out.targets.get(device)

@@ -42,6 +42,7 @@ class Delivery:
     __slots__ = (
         "_ack_queue",
         "_code",
+        "_postponed",
         "_properties",
         "_publish",
         "_state",
@@ -62,6 +63,7 @@ class Delivery:
         self._ack_queue = lane
         self._state = _OPEN
         self._code = 0
+        self._postponed = False
         self._properties: Properties | None = None
 
     @property
@@ -122,7 +124,18 @@ class Delivery:
             raise ValueError("MQTT 3.1.1 has no negative acknowledgement")
         self._code = code
         self._state = _ACKED
+        if self._postponed:
+            lane.waiting.appendleft(self)
         return lane.settle()
+
+    def postpone(self) -> None:
+        """Let later acknowledgements go first; call ``ack`` afterwards. This departs from the order that MQTT requires,
+        so use it only with a broker that accepts any order, as Forebay does.
+        """
+        if self._state == _OPEN and self._ack_queue is not None and not self._postponed and not self.lost:
+            self._postponed = True
+            self._ack_queue.waiting.remove(self)
+            self._ack_queue.settle()
 
     def leave(self) -> None:
         """Leave the message unacknowledged, without blocking later acknowledgements.

@@ -220,14 +220,27 @@ class RepublishDriver:
             self.stop()
 
     def _acknowledge(self) -> None:
-        """Acknowledge messages in arrival order, as MQTT requires, after storing their births."""
+        """Acknowledge messages in arrival order, as MQTT requires, after storing their births.
+
+        Data that waits for a birth is passed over, or the gateway's inflight window would fill before that birth.
+        Only the gateway marks such data, and it accepts any order.
+        """
         if self._machine.births_changed:
             self._remember()
         self._done.update(self._machine.settled())
-        while self._waiting and self._waiting[0][0] in self._done:
-            key, one = self._waiting.popleft()
-            self._done.discard(key)
-            one.ack()
+        passed = []
+        while self._waiting:
+            key, one = self._waiting[0]
+            if key in self._done:
+                self._done.discard(key)
+                one.ack()
+            elif self._machine.awaits_birth(key):
+                one.postpone()
+                passed.append((key, one))
+            else:
+                break
+            self._waiting.popleft()
+        self._waiting.extendleft(reversed(passed))
 
     def _do(self, actions: Iterable[Output]) -> None:
         for action in actions:

@@ -204,12 +204,6 @@ def _nullify(metrics: Iterable[PbMetric], at: int) -> None:
             metric.is_null = True
 
 
-def is_history(message: Pb) -> bool:
-    """Tell whether data has only historical values."""
-    metrics = message.metrics
-    return bool(metrics) and metrics[0].is_historical and all(metric.is_historical for metric in metrics)
-
-
 def keep_metrics(message: Pb, kept: Iterable[bool]) -> None:
     """Remove the metrics whose flag is false."""
     for at, keep in reversed(list(enumerate(kept))):

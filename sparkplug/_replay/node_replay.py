@@ -19,7 +19,7 @@ from sparkplug._cache.last_values import NodeCache, SourceCache
 from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._codec import compression
-from sparkplug._metrics.birth import SESSION, Birth, as_data, as_offline, is_history, keep_metrics
+from sparkplug._metrics.birth import SESSION, Birth, as_data, as_offline, keep_metrics
 from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug._replay.birth_selection import BirthSelector
 from sparkplug._replay.current_values import Overtaken
@@ -510,6 +510,8 @@ class NodeReplay:
             if type in BIRTHS and not record.late:
                 source.skip(offset)
             return  # refused by take()
+        if self.live and self._unsent.take_split(offset):
+            keep_metrics(message, [metric.is_historical for metric in message.metrics])
         own = None
         if type in BIRTHS and record.payload:
             own = Birth(message, offset, device is None, record.received, interpreter.is_late(record, message))
@@ -546,8 +548,17 @@ class NodeReplay:
         if session is not None and not session.announcer.announced and (kind is not Kind.BIRTH or device is not None):
             session.live = False  # the NBIRTH that the session waited for was refused
         current = self.cache.sources[device].alive if kind is Kind.BIRTH else kind is Kind.LIVE
-        if not current or (kind is Kind.LIVE and is_history(message)):
+        if not current:
             self._defer(record.offset)
+        elif kind is Kind.LIVE and any(metric.is_historical for metric in message.metrics):
+            self._defer(record.offset)
+            keep_metrics(message, [not metric.is_historical for metric in message.metrics])
+            if message.metrics and session is not None and session.live:
+                self._unsent.split(record.offset)
+                self._send(session, record, device, message, now)
+                self.sent_live += 1
+            elif message.metrics:
+                self.delayed += session is not None
         elif not self._extend(record.offset) or session is None:
             self.delayed += session is not None
         elif kind is Kind.BIRTH:
@@ -555,8 +566,6 @@ class NodeReplay:
         else:
             self._send(session, record, device, message, now)
             self.sent_live += 1
-            if any(metric.is_historical for metric in message.metrics):
-                self._overtaken.add(device, birth, message)
 
     def _on_birth(
         self, session: BirthSelector, record: Record, device: str | None, message: Pb, birth: Birth, now: int

@@ -11,11 +11,23 @@ RANGES_MAX: Final = 16_384  # then the last range grows, and the live messages w
 class Unsent:
     """The offset ranges that the history cursor must send. The messages between them were sent live."""
 
-    __slots__ = ("_afters", "_ends")
+    __slots__ = ("_afters", "_ends", "_split")
 
     def __init__(self, after: int = 0, end: int = 0) -> None:
         self._afters = array("q", [after])
         self._ends = array("q", [end])
+        self._split: set[int] = set()
+
+    def split(self, offset: int) -> None:
+        """Record that a message's live values were sent. Beyond the limit, they are repeated as history."""
+        if len(self._split) < RANGES_MAX:
+            self._split.add(offset)
+
+    def take_split(self, offset: int) -> bool:
+        """Tell whether only the historical values of a message remain to be sent, and forget it."""
+        found = offset in self._split
+        self._split.discard(offset)
+        return found
 
     @property
     def end(self) -> int:

@@ -8,6 +8,7 @@ from collections.abc import Hashable
 from dataclasses import replace
 from typing import Final, final
 
+from sparkplug._replay.node_replay import GATHER_MS, GATHER_SOURCES
 from sparkplug._replay.window import ReplayWindow
 from sparkplug._republish.device_values import try_encode
 from sparkplug._republish.sources import Kind, Output, QueuedPart, Target
@@ -38,6 +39,7 @@ class Destination:
         self._now = 0
         self._pause_ms = pause_ms
         self._born_at: int | None = None
+        self._reborn_at = 0  # when a device last caused all births
         self.node = node
         self.targets: dict[str, Target] = {}
         self.sent = 0
@@ -138,9 +140,39 @@ class Destination:
             self._credit_at = now
         actions: list[Output] = []
         busy = [target for target in self.targets.values() if target.queue and target.id not in self.blocked]
-        for target in sorted(busy, key=lambda target: target.barriers == 0):
-            while target.queue:
-                entry = target.queue[0]
+        busy.sort(key=lambda target: target.barriers == 0)
+        while True:
+            actions += self._drain(busy, may_send, now)
+            changed = [target for target in busy if target.queue and self.needs_rebirth(target.queue[0])]
+            if not changed or not (len(self.targets) < GATHER_SOURCES or due(self._reborn_at, GATHER_MS, now)):
+                return actions
+            actions += self._rebirth(changed, now)
+
+    def needs_rebirth(self, entry: QueuedPart) -> bool:
+        """Tell whether an entry needs all births. Otherwise a device is born again only after its death, and with the
+        same metrics [tck-id-operational-behavior-data-publish-dbirth].
+        """
+        target = entry.target
+        if target.announced is None or not self.node.was_born(target.name):
+            return False
+        if entry.kind is Kind.BIRTH:
+            return self.online(target) or target.announced.datatypes != target.latest.datatypes
+        return any(one.datatype and one.name not in target.announced.datatypes for one in entry.metrics)
+
+    def _rebirth(self, changed: list[Target], now: int) -> list[Action]:
+        """Apply the changes that these devices wait for. All births replace the single ones that this would publish."""
+        self._reborn_at = now
+        for target in changed:
+            if target.queue[0].kind is Kind.DATA:
+                self._add_lacking(target.queue[0], now)
+            else:
+                self._birth_or_death(target.queue.popleft(), now)
+        return self.node.redefine(None, self.node.source(None).metrics.values(), now)
+
+    def _drain(self, targets: list[Target], may_send: bool, now: int) -> list[Output]:
+        actions: list[Output] = []
+        for target in targets:
+            while target.queue and not self.needs_rebirth(entry := target.queue[0]):
                 if entry.kind is Kind.DATA:
                     if not may_send or not self._spend():
                         break
@@ -150,7 +182,6 @@ class Destination:
                     actions += self.say(entry, now)
                 else:
                     target.queue.popleft()
-                    target.barriers -= 1
                     actions += self._birth_or_death(entry, now)
             if not target.queue and not target.alive and target.announced is not None:
                 actions += self.node.device_lost(target.name, now)  # it was born for its history alone
@@ -168,6 +199,7 @@ class Destination:
 
     def _birth_or_death(self, entry: QueuedPart, now: int) -> list[Action]:
         target = entry.target
+        target.barriers -= 1
         if entry.kind is Kind.DEATH:
             actions = self.node.device_lost(target.name, now) if target.announced is not None else []
         else:
@@ -182,22 +214,27 @@ class Destination:
         target.latest.outdated.clear()
         return define(target.name, target.latest.metrics().values(), now) + self.node.device_back(target.name, now)
 
-    def say(self, entry: QueuedPart, now: int) -> list[Output]:
-        """Send one DATA message, preceded by a birth if the device is offline or its birth lacks one of the metrics."""
-        target, node, announced = entry.target, self.node, entry.target.announced
+    def _add_lacking(self, entry: QueuedPart, now: int) -> list[Action]:
+        """Define the metrics of history that the device no longer has, with null values."""
+        target, announced = entry.target, entry.target.announced
         assert announced is not None
-        known = announced.datatypes
         lacking = [
             Metric(metric.name, datatype=metric.datatype, timestamp=metric.timestamp, is_null=True)
             for metric in {metric.name: metric for metric in entry.metrics}.values()
-            if metric.name not in known and metric.datatype
+            if metric.name not in announced.datatypes and metric.datatype
         ]
-        actions: list[Output] = []
-        if lacking:
-            target.latest.add(lacking)
-            announced.add(lacking)
-            actions += node.redefine(target.name, announced.metrics().values(), now)
-        actions += node.device_back(target.name, now)
+        if not lacking:
+            return []
+        target.latest.add(lacking)
+        announced.add(lacking)
+        return self.node.redefine(target.name, announced.metrics().values(), now)
+
+    def say(self, entry: QueuedPart, now: int) -> list[Output]:
+        """Send one DATA message, preceded by a birth if the device is offline."""
+        target, node = entry.target, self.node
+        assert target.announced is not None
+        known = target.announced.datatypes
+        actions: list[Output] = [*self._add_lacking(entry, now), *node.device_back(target.name, now)]
         metrics = []
         for metric in entry.metrics:
             said = encodable(metric) if known.get(metric.name or "") == metric.datatype else None

@@ -23,13 +23,34 @@ class Early(NamedTuple):
 
 @final
 class EarlyData:
-    """The waiting messages. They are not acknowledged meanwhile, which can keep the birth from being delivered, so a
-    sequence that has waited in vain does not wait again.
+    """The waiting messages. They are not acknowledged meanwhile. Many of them can keep the birth from being delivered,
+    so a sequence that has waited in vain does not wait again.
+
+    A wait ends only if the birth could have arrived: the stream is ``WAIT_MS`` further, or has been idle for as long.
     """
 
     def __init__(self) -> None:
         self._messages: list[Early] = []
         self._bytes = 0
+        self._received = 0  # the arrival time at the gateway of the last message
+        self._idle_since: int | None = 0
+        self._connected = True
+
+    def __contains__(self, key: Hashable) -> bool:
+        return any(one.key == key for one in self._messages)
+
+    def heard(self, received: int | None, now: int) -> None:
+        """Record any message from the gateway."""
+        if not self._connected:  # the nodes may have lost the gateway too
+            self._messages = [one._replace(since=now) for one in self._messages]
+        self._connected, self._idle_since, self._received = True, now, received or self._received
+
+    def gateway_lost(self) -> None:
+        self._connected = False
+
+    def busy(self) -> None:
+        """Record that the gateway may have been waiting for acknowledgements."""
+        self._idle_since = None
 
     def hold(self, message: Early) -> bool:
         """Return False if the message must be handled now."""
@@ -45,7 +66,14 @@ class EarlyData:
         return self._take(lambda one: (one.topic.id, one.topic.device) == (birth.id, birth.device))
 
     def expired(self, now: int) -> list[Early]:
-        found = self._take(lambda one: due(one.since, WAIT_MS, now))
+        if self._idle_since is None:
+            self._idle_since = now
+        if not self._connected:
+            return []
+        idle = due(self._idle_since, WAIT_MS, now)
+        found = self._take(
+            lambda one: due(one.since, WAIT_MS, now) and (idle or due(one.received or 0, WAIT_MS, self._received))
+        )
         for one in found:
             one.sequence.waited = True
         return found

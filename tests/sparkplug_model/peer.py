@@ -23,15 +23,18 @@ class Peer:
         self._id = self._id % 60_000 + 1
         self.link.send(encode_publish(self.version, topic.encode(), payload, qos, retain, dup, qos and self._id, b""))
 
-    def receive(self):
-        """Return and acknowledge the messages that have arrived."""
+    def acknowledge(self, packets):
+        acks = b"".join(encode_ack(PUBACK, packet.packet_id, 0, self.version) for packet in packets if packet.qos)
+        if acks and self.open:
+            self.link.send(acks)
+
+    def receive(self, acknowledge=True):
+        """Return the messages that have arrived."""
         found = []
         while self.link.inbox:
             self._decoder.feed(bytes(self.link.inbox))
             self.link.inbox.clear()
             new = [packet for packet in iter(self._decoder.next, None) if isinstance(packet, Publish)]
-            acks = b"".join(encode_ack(PUBACK, packet.packet_id, 0, self.version) for packet in new if packet.qos)
-            if acks and self.open:
-                self.link.send(acks)
+            self.acknowledge(new if acknowledge else ())
             found += new
         return found

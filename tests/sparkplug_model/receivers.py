@@ -8,7 +8,6 @@ from gateway.mqtt.packets import V5, Will
 from gateway.mqtt.user_properties import encode_pair
 from sparkplug._replay.node_replay import LIVE_MS
 from sparkplug._replay.outbound_session import node_death
-from sparkplug._republish import early_data
 from sparkplug.actions import Publish, Refused
 from sparkplug.republish import Republisher
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -82,21 +81,23 @@ class Collector(Receiver):
 
 class Republished(Receiver):
     """The Sparkplug republisher. It connects and disconnects with the collector, and restarts at every third
-    connection.
+    connection. Like the driver, it does not acknowledge the messages that wait for a birth.
     """
 
     def __init__(self, world):
         super().__init__(world, "republish")
         self.machine, self.stored, self.names, self.connections = None, [], {}, 0
+        self.unacknowledged = []
         self.taken = {}  # the values of the data messages, by topic
 
     def connect(self):
         if self.peer is not None and self.peer.open:
             return
         self.peer = Peer(self.world.broker, self.name, "spBv1.0/g/#", version=V5, clean=False)
+        self.unacknowledged = []
+        if self.machine is not None:
+            self.hear(self.machine.gateway_lost(self.world.utc()))
         if self.connections % 3 == 0:
-            if self.machine is not None:  # the gateway would redeliver the messages that it holds
-                self.hear(self.machine.tick(self.world.utc() + early_data.WAIT_MS))
             self.machine, utc = Republisher(NodeId("own", "node")), self.world.utc()
             self.machine.restore(self.stored, utc)
             self.machine.connect(utc)
@@ -104,22 +105,37 @@ class Republished(Receiver):
         self.connections += 1
 
     def read(self):
-        for packet in self.peer.receive() if self.peer else ():
+        while self.peer and (packets := self.peer.receive(acknowledge=False)):
+            self.take(packets)
+            self.acknowledge()
+        if self.peer is not None:
+            if not self.peer.open:
+                self.hear(self.machine.gateway_lost(self.world.utc()))
+            self.machine.confirmed(self.machine.sent)
+            self.hear(self.machine.tick(self.world.utc()))
+            self.acknowledge()
+
+    def acknowledge(self):
+        waits = self.machine.awaits_birth
+        self.peer.acknowledge([packet for key, packet in self.unacknowledged if not waits(key)])
+        self.unacknowledged = [(key, packet) for key, packet in self.unacknowledged if waits(key)]
+
+    def take(self, packets):
+        for packet in packets:
             said = dict(re.findall(rb"forebay-(\w+)\0.(\d+)", packet.props, re.DOTALL))
             values = {metric.long_value for metric in Pb.FromString(packet.payload).metrics if metric.alias}
             if b"BIRTH" in packet.topic:
                 self.got |= values  # it does not pass on those of late births
             self.taken.setdefault(packet.topic.decode(), set()).update(values)
+            self.unacknowledged.append((key := said.get(b"id", packet.payload), packet))
             actions = self.machine.take(
-                said.get(b"id", packet.payload), packet.topic.decode(), packet.payload, self.world.utc(),
+                key, packet.topic.decode(), packet.payload, self.world.utc(),
                 late=LATE in packet.props, received=int(said.get(b"received", 0)) or None,
                 repeated=REPEATED in packet.props, qos=int(said.get(b"qos", 0)),
             )  # fmt: skip
             self.hear(actions)
             if self.machine.births_changed:
                 self.stored, self.machine.births_changed = self.machine.snapshot(), False
-        if self.peer is not None:
-            self.hear(self.machine.tick(self.world.utc()))
 
     def hear(self, actions):
         for action in actions:

@@ -205,7 +205,8 @@ class Stream(RuleBasedStateMachine):
     @invariant()
     def requirements_are_met(self) -> None:
         if hasattr(self, "checker"):
-            assert [one for one in self.checker.findings() if one.outcome is Outcome.FAIL] == []
+            failed = {one.id for one in self.checker.findings() if one.outcome is Outcome.FAIL}
+            assert failed <= {"tck-id-payloads-metric-datatype-not-req"}  # a SHOULD; Tahu needs the datatypes
 
     def teardown(self) -> None:
         if not hasattr(self, "checker"):

@@ -48,6 +48,10 @@ def test_rare_histories(seed):
     HistoryWorld(seed).run()
 
 
+def test_republish_waits_for_a_birth_while_the_gateway_is_down():
+    HistoryWorld(236, ordinary=True).run()
+
+
 @pytest.mark.parametrize("seed", [17, 40])
 def test_retransmissions_from_before_a_restart_and_rebirth_resolve_aliases(seed):
     World(seed, ordinary=True).run()

@@ -19,6 +19,7 @@ from sparkplug.check.verdicts import Outcome
 from sparkplug.payload import decode
 from tests.support.process.harness import Broker
 from tests.support.sparkplug.checking_relay import Relay
+from tests.support.sparkplug.messages import T0, data, nbirth, ndeath
 
 COUNT = 60
 LIVE_S = 4  # longer than a busy machine takes to hand a value on
@@ -133,5 +134,40 @@ async def test_all_values_arrive_once_the_destination_is_back_online(
         assert {value for value, _, _ in seen} == set(range(1, COUNT + 1)), name
         assert len({(value, at) for value, at, _ in seen}) == COUNT, "a value has two times"
         assert all(historical for value, _, historical in seen if value == COUNT)
-    failed = [one for one in checker.findings() if one.outcome is Outcome.FAIL]
-    assert failed == []
+    failed = [one.id for one in checker.findings() if one.outcome is Outcome.FAIL]
+    assert failed == ["tck-id-payloads-metric-datatype-not-req"]  # a SHOULD; Tahu needs the datatypes
+
+
+async def test_data_that_waits_for_a_birth_does_not_fill_the_inflight_window(
+    brokers: tuple[Broker, Broker], tmp_path: Path
+) -> None:
+    here, there = brokers
+    values = set()
+
+    def count(one: Delivery) -> None:
+        values.update(metric.value for metric in decode(one.payload).metrics)
+        one.ack()
+
+    host = Client("127.0.0.1", there.port, deliver=count)
+    await host.open()
+    await host.subscribe([Subscription("spBv1.0/Out/DDATA/edge/g:e")])
+    arguments = ("Out/edge", "--to", "127.0.0.1", "--to-port", there.port, "--port", here.port)
+    republisher = command("republish", *arguments, "--state", tmp_path / "state.json")
+    other = [(f"spBv1.0/g/NBIRTH/other{number}", nbirth()[1]) for number in range(50)]
+    try:
+        await until(lambda: subscribed(here), "the session at the sources")
+        for messages in (
+            [nbirth(), data(T0 + 1, 1, 11), ndeath()],
+            [data(T0 + 9, 7, 17), *other, nbirth(T0 + 10, bd_seq=1)],
+        ):
+            node = Client("127.0.0.1", here.port, client_id="node")
+            await node.open()
+            for message in messages:
+                await node.publish(*message)
+            await node.close()
+        await until(lambda: 17 in values and drained(here), "the early value")
+    finally:
+        republisher.send_signal(signal.SIGTERM)
+        out, _ = republisher.communicate(timeout=60)
+        await host.close()
+    assert json.loads(out)["refused"] == 0

@@ -147,6 +147,7 @@ def test_metric_of_an_earlier_birth_is_declared_again_to_send_its_history() -> N
     rig.take(data(T0, 8, 10))
     rig.take(nbirth(T0 + 1000, metrics=[metric("load", 1, 5, T0 + 1000)]))
     assert rig.take(data(T0 + 500, 9, 42, alias=1), late=True) == [
+        ("NBIRTH", {}, False),
         ("DBIRTH/g:e", {"load": 5, "speed": None}, False),
         ("DDATA/g:e", {"speed": 42}, True),
     ]
@@ -158,7 +159,7 @@ def test_repeated_birth_is_republished_as_data_unless_its_metrics_changed() -> N
     assert rig.take(nbirth(T0 + 5, metrics=[metric("speed", 1, 11, T0 + 5)])) == [("DDATA/g:e", {"speed": 11}, False)]
     assert rig.take(nbirth(T0 + 5, metrics=[metric("speed", 1, 11, T0 + 5)])) == []
     changed = nbirth(T0 + 9, metrics=[metric("speed", 3, 12, T0 + 9), metric("load", 4, 1, T0 + 9)])
-    assert rig.take(changed) == [("DBIRTH/g:e", {"speed": 12, "load": 1}, False)]
+    assert rig.take(changed) == [("NBIRTH", {}, False), ("DBIRTH/g:e", {"speed": 12, "load": 1}, False)]
 
 
 def test_device_missing_after_the_rebirth_of_its_node_gets_a_ddeath() -> None:
@@ -571,7 +572,7 @@ def test_values_follow_arrival_order_after_a_clock_was_set_back() -> None:
     back = T0 - 3_600_000
     assert rig.take(data(back, 1, 11)) == [("DDATA/g:e", {"speed": 11}, False)]
     again = nbirth(back - 5, metrics=[metric("speed", 1, 12, back - 5)])
-    assert rig.take(again) == [("DBIRTH/g:e", {"speed": 12}, False)]
+    assert rig.take(again) == [("NBIRTH", {}, False), ("DBIRTH/g:e", {"speed": 12}, False)]
 
 
 def test_data_redelivered_after_a_restart_uses_the_redelivered_birth() -> None:
@@ -603,3 +604,51 @@ def test_number_of_tracked_nodes_without_a_birth_is_limited(monkeypatch: pytest.
         rig.take((f"spBv1.0/g/NDATA/unborn{number}", data(T0 + 1, 1, 11)[1]))
     assert len(rig.machine._nodes) == 4
     assert rig.take(data(T0 + 1, 1, 11)) == [("DDATA/g:e", {"speed": 11}, False)]
+
+
+def test_data_has_datatypes() -> None:
+    rig = Rig()
+    rig.take(nbirth())
+    (sent,) = rig.machine.take("data", *data(T0 + 1, 1, 11), T0)
+    assert Pb.FromString(sent.payload).metrics[0].datatype == DataType.Int32
+
+
+def test_devices_that_change_together_share_their_rebirths() -> None:
+    rig, devices = Rig(), [f"d{number}" for number in range(40)]
+    rig.take(nbirth())
+    for device in devices:
+        rig.take(dbirth(T0, 1, device))
+    more = [metric("temp", 2, 20), metric("new", 3, 7)]
+    said = [one for device in devices for one in rig.take(dbirth(T0 + 1, 1, device, more))]
+    assert rig.settled() == list(range(1, rig.key + 1))
+    said += rig.tick(1000)
+    births = ["NBIRTH", "DBIRTH/g:e", *(f"DBIRTH/g:e:{device}" for device in devices)]
+    assert [kind for kind, _, _ in said] == 2 * births
+    assert all(values == {"temp": 20, "new": 7} for _, values, _ in said[-len(devices) :])
+
+
+@pytest.mark.parametrize("history_first", [False, True])
+def test_live_values_of_a_mixed_message_pass_and_its_history_is_limited(history_first) -> None:
+    rig = Rig(rate=1)
+    rig.take(nbirth())
+    said = []
+    for seq in (1, 2, 3):
+        values = [Metric(None, 1, T0 + seq, DataType.Int32, 10 + seq), Metric(None, 1, T0 - seq, DataType.Int32, seq)]
+        values[1].is_historical = True
+        payload = encode(Payload(T0 + seq, values[::-1] if history_first else values, seq))
+        said += rig.take((topic("NDATA"), payload), late=history_first)
+    assert [(values["speed"], past) for _, values, past in said] == [(11, False), (1, True), (12, False), (13, False)]
+    assert rig.tick(1000) + rig.tick(1000) == [("DDATA/g:e", {"speed": value}, True) for value in (2, 3)]
+
+
+def test_early_data_keeps_waiting_while_a_backlog_holds_up_its_birth() -> None:
+    rig = Rig(born=False)
+    for message in (nbirth(), data(T0 + 1, 1, 11), ndeath()):
+        rig.take(message)
+    rig.machine.take("early", *data(T0 + 9, 7, 17), T0, late=True, received=T0, qos=1)
+    for _ in range(3):
+        rig.tick(60_000)
+    assert rig.machine.awaits_birth("early")
+    rig.take(nbirth(T0 + 10, bd_seq=1))
+    assert ("DDATA/g:e", {"speed": 17}, True) in rig.connect()
+    assert not rig.machine.refused

@@ -550,3 +550,16 @@ def test_history_of_a_device_that_its_node_no_longer_has_is_named_by_the_stored_
     add_old(rig, T0, True, Origin.REQUEUED)
     assert rig.catch_up() == ["NBIRTH", "dbirth", "ddata", "DDEATH"]
     assert rig.source.made[-1] in rig.host.got
+
+
+@pytest.mark.parametrize("history_first", [False, True])
+def test_history_in_a_live_message_waits_for_the_history_cursor(history_first) -> None:
+    rig = live_rig()
+    source = rig.source
+    old, new = source.metric("plc", "a", is_historical=True), source.metric("plc", "a")
+    source.send("DATA", "plc", [old, new] if history_first else [new, old])
+    assert rig.sent() == ["DDATA"]
+    assert rig.host.live == source.latest and source.made[-2] not in rig.host.got
+    rig.catch_up()
+    assert [one.long_value for one in rig.host.messages[-2][1].metrics] == [old.long_value]
+    assert source.made[-2] in rig.host.got and rig.host.last == source.latest
