@@ -132,6 +132,7 @@ PRODUCTS: Final = (
     Product("mosquitto", "mosquitto_sub", {CLIENT_ID: "-i ID"}, ids=r"mosq-.*", random=r"mosq-\w{18}", tool=True),
     Product("forebay", "forebay sub", ids=r"forebay-[0-9a-f]{16}", random=r"forebay-[0-9a-f]{16}", tool=True),
     Product("input", "input", ids=r"input:.*", offline=KEEPS),  # it records its own gaps
+    Product("republish-rate", "forebay sparkplug republish", ids=r"forebay-republish-.*-rate", tool=True),
     Product("paho", "paho", {CLIENT_ID: "client_id"}, ids=r"paho.*", random=r"paho\d{10,}|paho/[0-9A-F]{16,}"),
 )
 OTHER: Final = Product("other", "client")

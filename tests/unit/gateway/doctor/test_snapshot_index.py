@@ -56,3 +56,9 @@ def test_client_that_has_long_been_offline_is_not_counted_as_a_collector() -> No
 def test_durations_are_formatted_for_display_and_for_settings() -> None:
     assert [span(s) for s in (2, 600, 28_800, 604_800)] == ["2 s", "10 min", "8 h", "7 d"]
     assert [setting_span(s) for s in (28_800, 90, 86_400, 5400)] == ["8h", "90s", "1d", "90m"]
+
+
+def test_the_session_with_which_republish_counts_arrivals_is_no_collector() -> None:
+    name = "forebay-republish-Plant-gateway-rate"
+    counting = Session(client_id=name, persistent=False, subscriptions={"spBv1.0/#": 0})
+    assert name not in case(scene(sessions={name: counting})).names
