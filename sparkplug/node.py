@@ -42,8 +42,8 @@ class EdgeNode:
     while offline; on overflow the oldest are dropped and counted in ``dropped``. ``host_wait_ms``: how long to wait for
     the primary host before trying the next server. ``fresh_aliases``: a device that is born again without an NBIRTH
     gets new aliases, since Eclipse Tahu rejects those that it has seen. ``values_of``: returns a device's current
-    metrics by name; with it, the caller keeps the last values of devices. ``datatypes``: data has datatypes too, without
-    which Tahu drops the messages that closely follow a birth.
+    metrics by name; with it, the caller keeps the last values of devices. ``datatypes``: data has datatypes too,
+    without which Tahu drops the messages that closely follow a birth.
     """
 
     def __init__(

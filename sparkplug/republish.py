@@ -452,10 +452,9 @@ class Republisher:
         """
         node = self._node(topic.id)
         rivals: list[Source] = []
-        mixed = False  # it is late only because its first value is historical
+        earlier = node.epochs.earlier(topic.device)
+        mixed = in_order and late and earlier is None  # it is late only because its first value is historical
         if in_order:
-            earlier = node.epochs.earlier(topic.device)
-            mixed = late and earlier is None
             source = earlier or node.epochs.then(topic.device, None)
             late |= earlier is not None and node.epochs.current(topic.device) is not None
             if source is not None:
@@ -507,9 +506,7 @@ class Republisher:
         if not values:
             return actions
         if mixed and target.alive:  # its seq may fit by chance, so the timestamps must agree
-            late = False
-            for one in values:
-                one.is_historical |= (one.timestamp or 0) < target.latest.times.get(one.name or "", 0)
+            values, late = [_dated(one, target.latest) for one in values], False
         return actions + self._values(key, target, values, now, late, received)
 
     def _values(
@@ -611,6 +608,12 @@ def _contradicts(birth: Source, metric: Metric, known: Metric) -> bool:
     return (birth.find(metric) or known).name != known.name or birth.metrics.get(
         known.name or "", known
     ).alias != known.alias
+
+
+def _dated(metric: Metric, latest: DeviceValues) -> Metric:
+    """Flag a value as historical if it is older than the latest one."""
+    metric.is_historical |= (metric.timestamp or 0) < latest.times.get(metric.name or "", 0)
+    return metric
 
 
 def _differs(metric: Metric, latest: Metric) -> bool:

@@ -20,6 +20,7 @@ from sparkplug.topic import NodeId
 
 _RECENT: Final = 10_000  # keys remembered, for messages that come again because their acknowledgement was lost
 _WINDOW_ENTRIES_MAX: Final = 50_000  # the replay window is in RAM
+_LINGER_MS: Final = 1000  # a device that was born for its history waits this long for more of it
 _BURST_S: Final = 0.25  # of the rate may go out at once
 
 
@@ -39,6 +40,7 @@ class Destination:
         self._now = 0
         self._pause_ms = pause_ms
         self._born_at: int | None = None
+        self._lingering: dict[Target, int] = {}  # with the time of their last history
         self._reborn_at = 0  # when a device last caused all births
         self.node = node
         self.targets: dict[str, Target] = {}
@@ -138,7 +140,7 @@ class Destination:
             since = 0 if self._credit_at is None else max(now - self._credit_at, 0)
             self._credit = min(self._credit + self._rate * since / 1000, max(1.0, self._rate * _BURST_S))
             self._credit_at = now
-        actions: list[Output] = []
+        actions = self._end_lingering(now)
         busy = [target for target in self.targets.values() if target.queue and target.id not in self.blocked]
         busy.sort(key=lambda target: target.barriers == 0)
         while True:
@@ -147,6 +149,14 @@ class Destination:
             if not changed or not (len(self.targets) < GATHER_SOURCES or due(self._reborn_at, GATHER_MS, now)):
                 return actions
             actions += self._rebirth(changed, now)
+
+    def _end_lingering(self, now: int) -> list[Output]:
+        actions: list[Output] = []
+        for target in [one for one, since in self._lingering.items() if due(since, _LINGER_MS, now)]:
+            del self._lingering[target]
+            if not target.queue and not target.alive:
+                actions += self.node.device_lost(target.name, now)
+        return actions
 
     def needs_rebirth(self, entry: QueuedPart) -> bool:
         """Tell whether an entry needs all births. Otherwise a device is born again only after its death, and with the
@@ -184,7 +194,10 @@ class Destination:
                     target.queue.popleft()
                     actions += self._birth_or_death(entry, now)
             if not target.queue and not target.alive and target.announced is not None:
-                actions += self.node.device_lost(target.name, now)  # it was born for its history alone
+                if target.unheard:  # the gateway delivers the rest of its backlog in small parts
+                    self._lingering[target] = now
+                else:
+                    actions += self.node.device_lost(target.name, now)  # it was born for its history alone
         return actions
 
     def _spend(self) -> bool:

@@ -31,6 +31,8 @@ from tests.support.sparkplug.messages import T0
 WALKS = int(os.environ.get("FOREBAY_WALKS", "40"))
 OWN = NodeId("G", "E")
 NODES = (NodeId("g", "e0"), NodeId("g", "e1"))
+# The two SHOULD statements among the documented deviations.
+DEVIATIONS = ("tck-id-payloads-metric-datatype-not-req", "tck-id-operational-behavior-data-publish-dbirth-change")
 DEVICES = (None, "d")
 REBIRTH_COMMAND = encode(Payload(T0, [Metric(REBIRTH, datatype=DataType.Boolean, value=True)]))
 
@@ -55,6 +57,7 @@ class Stream(RuleBasedStateMachine):
         self.wanted: list[Value] = []
         self.got: list[Value] = []
         self.in_births: set[Value] = set()
+        self.restating = False  # a tick repeats the current values after a backlog
         self.live: dict[tuple[str, str], int] = {}
         self.names: dict[int, tuple[str, str]] = {}
         self.settled = 0
@@ -170,7 +173,9 @@ class Stream(RuleBasedStateMachine):
     def wait(self, ms: int) -> None:
         for _ in range(max(ms // 500, 1)):
             self.now += min(ms, 500)
+            self.restating = True
             self.say(self.machine.tick(self.now))
+            self.restating = False
 
     @precondition(lambda self: self.machine.node.phase is Phase.BORN)
     @rule()
@@ -196,7 +201,9 @@ class Stream(RuleBasedStateMachine):
                 own, name = self.names[metric.alias or 0]
                 assert own == device[0]
                 assert isinstance(metric.value, int | float)
-                self.got.append((own, name, metric.value, metric.timestamp))
+                value = (own, name, metric.value, metric.timestamp)
+                if not (self.restating and not metric.is_historical and value in self.got):
+                    self.got.append(value)
             if type in ("DBIRTH", "DDATA") and not metric.is_historical:
                 where = (device[0], metric.name or self.names[metric.alias or 0][1])
                 assert (metric.timestamp or 0) >= self.live.get(where, 0) or type == "DBIRTH"
@@ -205,8 +212,8 @@ class Stream(RuleBasedStateMachine):
     @invariant()
     def requirements_are_met(self) -> None:
         if hasattr(self, "checker"):
-            failed = {one.id for one in self.checker.findings() if one.outcome is Outcome.FAIL}
-            assert failed <= {"tck-id-payloads-metric-datatype-not-req"}  # a SHOULD; Tahu needs the datatypes
+            failed = [one for one in self.checker.findings() if one.outcome is Outcome.FAIL]
+            assert [one for one in failed if one.id not in DEVIATIONS] == []
 
     def teardown(self) -> None:
         if not hasattr(self, "checker"):

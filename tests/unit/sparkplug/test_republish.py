@@ -652,3 +652,11 @@ def test_early_data_keeps_waiting_while_a_backlog_holds_up_its_birth() -> None:
     rig.take(nbirth(T0 + 10, bd_seq=1))
     assert ("DDATA/g:e", {"speed": 17}, True) in rig.connect()
     assert not rig.machine.refused
+
+
+def test_a_backlog_after_the_loss_of_the_gateway_needs_one_birth() -> None:
+    rig = Rig()
+    rig.take(nbirth())
+    assert rig.said(rig.machine.gateway_lost(rig.now)) == [("DDEATH/g:e", {}, False)]
+    said = [one for seq in range(1, 6) for one in rig.take(data(T0 + seq, seq, seq), age=60_000) + rig.tick()]
+    assert [kind for kind, _, _ in said + rig.tick(1000)] == ["DBIRTH/g:e", *["DDATA/g:e"] * 5, "DDEATH/g:e"]
