@@ -35,10 +35,23 @@ class OutageTest:
     def __init__(self, folder: Path) -> None:
         self._path = folder / FILE
         self.progress = Progress()
+        self.has_delivered = False  # ever; the broker counts only since its start
         with contextlib.suppress(OSError, ValueError, TypeError):  # then the test starts over
-            saved = Progress(**json.loads(self._path.read_bytes()))
+            fields = dict(json.loads(self._path.read_bytes()))
+            self.has_delivered = fields.pop("has_delivered", False) is True
+            saved = Progress(**fields)
             if list(map(type, saved)) == list(map(type, self.progress)):
                 self.progress = saved
+
+    def note_delivery(self) -> None:
+        if not self.has_delivered:
+            self.has_delivered = True
+            self._save()
+
+    def _save(self) -> None:
+        saved = _milestones(self.progress) or Progress()
+        with contextlib.suppress(OSError):  # health reports a failing disk
+            replace(self._path, json.dumps(saved._asdict() | {"has_delivered": self.has_delivered}).encode())
 
     def take(self, status: Status, sessions: Iterable[SessionRow], now: int) -> None:
         """Look at the queues. ``sessions`` may leave out short ones."""
@@ -70,8 +83,7 @@ class OutageTest:
             new = new._replace(waited_ms=latest["oldest_ms"], restarted=restarted)
         self.progress = new
         if _milestones(new) != _milestones(saved):
-            with contextlib.suppress(OSError):  # health reports a failing disk
-                replace(self._path, json.dumps(new._asdict()).encode())
+            self._save()
 
 
 def _milestones(progress: Progress) -> Progress | None:

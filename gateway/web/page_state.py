@@ -175,12 +175,15 @@ async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     )
     if state.outage.progress.queue not in ("", *(row["client_id"] for row in report["sessions"])):
         state.outage.take(report["status"], (await plant.queues()).sessions, now)
+    if going.has_delivered:
+        state.outage.note_delivery()
     has_source = bool(senders or await plant.accounts())
+    has_delivered = bool(receivers) and state.outage.has_delivered
     return "overview", {
         "verdict": advice.verdict(await state.quick_health(), wanted.is_admin), "tank": overview.tank(report, history),
         "sources": overview.side(senders, history, "in"), "destinations": overview.side(receivers, history, "out"),
         "guide": overview.guide(
-            has_source, coming.has_sent, bool(receivers), going.has_delivered, state.outage.progress, now
+            has_source, coming.has_sent, bool(receivers), has_delivered, state.outage.progress, now
         ),
         "is_admin": wanted.is_admin,
     }  # fmt: skip

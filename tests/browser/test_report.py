@@ -107,7 +107,7 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
 
 def test_collectors_show_state_and_backlog_and_link_to_their_queues(page: Any, site: Site) -> None:
     page.goto(f"{site.address}/destinations")
-    assert "waiting for host" in page.locator("li", has_text="ignition").first.inner_text()
+    assert re.search(r"disconnected\s+\d+ queued", page.locator("li", has_text="ignition").first.inner_text())
     away = page.locator("li", has_text="line/#").first
     assert re.search(r"offline.*30 queued", away.inner_text(), re.DOTALL)
     away.get_by_role("link", name="away").click()

@@ -138,5 +138,6 @@ def _device(name: str, kind: str, sessions: list[SessionRow]) -> Row:
     if not here:
         return Row(name, kind, "not connected", "", href=href)
     address = (here[0]["peer"] or "").rpartition(":")[0]
+    client = f"{here[0]['client_id']} " * (here[0]["client_id"] != name)
     more = f", and {len(here) - 1} more" * (len(here) > 1)
-    return Row(name, kind, "connected", GOOD, f"{here[0]['client_id']} from {address}{more}", href=href)
+    return Row(name, kind, "connected", GOOD, f"{client}from {address}{more}", href=href)

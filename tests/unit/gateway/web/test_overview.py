@@ -50,6 +50,9 @@ async def test_guide_is_ticked_by_what_the_gateway_observes(tmp_path):
         assert await done() == ["Add a source", "See"]
         rig.answers["sessions"][0]["acknowledged"] = 1
         assert await done() == ["Add a source", "See", "Add a destination"]
+    async with Rig(tmp_path, config="") as rig:  # after a restart, with the collector still offline
+        rig.answers["sessions"] = [session("historian", subscriptions=READS, acknowledged=0, connected=False)]
+        assert "Add a destination" in await done()
 
 
 async def test_overview_has_the_state_and_backlog_of_each_side(tmp_path):
