@@ -55,6 +55,8 @@ def tick(core: Core, now: i64) -> i64:
         due = delayed.run(core, due, now)
     if core.read_errors.retries:
         due = read_errors.run(core, due, now)
+    if core.buffering:
+        due = flush_policy.flush_buffering(core, due, now)
     flush = core.flush
     return due if flush is None else flush_policy.tick(core, flush, due, now)
 

@@ -141,7 +141,7 @@ class Limits:
         self.device_buffered_msg_count: int = 5
         self.device_limit: int = 0  # messages that a device's queue keeps, the newest; 0 = all
         self.device_ttl_s: int = 0  # applies to messages without an expiry of their own
-        self.app_write_and_flush: bool = False  # accepted, like the next, but a batch is always one write
+        self.app_write_and_flush: bool = False
         self.app_buffered_msg_count: int = 10
         self.app_start: int = 0  # 1 = earliest; this and the next three are defaults for ClientRule
         self.app_max_bytes: int = 0

@@ -236,6 +236,8 @@ class Core:
         self.routes = RouteCache()
         self.stored_wills: dict[str, int] = {}  # client id -> disk space
         self.sends: list[Channel] = []  # connections that the driver must write or close
+        self.buffering: list[Channel] = []  # APPLICATION connections with messages that wait for more
+        self.buffering_until: i64 = 0
         self.flush: FlushCache | None = None  # set while writes are coalesced
         self.admission = Admission()
         self.resumed: list[Channel] = []

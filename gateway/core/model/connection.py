@@ -120,6 +120,7 @@ class Flush:
         self.coalesces: bool = False  # a PUBLISH may wait for a later write
         self.buffer: i64 = 0  # PUBLISHes coalesced per write, 0 = write in every loop iteration
         self.waiting: i64 = 0  # unflushed PUBLISHes
+        self.listed: bool = False  # in ``Core.buffering``
         self.in_batch: bool = False
         self.batch: i64 = 0  # packets batched in this loop iteration
         self.more: bool = False  # the batch is full: continue after the write

@@ -95,6 +95,7 @@ class Message(PendingAck):
         self.abandoned: bool = False  # its publisher was refused after write errors: it never enters the log
         self.until: i64 = 0  # deadline of its deferred write
         self.due: i64 = 0  # published at QoS 0: its commit may wait until then; 0 = it is urgent
+        self.flush_by: i64 = 0  # an APPLICATION client may get it as late as this; 0 = at once
         self.waits: bool = False  # must not be sent before its commit
         self.promised: bool = False  # has no publisher that could be refused (will, delayed message)
         # set by the Sparkplug ingest

@@ -1,7 +1,8 @@
 """Choose a client's outbound path, and decide when its output is flushed.
 
 The direct (non-persistent) and DEVICE paths may coalesce PUBLISHes across loop iterations (write_coalescer.py). The
-APPLICATION path batches PUBLISH and PUBREL within one iteration.
+APPLICATION path batches PUBLISH and PUBREL within one iteration, and briefly buffers upgraded QoS 0 messages, for
+which no publisher waits.
 """
 
 from typing import Final
@@ -19,6 +20,7 @@ from gateway.core.outbound.permissions import apply_login, of_session
 from gateway.status.drop_reasons import EXPIRED, QUEUE_FULL
 
 NAMES: Final = ["direct", "device", "application"]  # by path
+BUFFER_MS: Final = 20  # the longest wait on the APPLICATION path
 
 
 def flush_cache(limits: Limits) -> FlushCache | None:
@@ -65,13 +67,50 @@ def reload(core: Core) -> None:
 def coalesce(core: Core, c: Channel, d: Delivery, now: i64) -> None:
     """Flush or coalesce a PUBLISH that was just buffered."""
     if c.flush.path == APPLICATION:
-        add_to_batch(core, c)
+        if d.message.flush_by > now and not c.flush.in_batch and not fills_window(c, d):
+            buffer(core, c, d.message.flush_by)
+        else:
+            add_to_batch(core, c)
     elif c.in_sends:
         pass  # already scheduled for this loop iteration
     elif d.retain or fills_window(c, d):
         core.touch(c)
     else:
         delay_flush(core, c, now)
+
+
+def flush_time(due: i64, now: i64) -> i64:
+    """Return how long a message may be buffered. Most of the time until its commit is ``due`` stays for the
+    acknowledgement, which saves the write.
+    """
+    return now + min((due - now) // 3, BUFFER_MS)
+
+
+def buffer(core: Core, c: Channel, until: i64) -> None:
+    """Let an APPLICATION client's PUBLISH wait for more, unless there are enough."""
+    limits = core.limits
+    c.flush.waiting += 1
+    if limits.app_write_and_flush or c.flush.waiting >= limits.app_buffered_msg_count or c.congested:
+        core.touch(c)
+    elif not c.in_sends:
+        if not core.buffering or until < core.buffering_until:
+            core.buffering_until = until
+            core.wake(until)
+        if not c.flush.listed:
+            c.flush.listed = True
+            core.buffering.append(c)
+
+
+def flush_buffering(core: Core, due: i64, now: i64) -> i64:
+    """Flush all APPLICATION connections once one is due; return the next wake-up time, at most ``due``."""
+    if now < core.buffering_until:
+        return min(due, core.buffering_until)
+    for c in core.buffering:
+        c.flush.listed = False
+        if c.flush.waiting and not c.closing:
+            core.touch(c)
+    core.buffering = []
+    return due
 
 
 def fills_window(c: Channel, d: Delivery) -> bool:

@@ -16,6 +16,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.record_format import pack_message
 from gateway.core.model.session import Route, Session, Target, targets_of
+from gateway.core.outbound.flush_policy import flush_time
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, send_directly
@@ -75,6 +76,8 @@ def deliver_upgraded(core: Core, route: Route, m: Message, s: Session | None, du
     """Deliver an upgraded message. No publisher waits for it, so its commit can wait until ``due``."""
     if not m.promised:
         m.due = due
+        if due and not route.is_command:
+            m.flush_by = flush_time(due, now)
         outcomes.expose_targets(core, route.durable)
     deliver_durable(core, route, m, s, defer and not m.promised and may_defer(core, route.durable), now)
 

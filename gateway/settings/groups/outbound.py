@@ -54,14 +54,14 @@ class OutboundSettings:
         "mqtt.persistent-session.app.persisted-messages.write-and-flush",
         Boolean(),
         "app_write_and_flush",
-        "No effect; accepted for TBMQ compatibility. APPLICATION sessions are flushed once per batch.",
+        "APPLICATION sessions: flush each message immediately; false = buffer upgraded QoS 0 for up to 20 ms.",
         "MQTT_APP_MSG_WRITE_AND_FLUSH",
     )
     mqtt_persistent_session_app_persisted_messages_buffered_msg_count: int = core_setting(
         "mqtt.persistent-session.app.persisted-messages.buffered-msg-count",
         Integer(0, 2**31 - 1),
         "app_buffered_msg_count",
-        "No effect; accepted for TBMQ compatibility.",
+        "APPLICATION sessions: messages to buffer per flush.",
         "MQTT_APP_BUFFERED_MSG_COUNT",
     )
     mqtt_buffered_delivery_session_cache_max_size: int = core_setting(

@@ -24,7 +24,8 @@ class Shape(NamedTuple):
     tls: bool = False
     away: bool = False  # the collector subscribes and disconnects
     qos0: bool = False  # for JSON
-    batch_s: float = 0  # if set, the collector is declared, and acknowledges at this interval
+    declared: bool = False  # the collector, as by ``forebay collector add``
+    batch_s: float = 0  # if set, the collector acknowledges at this interval
 
     @property
     def qos(self) -> int:
@@ -74,8 +75,9 @@ class Load:
         self._unread = b""
         self._poll = select.epoll()
         self._acks, self._acks_at = bytearray(), time.monotonic() + shape.batch_s
-        login = {"username": COLLECTOR, "password": COLLECTOR.encode()} if shape.batch_s else {}
-        self._collector = connect(port, mqtt.connect(COLLECTOR, 4, False, 0, **login), shape.tls)
+        self.delay_s = 0.0  # the sum over all messages, from sending to receiving
+        self._port = port
+        self._collector = self._connect_collector()
         self._collector.sendall(mqtt.subscribe([(shape.filter, 1)], 1))
         if self._collector.recv(5)[-1:] != b"\x01":
             raise RuntimeError("the subscription was refused")
@@ -93,6 +95,18 @@ class Load:
             self._poll.register(device.sock, select.EPOLLIN)
         count = int((shape.rate * seconds or UNPACED_FRAMES) / shape.devices) + 2
         self.payload_bytes = sum(self._prepare(device, count) for device in self._devices) / count / shape.devices
+
+    def _connect_collector(self) -> socket.socket:
+        login = {"username": COLLECTOR, "password": COLLECTOR.encode()} if self.shape.declared else {}
+        return connect(self._port, mqtt.connect(COLLECTOR, 4, False, 0, **login), self.shape.tls)
+
+    def drain(self) -> float:
+        """Bring the collector back, and return the rate at which it gets its backlog."""
+        began = time.monotonic()
+        self._collector = self._connect_collector()
+        self._poll.register(self._collector, select.EPOLLIN)
+        self._until(lambda: self.received >= self.sent, "a message")
+        return self.received / (time.monotonic() - began)
 
     def _prepare(self, device: Device, count: int) -> int:
         shape, number, sensors = self.shape, device.number, Sensors(device.number)
@@ -154,6 +168,7 @@ class Load:
             device.sent += 1
             device.waits = self.shape.qos > 0
             self.sent += 1
+            self.delay_s -= time.monotonic()
 
     def _receive(self, wait_s: float) -> None:
         if self._acks and time.monotonic() >= self._acks_at:
@@ -172,7 +187,7 @@ class Load:
 
     def _collect(self, data: bytes) -> None:
         """Acknowledge each complete PUBLISH packet received; all are shorter than 16 KiB."""
-        at = 0
+        at, now = 0, time.monotonic()
         while at + 3 <= len(data):
             long = data[at + 1] > 127
             body = at + 2 + long
@@ -184,5 +199,6 @@ class Load:
                 send = self._acks.extend if self.shape.batch_s else self._collector.sendall
                 send(b"\x40\x02" + data[packet_id : packet_id + 2])
             self.received += 1
+            self.delay_s += now
             at = end
         self._unread = data[at:]

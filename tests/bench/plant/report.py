@@ -17,6 +17,7 @@ from tests.bench.workloads import FOREBAY, MOSQUITTO
 UNITS: Final = {
     "rate": "messages/s", "cpu_us": "CPU µs per message", "written": "bytes written per message",
     "stored": "bytes stored per message", "day_gb": "GB written per day", "predicted": "predicted over measured writes",
+    "delay_ms": "mean ms from device to collector", "drain": "messages/s out of a backlog",
 }  # fmt: skip
 MARKED: Final = re.compile(r"(?<=<!-- bench -->\n).*?(?=<!-- /bench -->)", re.DOTALL)
 
@@ -60,6 +61,7 @@ def _versus(row: str, key: str, other: str, bound: float | None) -> Target:
 
 TARGETS: Final = (
     _limit("spb", "written", 100, FOREBAY, PI),
+    _limit("spb-declared", "written", 100, FOREBAY),
     _limit("spb-slow", "day_gb", 0.5, PI),
     _limit("qos0-batch", "day_gb", earned_per_s(board(PI)) * 86_400 / 1e9, PI),  # the wear allowance
     _prediction("qos0-batch"),
@@ -73,6 +75,7 @@ TARGETS: Final = (
     Target("away-1: rate on pi-4 over no board", lambda f: ratio(f, "away-1", "rate", PI, FOREBAY), 0.8, True),
     _versus("json", "cpu_us", MOSQUITTO, None),
     _versus("spb", "cpu_us", MOSQUITTO, None),
+    _versus("spb-declared", "cpu_us", MOSQUITTO, None),
     _versus("away-1", "rate", NATS, None),
     _versus("away-50", "rate", NATS, None),
     Target("logins: CPU s for 1,000 after a restart", lambda f: f["logins"], 5),

@@ -45,20 +45,24 @@ class Row(NamedTuple):
 _JSON: Final = Shape(100, 2000, 20)
 _SPARKPLUG: Final = Shape(50, 500, sparkplug=True)
 _ALL: Final = (FOREBAY, PI, MOSQUITTO, NATS)
+_BESIDE: Final = (FOREBAY, MOSQUITTO)
+_BATCHING: Final = Shape(10, 100, declared=True, batch_s=10)
 ROWS: Final = (
     Row("spb", _SPARKPLUG, (FOREBAY, PI, MOSQUITTO), ("written", "cpu_us"), 8, 3),
+    Row("spb-declared", _SPARKPLUG._replace(declared=True), _BESIDE, ("written", "cpu_us", "delay_ms"), 8, 3),
     Row("spb-slow", Shape(20, 10, sparkplug=True), (PI,), ("day_gb",), 62, warm_s=4),
     Row("spb-away", _SPARKPLUG._replace(away=True), (FOREBAY, PI, MOSQUITTO), ("stored", "written", "cpu_us"), 20),
     # These start once a new store has made its first dictionaries. spb-batch fills the journal twice.
-    Row("qos0-batch", Shape(10, 100, 20, qos0=True, batch_s=10), (PI,), ("day_gb", "predicted"), 62, warm_s=80),
-    Row("spb-batch", Shape(10, 100, sparkplug=True, batch_s=10), (PI,), ("day_gb", "predicted"), 160, warm_s=30),
+    Row("qos0-batch", _BATCHING._replace(topics=20, qos0=True), (PI,), ("day_gb", "predicted"), 62, warm_s=80),
+    Row("spb-batch", _BATCHING._replace(sparkplug=True), (PI,), ("day_gb", "predicted"), 160, warm_s=30),
     Row("retained", Shape(100, 1000, 20, retain=True), (SPENT, MOSQUITTO), ("written", "cpu_us"), 30, warm_s=3),
     Row("retained-1", Shape(1, topics=2000, retain=True), (FOREBAY,), ("written",), 5),
     Row("retained-100", Shape(100, 100, 20, retain=True), (INTERVAL,), ("day_gb",), 60, warm_s=3),
     Row("away-1", Shape(1, away=True), (*_ALL, SPENT), ("rate", "written"), 2, 3, 0.3),
     Row("away-50", Shape(50, away=True), _ALL, ("rate",), 2, 3, 0.3),
+    Row("drain", Shape(50, away=True), _BESIDE, ("drain",), 2, 3, 0.3),
     Row("json", _JSON, (FOREBAY, MOSQUITTO, NATS), ("rate", "cpu_us"), 5, 3),
-    Row("tls", _JSON._replace(tls=True), (FOREBAY, MOSQUITTO), ("cpu_us",), 5, 3),
+    Row("tls", _JSON._replace(tls=True), _BESIDE, ("cpu_us",), 5, 3),
 )
 
 
@@ -79,7 +83,7 @@ def server(name: str, folder: Path, shape: Shape) -> tuple[Server, int]:
         lines = {"persistence": True, "queue_qos0_messages": True, "max_inflight_messages": 32, "log_type": "error"}
         return Mosquitto(folder / "data", lines | ({"certfile": cert, "keyfile": key} if tls else {}), port=port), port
     secure = {"listeners.tls": f"127.0.0.1:{port}", "tls.cert": cert, "tls.key": key} if tls else {}
-    declared = declare(folder / "data", shape) if shape.batch_s else {}
+    declared = declare(folder / "data", shape) if shape.declared else {}
     return Broker(folder / "data", _BOARDS[name] | secure | declared, port=None if tls else port), port
 
 
@@ -88,7 +92,10 @@ def declare(data: Path, shape: Shape) -> dict[str, str]:
     data.mkdir()
     Passwords(data / "passwd").add(COLLECTOR, COLLECTOR.encode())
     keys = "queue_qos0 = true, keep_queue = true, grow_window = true"
-    return {"collector": f'[{{ name = "{COLLECTOR}", topics = ["{shape.filter}"], {keys} }}]'}
+    return {
+        "collector": f'[{{ name = "{COLLECTOR}", topics = ["{shape.filter}"], {keys} }}]',
+        "client_type": f"{COLLECTOR}=application",
+    }
 
 
 def predicted_bytes_s(broker: Server, shape: Shape, payload: float) -> float:
@@ -135,6 +142,7 @@ def measure(row: Row, name: str, seconds: float, directory: Path) -> Figures:
             passed, (cpu_end_s, written_end) = time.monotonic() - began, usage(broker.pid)
             load.confirm()
             predicted = predicted_bytes_s(broker, row.shape, load.payload_bytes) if row.shape.batch_s else 0
+            drain = load.drain() if "drain" in row.shown else 0
             load.close()
             broker.sigterm()
         count = load.sent - warm
@@ -145,5 +153,7 @@ def measure(row: Row, name: str, seconds: float, directory: Path) -> Figures:
             "day_gb": (written_end - written) / passed * 86_400 / 1e9,
             "predicted": predicted * passed / max(written_end - written, 1),
             "stored": stored_bytes(broker.data_dir) / load.sent,
+            "delay_ms": 1000 * load.delay_s / load.sent,
+            "drain": drain,
             "payload": load.payload_bytes,
         }

@@ -437,3 +437,59 @@ def test_default_expiry_applies_to_messages_without_an_expiry() -> None:
         giver.publish("t", b"2")
         b.advance(11_000)
         assert numbers(TimedClient(b, "app").early) == kept
+
+
+APP = "mqtt.persistent-session.app.persisted-messages."
+DATA = "spBv1.0/g/NDATA/n"
+
+
+def buffering(**settings: Any) -> tuple[MemoryBroker, TimedClient, TimedClient]:
+    b = MemoryBroker({"sys_interval": 0, **APPLICATIONS, **settings})
+    app, node = taker(b, "app", 1, filter="#"), TimedClient(b, "node", persistent=False)
+    node.publish(DATA, b"", 0)  # the first message of a new log waits for its commit
+    b.advance(1000)
+    app.take()
+    b.advance(5000)
+    return b, app, node
+
+
+@pytest.mark.parametrize(
+    ("settings", "count"), [({}, 10), ({APP + "buffered-msg-count": 3}, 3), ({APP + "write-and-flush": True}, 1)]
+)
+def test_upgraded_messages_are_flushed_by_count(settings: dict[str, Any], count: int) -> None:
+    _, app, node = buffering(**settings)
+    sizes = []
+    for number in range(2 * count):
+        node.publish(DATA, b"%d" % number, 0)
+        sizes.append(len(app.take()))
+    assert sizes == ([0] * (count - 1) + [count]) * 2
+
+
+@pytest.mark.parametrize(("delay_ms", "wait_ms"), [(70, 20), (500, 20), (30, 10)])
+def test_a_buffered_message_leaves_time_for_its_acknowledgement_and_is_not_written(delay_ms: int, wait_ms: int) -> None:
+    b, app, node = buffering(**{"store.qos0_delay_ms": delay_ms})
+    stored = core_of(b).commit.number
+    node.publish(DATA, b"1", 0)
+    b.advance(wait_ms - 1)
+    node.publish(DATA, b"2", 0)
+    assert app.take() == []
+    b.advance(1)
+    assert app.take() == [b"1", b"2"]
+    b.advance(delay_ms - wait_ms)
+    assert core_of(b).commit.number == stored and not core_of(b).commit.messages
+
+
+@pytest.mark.parametrize(("topic", "qos"), [("spBv1.0/g/NCMD/n", 0), ("spBv1.0/g/NCMD/n", 1), ("plain", 1), (DATA, 1)])
+def test_a_command_or_a_waiting_publisher_flushes_at_once(topic: str, qos: int) -> None:
+    _, app, node = buffering()
+    node.publish(DATA, b"1", 0)
+    node.publish(topic, b"2", qos)
+    assert app.take() == [b"1", b"2"]
+
+
+def test_messages_that_were_buffered_when_the_connection_broke_are_sent_again() -> None:
+    b, app, node = buffering()
+    node.publish(DATA, b"1", 0)
+    app.drop()
+    b.advance(100)
+    assert TimedClient(b, "app").take() == [b"1"]
