@@ -25,6 +25,7 @@ from gateway.settings.table import TABLE, Settings, SettingsError, Sources, flat
 from gateway.system.clock import read_clocks
 
 UPLOADS: Final = "certs"  # in the data folder
+BACKLOG_KEPT: Final = ". Nothing was changed; forebay config set or apply allows this with --discard"
 _DATA_PARTITION: Final = Path("/data")  # of a flashed gateway: /var and /etc/forebay are mounted from it
 _DELETIONS_SHOWN: Final = 5
 _USER_SETTINGS: Final = ("data_dir", "password_file", "realm")  # they decide who is a user or an admin
@@ -102,9 +103,9 @@ def save(
     return result
 
 
-def save_or_warn(gateway: Gateway, text: str) -> Saved:
+def save_or_warn(gateway: Gateway, text: str, discard: bool = False) -> Saved:
     """Like ``save``, and warn if the running broker refuses the settings."""
-    saved = save(gateway, text)
+    saved = save(gateway, text, discard=discard)
     if saved["fault"]:
         gateway.warn(f"{saved['file']}: saved, but the running gateway refused it: {saved['fault']}")
     return saved
@@ -116,7 +117,7 @@ def _require_backlog_kept(gateway: Gateway, text: str, sources: Sources, discard
         return
     said = "; ".join(lost[:_DELETIONS_SHOWN]) + "; and more" * (len(lost) > _DELETIONS_SHOWN)
     if not discard:
-        raise RefusedError(f"{said}. Nothing was changed; forebay config set or apply allows this with --discard")
+        raise RefusedError(said + BACKLOG_KEPT)
     gateway.warn(said)
 
 

@@ -11,9 +11,10 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from gateway.web.api import Api
 from gateway.web.edit import Editing
+from gateway.web.forms.routes import form_routes
 from gateway.web.health import Health
 from gateway.web.live import live
-from gateway.web.manage_pages import ACTIONS, ManagePages
+from gateway.web.manage_pages import ManagePages
 from gateway.web.page_state import PageState
 from gateway.web.pages import Guard, PageHandlers
 
@@ -56,7 +57,9 @@ def application(state: PageState) -> ASGIApp:
         Route("/session/queue.csv", guard.wrap(manage.queue)),
         Route("/session/end", guard.wrap(pages.session_end), methods=["GET", "POST"]),
         Route("/flows", guard.wrap(pages.flows)),
-        *(Route(f"/{name}", guard.wrap(manage.page(name)), methods=["GET", "POST"]) for name in ACTIONS),
+        *form_routes(state, pages, guard),
+        Route("/system", guard.wrap(manage.system), methods=["GET", "POST"]),
+        Route("/uplinks", guard.wrap(pages.destinations)),
         Route("/topics", guard.wrap(manage.topics)),
         Route("/ca.crt", guard.wrap(manage.ca)),
         Route("/setup", guard.wrap(manage.setup, open=True), methods=["GET", "POST"]),

@@ -11,6 +11,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from gateway.manage.operations import config
+from gateway.manage.settings_edit import BACKLOG_KEPT
 from gateway.settings.entry import Entry, discreet
 from gateway.settings.file import check, diffable, planned, read
 from gateway.settings.groups.bridge import AUTO, AutoBoolean
@@ -19,6 +20,8 @@ from gateway.settings.table import TABLE, Settings, SettingsError
 from gateway.util.masking import MASK
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError
+from gateway.web.forms.storage import DISCARD
+from gateway.web.forms.wording import reworded
 from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
@@ -28,6 +31,10 @@ HIDDEN: Final = f'{MASK}"'  # in place of a password or query string: saved, it 
 VALUE_CHARS_MAX: Final = 2000  # of a value; a table that grows with the plant may be longer
 GENERAL: Final = "general"
 HERE: Final = "/settings"
+LISTED_ON: Final = {  # the tables that have forms
+    "collector": "/destinations", "uplink": "/destinations", "mapping": "/destinations", "source": "/sources",
+    "input": "/sources",
+}  # fmt: skip
 
 
 @final
@@ -43,7 +50,7 @@ class Editing:
     async def show(self, _: Request, visitor: Visitor, __: Form) -> Response:
         return self._table(visitor, {}, "", 200)
 
-    async def review(self, _: Request, visitor: Visitor, form: Form) -> Response:
+    async def review(self, request: Request, visitor: Visitor, form: Form) -> Response:
         try:
             settings = self._state.settings.reload()
             changes = asked(form, settings)
@@ -55,9 +62,11 @@ class Editing:
             own = check(path, after)
         except SettingsError as error:
             return self._table(visitor, form, str(error), 422)
+        deleted = await self._deletions(request, visitor, changes)
         values = self._pages.frame(
             visitor, "Change these settings?", HERE, file=str(path), changes=json.dumps(changes), base=mark(before),
             diff=diff(before, after), overruled=self._overruled(settings, check(path, before), own, changes),
+            deleted=deleted,
         )  # fmt: skip
         return HTMLResponse(self._state.pages.page("review", values))
 
@@ -70,18 +79,29 @@ class Editing:
             before = read(path)
             if mark(before) != form.get("base"):
                 raise SettingsError(f"{path}: was changed by somebody else in the meantime; review your changes again")
-            saved = await self._pages.run(config.change, request, visitor, set=meant(changes))
+            discard = {"discard": True} if "discard" in form else {}
+            saved = await self._pages.run(config.change, request, visitor, set=meant(changes), **discard)
         except (ValueError, RecursionError):
             return self._table(visitor, {}, "Invalid form: reload the page.", 422)
         except SettingsError as error:
             return self._table(visitor, {}, str(error), 409)
         except HttpError as error:
-            return self._table(visitor, {}, str(error), 403 if error.status == 403 else 409)
+            typed = {PREFIX + name: text for name, text in changes.items()}
+            return self._table(visitor, typed, reworded(str(error), (DISCARD,)), 403 if error.status == 403 else 409)
         values = self._pages.frame(
             visitor, "Settings changed", HERE, file=str(path), names=list(changes), later=saved["later"],
             fault=saved["fault"] if saved["running"] else "it is not running", confirm_s=saved.get("confirm_within_s"),
         )  # fmt: skip
         return HTMLResponse(self._state.pages.page("saved", values))
+
+    async def _deletions(self, request: Request, visitor: Visitor, changes: dict[str, str]) -> str:
+        """Describe the queued messages that the change would delete. Any other refusal comes with saving."""
+        try:
+            await self._pages.run(config.change, request, visitor, set=meant(changes), dry_run=True)
+        except HttpError as error:
+            deleted, is_guarded, _ = str(error).partition(BACKLOG_KEPT)
+            return deleted if is_guarded else ""
+        return ""
 
     def _path(self) -> Path:
         path = self._state.settings.sources.config
@@ -126,7 +146,7 @@ def groups(settings: Settings, form: Form) -> list[Values]:
                 "name": name, "help": entry.help, "allowed": entry.kind.allowed, "value": now[:VALUE_CHARS_MAX],
                 "shown": form.get(PREFIX + name, now[:VALUE_CHARS_MAX]), "field": PREFIX + name, "default": default,
                 "changed": now != default, "words": words(entry), "secret": HIDDEN in now,
-                "long": len(now) > VALUE_CHARS_MAX,
+                "long": len(now) > VALUE_CHARS_MAX, "listed_on": LISTED_ON.get(name),
             }
         )  # fmt: skip
     return [

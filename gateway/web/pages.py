@@ -42,8 +42,8 @@ class Guard:
     def __init__(self, state: PageState) -> None:
         self._state = state
 
-    def wrap(self, page: Page, open: bool = False) -> Callable[[Request], Awaitable[Response]]:
-        """Wrap a page handler; ``open`` pages need no login."""
+    def wrap(self, page: Page, open: bool = False, bytes_max: int = 0) -> Callable[[Request], Awaitable[Response]]:
+        """Wrap a page handler; ``open`` pages need no login. ``bytes_max`` allows a larger form than usual."""
 
         async def guarded(request: Request) -> Response:
             access = self._state.access
@@ -64,7 +64,7 @@ class Guard:
             if request.method == "POST":
                 try:
                     async with asyncio.timeout(FORM_S):
-                        found = await read_form(request)
+                        found = await read_form(request, bytes_max or FORM_BYTES_MAX)
                 except TimeoutError:
                     return PlainTextResponse("timed out reading the form\n", 408)
                 if found is None:
@@ -86,13 +86,13 @@ class Guard:
         return guarded
 
 
-async def read_form(request: Request) -> Form | None:
+async def read_form(request: Request, bytes_max: int) -> Form | None:
     """Return a form's fields, with the last value for each name; None if the form is too large."""
     body = bytearray()
     try:
         async for part in request.stream():
             body += part
-            if len(body) > FORM_BYTES_MAX:
+            if len(body) > bytes_max:
                 return None
     except ClientDisconnect:
         return None

@@ -114,7 +114,7 @@ def visit(browser: Any, width: int, login: Any, **more: Any) -> Iterator[Any]:
 
 
 def own(url: str) -> bool:
-    return url.startswith(("http://127.0.0.1:", "data:"))
+    return url.startswith(("http://127.0.0.1:", "https://127.0.0.1:", "data:"))
 
 
 def sign_in(page: Any, stand: Stand, user: str = USER, password: str = PASSWORD) -> None:

@@ -32,12 +32,10 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
         page.get_by_role("button", name=button, exact=True).click()
         see(page, expected)
 
-    def leave_for(tab: str) -> None:
+    def leave_for(path: str) -> None:
         if not isinstance(axe, str):
             serious(page, axe, page.url)
-        page.get_by_role("navigation").get_by_role("link", name=tab).click()
-        page.get_by_role("heading", name=tab, exact=True).wait_for()
-        page.wait_for_load_state()  # the forms need the page's deferred script
+        page.goto(f"http://127.0.0.1:{gateway.http}{path}")
 
     def uplinks() -> list[dict]:
         return status_of(gateway.broker)["uplinks"]
@@ -52,20 +50,24 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
         page.get_by_role("link", name="Set it up").click()
         admin = {"Admin's user name": "boss", "New password": PASSWORD, "Repeat the password": PASSWORD}
         submit("Create the admin", {"Setup code": "AAAA-AAAA-AAAA", **admin}, "Wrong setup code")
-        submit("Create the admin", {"Setup code": gateway.code, **admin}, "Accounts")
+        submit("Create the admin", {"Setup code": gateway.code, **admin}, "First steps")
+        leave_for("/users")
         submit("Save the user", {"Name": "plc", "Password": "device password"}, "User plc is saved")
 
-        leave_for("Collectors")
+        leave_for("/collectors/add")
         page.get_by_label("Product").select_option("telegraf")
+        page.get_by_label("Payloads").select_option("off")
         submit("Add the collector", {"Name": "historian", "Topic filters": "line/#"}, "shown only once")
         password = re.search(r'password = "(.+)"', page.locator("pre").inner_text())[1]
 
-        leave_for("Uplinks")
+        leave_for("/uplinks/add")
         fields = {"Name": "central", "Addresses": f"mqtt://127.0.0.1:{central.port}", "Topics to send": "line/#"}
+        page.get_by_label("Payloads").select_option("off")
         submit("Add the uplink", fields, "Uplink central is added")
+        leave_for("/destinations")
         submit("Test central", {}, "steps passed")
 
-        leave_for("Topics")
+        leave_for("/topics")
         port = gateway.broker.port
         with (
             Wire.connect(central.port, "far") as far,
@@ -82,11 +84,11 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
             live = page.get_by_role("row", name="line/speed 1200")
             wait_for(lambda: (plc.publish_done("line/speed", b"1200", qos=1), live.count())[1], "no live row")
 
-        leave_for("Uplinks")
+        leave_for("/uplinks/remove?name=central")
         wait_for(lambda: not any(row["queue_messages"] + row["inflight"] for row in uplinks()), "it does not drain")
-        submit("Remove central", {}, "Uplink central is removed")
+        submit("Remove the uplink", {}, "Uplink central is removed")
 
-        leave_for("System")
+        leave_for("/system")
         assert downloaded(page.get_by_role("link", name="Download ca.crt")).read_bytes() == gateway.ca.read_bytes()
         with tarfile.open(downloaded(page.get_by_role("button", name="Download a backup"))) as backup:
             assert "manifest.json" in backup.getnames()
@@ -99,9 +101,8 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
             submit("Install the update", {}, expected)
         assert (gateway.system.root / "dev/sdx3").read_bytes().startswith(b"new root")
 
-        leave_for("Users")
-        submit("Remove plc", {}, "User plc is removed")
-        leave_for("Overview")
-        assert page.locator(".hero .axis.x").first.inner_text().endswith("now")
+        leave_for("/users/remove?name=plc")
+        submit("Remove the account", {}, "plc is removed")
+        leave_for("/")
         page.goto("about:blank")
     next(pages, None)

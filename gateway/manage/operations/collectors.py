@@ -61,6 +61,8 @@ class CollectorRow(TypedDict):
 
 class ShownCollector(CollectorRow):
     set: list[str]  # the lines of its own configuration, without the password
+    max_inflight: NotRequired[int]  # 0 = the default; an earlier release omits both
+    drain_rate: NotRequired[int]
 
 
 class AddedCollector(TypedDict):
@@ -250,7 +252,10 @@ def show(
         rule.failover_client_id, rule.stamp, rule.delivery(), rule.values,
     )  # fmt: skip
     row = next(one for one in list_.function(gateway) if one["name"] == name)
-    return {**row, "set": client_config(wanted, PASSWORD)}
+    return {
+        **row, "set": client_config(wanted, PASSWORD), "max_inflight": wanted.max_inflight or 0,
+        "drain_rate": wanted.drain_rate or 0,
+    }  # fmt: skip
 
 
 @operation("DELETE", "/collectors", ADMIN)

@@ -14,7 +14,7 @@ from gateway.manage.settings_edit import save_or_warn
 from gateway.settings.entry import RowError
 from gateway.settings.file import read
 from gateway.settings.groups.mapping import FIELDS, LEVEL, MappingRow, mapping_of
-from gateway.settings.rows import with_rows, without_rows
+from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.status.sparkplug import MappingStatus
 from gateway.system.clock import read_clocks
 
@@ -65,13 +65,9 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     Here, `values` is true by default.
     """
     path, settings, row = gateway.settings_file, gateway.settings, _parsed(mapping)
-    for other in settings.mapping:
-        if other.name == row.name:
-            raise UsageError(f"{row.name}: mapping already exists; remove it with forebay mapping remove {row.name}")
-        if other.topic == row.topic:
-            raise UsageError(f"{row.topic}: the mapping {other.name} already takes these messages")
-    if not LEVEL.search(row.group + row.node) and _is_real(gateway, row.group, row.node):
-        raise RefusedError(f"{row.group}/{row.node} is the id of a real edge node: choose another group or node")
+    if any(other.name == row.name for other in settings.mapping):
+        raise UsageError(f"{row.name}: mapping already exists; remove it with forebay mapping remove {row.name}")
+    _require_free(gateway, row)
     saved = save_or_warn(gateway, with_rows(path, read(path), {"mapping": [row.as_table()]}))
     for other in settings.mapping:
         if overlap(other.topic, row.topic):
@@ -84,12 +80,23 @@ def add(gateway: Gateway, mapping: dict[str, Any]) -> AddedMapping:
     return {"name": row.name, "file": str(path), "running": saved["running"]}
 
 
+@operation("POST", "/mappings/set", ADMIN)
+def set_(gateway: Gateway, name: str, mapping: dict[str, Any]) -> AddedMapping:
+    """Change the given keys of a mapping, except its name. Null restores a key's default."""
+    path, old = gateway.settings_file, _named(gateway, name)
+    if "name" in mapping:
+        raise UsageError(f"{name}: a mapping cannot be renamed")
+    table = {"values": False} | old.as_table() | mapping
+    _require_free(gateway, _parsed({key: value for key, value in table.items() if value is not None}))
+    saved = save_or_warn(gateway, with_keys(path, read(path), "mapping", lambda row: row.get("name") == name, mapping))
+    return {"name": name, "file": str(path), "running": saved["running"]}
+
+
 @operation("DELETE", "/mappings", ADMIN)
 def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a mapping. Its nodes and devices die, and their metrics are forgotten. Dead letters stay."""
     path = gateway.settings_file
-    if all(row.name != name for row in gateway.settings.mapping):
-        raise UsageError(f"{name}: no such mapping; forebay mapping list shows them")
+    _named(gateway, name)
     save_or_warn(gateway, without_rows(path, read(path), {"mapping": lambda row: row.get("name") == name}))
     return {"name": name, "removed": True}
 
@@ -118,6 +125,22 @@ def try_(gateway: Gateway, topic: str, payload: str, mapping: dict[str, Any] | N
         why = f"the id {result['group']}/{result['node']} belongs to a real edge node"
         return result | {"metrics": [], "dead_letter": why}
     return result
+
+
+def _named(gateway: Gateway, name: str) -> MappingRow:
+    for row in gateway.settings.mapping:
+        if row.name == name:
+            return row
+    raise UsageError(f"{name}: no such mapping; forebay mapping list shows them")
+
+
+def _require_free(gateway: Gateway, row: MappingRow) -> None:
+    """Refuse the topic of another mapping, and the id of a real edge node."""
+    for other in gateway.settings.mapping:
+        if other.topic == row.topic and other.name != row.name:
+            raise UsageError(f"{row.topic}: the mapping {other.name} already takes these messages")
+    if not LEVEL.search(row.group + row.node) and _is_real(gateway, row.group, row.node):
+        raise RefusedError(f"{row.group}/{row.node} is the id of a real edge node: choose another group or node")
 
 
 def _parsed(mapping: dict[str, Any]) -> MappingRow:

@@ -18,8 +18,8 @@ from gateway.services.report.state import NEVER
 from gateway.services.report.traffic_summary import Seen, machine_of, members, seen_in
 from gateway.settings.entry import RowError
 from gateway.settings.file import read
-from gateway.settings.groups.source import NAME_CHARS_MAX, SourceRules
-from gateway.settings.rows import with_rows, without_rows
+from gateway.settings.groups.source import NAME_CHARS_MAX, SourceRule, SourceRules
+from gateway.settings.rows import with_keys, with_rows, without_rows
 from gateway.status.health import HealthFacts
 from gateway.system.clock import read_clocks
 
@@ -103,17 +103,23 @@ def _suggestions(seen: dict[str, Seen], names: set[str]) -> list[Source]:
 @operation("POST", "/sources", ADMIN)
 def add(gateway: Gateway, name: str, topic: str = "", node: str = "", silence: str = "5m") -> ChangedSource:
     """Expect messages on a `topic` filter or from a Sparkplug `node` (GROUP/NODE), at most `silence` apart."""
-    if bool(topic) == bool(node):
-        raise UsageError(f"{name}: expected either a topic filter (--topic) or a Sparkplug node (--node)")
-    row = {"name": name, **({"topic": topic} if topic else {"node": node}), "silence": silence}
-    try:
-        SourceRules().row(row, "source")
-    except RowError as error:
-        raise UsageError(str(error)) from None
-    path = gateway.settings_file
+    row, path = _checked(name, topic, node, silence), gateway.settings_file
     if any(other.name == name for other in gateway.settings.source):
         raise UsageError(f"{name}: source already exists; remove it with forebay source remove {name}")
     saved = save_or_warn(gateway, with_rows(path, read(path), {"source": [row]}))
+    return {"name": name, "file": str(path), "running": saved["running"]}
+
+
+@operation("POST", "/sources/set", ADMIN)
+def set_(
+    gateway: Gateway, name: str, topic: str | None = None, node: str | None = None, silence: str | None = None
+) -> ChangedSource:
+    """Change what is given of a source. An empty `topic` or `node` is removed."""
+    path, rule = gateway.settings_file, _named(gateway, name)
+    _checked(name, rule.topic if topic is None else topic, rule.node if node is None else node, silence or "5m")
+    given = {"topic": topic, "node": node, "silence": silence}
+    keys = {key: value or None for key, value in given.items() if value is not None}
+    saved = save_or_warn(gateway, with_keys(path, read(path), "source", lambda row: row.get("name") == name, keys))
     return {"name": name, "file": str(path), "running": saved["running"]}
 
 
@@ -121,7 +127,25 @@ def add(gateway: Gateway, name: str, topic: str = "", node: str = "", silence: s
 def remove(gateway: Gateway, name: str) -> ChangedSource:
     """Stop expecting a source. Its alarms end, and the report keeps its interruptions."""
     path = gateway.settings_file
-    if all(rule.name != name for rule in gateway.settings.source):
-        raise UsageError(f"{name}: no such source; forebay source list shows them")
+    _named(gateway, name)
     saved = save_or_warn(gateway, without_rows(path, read(path), {"source": lambda row: row.get("name") == name}))
     return {"name": name, "file": str(path), "running": saved["running"]}
+
+
+def _named(gateway: Gateway, name: str) -> SourceRule:
+    for rule in gateway.settings.source:
+        if rule.name == name:
+            return rule
+    raise UsageError(f"{name}: no such source; forebay source list shows them")
+
+
+def _checked(name: str, topic: str, node: str, silence: str) -> dict[str, str]:
+    """Return a source's row. Raises UsageError."""
+    if bool(topic) == bool(node):
+        raise UsageError(f"{name}: expected either a topic filter (--topic) or a Sparkplug node (--node)")
+    row = {"name": name, **({"topic": topic} if topic else {"node": node}), "silence": silence}
+    try:
+        SourceRules().row(row, "source")
+    except RowError as error:
+        raise UsageError(str(error)) from None
+    return row

@@ -5,7 +5,7 @@ import socket
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Annotated, Final, NotRequired, TypedDict, final
+from typing import Annotated, Any, Final, NotRequired, TypedDict, final
 
 from gateway.auth.tokens import OPERATOR
 from gateway.core.base.identity import MONITOR_PREFIX
@@ -20,6 +20,9 @@ from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_publish
 from gateway.mqtt.packets import V5, Ack, Connack, Connect, Disconnect, Filter, Packet, Publish, Suback, Subscribe
 from gateway.net.check_client import describe
+from gateway.settings.entry import RowError
+from gateway.settings.groups.values import VALUES
+from gateway.system.clock import read_clocks
 from sparkplug.topic import CERTIFICATES
 
 TOPICS_MAX: Final = 500
@@ -39,6 +42,13 @@ class TopicRow(TypedDict):
     sparkplug: NotRequired[str | None]
 
 
+class Sample(TypedDict):
+    topic: str
+    payload: str
+    metrics: list[dict[str, Any]]  # as on decoded topics
+    notes: list[str]  # why it was not read, or why its times were not used
+
+
 class Topics(TypedDict):
     topics: list[TopicRow]
     more: bool
@@ -47,8 +57,7 @@ class Topics(TypedDict):
 @operation("POST", "/topics/watch", OPERATOR, audited=False)
 def watch(gateway: Gateway, filter: str = "#") -> dict[str, str]:
     """Subscribe to a topic filter, and return the `id` for reading. It ends after 15 s without a request."""
-    if not _fits(filter) or not check_filter(filter, 0) or filter.startswith("$share/"):
-        raise UsageError(f"{filter}: expected a topic filter such as line/#")
+    _check_filter(filter)
     return {"id": _watches.open(_client(gateway, filter))}
 
 
@@ -84,6 +93,47 @@ def read(gateway: Gateway, id: str, seconds: Annotated[float, Range(0.1, 5)] = 1
 def unwatch(gateway: Gateway, id: str) -> None:
     """End a subscription."""
     _watches.close(id)
+
+
+@operation("POST", "/topics/sample", OPERATOR, audited=False, slow=True)
+def sample(
+    gateway: Gateway, filters: list[str], seconds: Annotated[float, Range(0.1, 10)] = 5,
+    value_options: dict[str, object] | None = None, payload: str | None = None,
+) -> Sample | None:  # fmt: skip
+    """Wait for a message that matches a filter, and return it with the values that are read from it; null if none
+    arrives. With `payload`, read that instead, and take the first filter for its topic.
+    """
+    from gateway.collect.value_table import Entry, ValueTable  # protobuf takes several megabytes
+
+    try:
+        table = ValueTable(VALUES.parse(value_options or True))
+    except RowError as error:
+        raise UsageError(str(error.inside("values"))) from None
+    for one in filters or [""]:
+        _check_filter(one)
+    found = _next_message(gateway, filters, seconds) if payload is None else (filters[0], payload.encode(), None)
+    if found is None:
+        return None
+    (topic, data, birth), now = found, read_clocks().wall_ms
+    if birth is not None:
+        table.learn(birth[0].removeprefix(CERTIFICATES), birth[1], now)
+    rows = table.values(Entry(topic, data, now, now, "synchronised"))
+    return {
+        "topic": topic, "payload": data.decode(errors="replace"),
+        "metrics": [row for row in rows if "name" in row][:TOPICS_MAX],
+        "notes": list(dict.fromkeys(row["note"] for row in rows if row.get("note"))),
+    }  # fmt: skip
+
+
+def _next_message(gateway: Gateway, filters: list[str], seconds: float) -> tuple[str, bytes, Birth | None] | None:
+    with _client(gateway, *filters) as client:
+        for packet in client.packets(seconds):
+            if isinstance(packet, Publish) and 0 < len(packet.payload) <= PAYLOAD_BYTES_MAX:
+                name = packet.topic.decode(errors="replace")
+                birth = client.births.take(name, packet.payload)
+                if any(matches(one, name) for one in filters):
+                    return name, packet.payload, birth
+    return None
 
 
 @operation("POST", "/topics", OPERATOR, slow=True)
@@ -133,16 +183,17 @@ class _Client:
 
 
 @contextmanager
-def _client(gateway: Gateway, filter: str = "") -> Iterator[_Client]:
-    """Connect as the caller, and subscribe if there is a filter."""
+def _client(gateway: Gateway, filter: str = "", *more: str) -> Iterator[_Client]:
+    """Connect as the caller, and subscribe if there are filters."""
     with ControlConnection(gateway.control_socket) as control:
         client = _Client(control.become_mqtt(), filter)
         client.send(Connect(V5, f"{MONITOR_PREFIX}{secrets.token_hex(8)}", True, 0, gateway.caller.user or None))
         if next(client.packets(_ANSWER_S), None) is None:
             raise RefusedError(f"the broker did not answer within {_ANSWER_S:g} s")
         if filter:
-            filters = [Filter(filter, 0, retain_as_published=True)]
-            if overlap(filter, "spBv1.0/#"):  # for the metric names; without permission, aliases are shown
+            filters = [Filter(one, 0, retain_as_published=True) for one in (filter, *more)]
+            # for the metric names; without permission, aliases are shown
+            if any(overlap(one, "spBv1.0/#") for one in (filter, *more)):
                 filters.append(Filter(CERTIFICATES + "#", 0))
             client.send(Subscribe(1, filters))
             answer = next(client.packets(_ANSWER_S), None)
@@ -153,6 +204,11 @@ def _client(gateway: Gateway, filter: str = "") -> Iterator[_Client]:
         finally:
             with suppress(OSError):
                 client.send(Disconnect(0))
+
+
+def _check_filter(filter: str) -> None:
+    if not _fits(filter) or not check_filter(filter, 0) or filter.startswith("$share/"):
+        raise UsageError(f"{filter}: expected a topic filter such as line/#")
 
 
 def _fits(topic: str) -> bool:

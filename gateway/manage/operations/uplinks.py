@@ -10,6 +10,7 @@ from gateway.appliance import settings_gate
 from gateway.auth.tokens import OPERATOR, READ_ONLY
 from gateway.commission.collector_presets import decoded_rules, sends_sparkplug
 from gateway.core.base.uplink_config import REPLAY_PREFIX, SESSION_PREFIX
+from gateway.manage import masked
 from gateway.manage.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -18,12 +19,14 @@ from gateway.manage.operations.queues import finish_edit
 from gateway.manage.settings_edit import Saved, save, save_or_warn
 from gateway.settings.entry import RowError
 from gateway.settings.file import planned, read
-from gateway.settings.groups.uplink import UplinkRow, parsed, with_queue_qos0
+from gateway.settings.groups.uplink import UplinkRow, Uplinks, parsed, with_queue_qos0
+from gateway.settings.row_kinds import table_of
 from gateway.settings.rows import with_keys, with_rows, without_rows
+from gateway.settings.sources import parse
 from gateway.settings.uplink_presets import NO_PRESET, PRESETS
 from gateway.status.sparkplug import ReplayRow
 from gateway.status.uplinks import ListedUplink
-from gateway.util.masking import mask_urls_in
+from gateway.util.masking import MASK, mask_urls_in
 
 
 class AddedUplink(TypedDict):
@@ -68,15 +71,11 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     """
     from gateway.services.uplink.core_config import rule_problem  # imported on demand
 
-    path = gateway.settings_file
-    try:
-        new = parsed(uplink, "")
-    except RowError as error:
-        raise UsageError(f"uplink{error}") from None
+    path, new = gateway.settings_file, _parsed(uplink)
     name, is_open = new.name, settings_gate.is_open()
     changes: dict[str, object] = {}
-    if new.values is not None and any(map(sends_sparkplug, uplink.get("rules", ()))):
-        uplink = uplink | {"rules": decoded_rules(gateway.settings.decoded_prefix, uplink["rules"])}
+    if rules := _decoded(gateway, uplink, new):
+        uplink = uplink | {"rules": rules}
         changes = decoding_settings(gateway)
     text = planned(path, changes) if changes else read(path)
     saved = save(gateway, with_rows(path, text, {"uplink": [with_queue_qos0(uplink, is_open)]}))
@@ -96,13 +95,64 @@ def add(gateway: Gateway, uplink: dict[str, Any]) -> AddedUplink:
     return {"name": name, "file": str(path), "state": state}
 
 
+@operation("GET", "/uplinks/show", READ_ONLY)
+def show(gateway: Gateway, name: str) -> dict[str, Any]:
+    """Return the keys of an uplink that differ from their defaults. Secrets are masked."""
+    return table_of(Uplinks().show_row(uplink_named(gateway.settings.uplink, name)))
+
+
 @operation("POST", "/uplinks/set", OPERATOR)
-def set_(gateway: Gateway, name: str, queue_qos0: bool) -> Saved:
-    """Change whether an uplink queues QoS 0 messages. Its queue stays."""
-    path = gateway.settings_file
+def set_(
+    gateway: Gateway,
+    name: str,
+    queue_qos0: bool | None = None,
+    uplink: dict[str, Any] | None = None,
+    discard: bool = False,
+) -> Saved:
+    """Change the keys of an uplink that `uplink` has, except its name. Its queue stays.
+
+    Null restores a key's default, and `***` keeps a secret. Only an admin can send the stored password elsewhere.
+    `discard` allows a limit that deletes queued messages.
+    """
+    from gateway.services.uplink.core_config import rule_problem  # imported on demand
+
+    path, keys = gateway.settings_file, dict(uplink or {})
     uplink_named(gateway.settings.uplink, name)
-    keys = {"queue_qos0": queue_qos0 or None}
-    return save_or_warn(gateway, with_keys(path, read(path), "uplink", lambda row: row.get("name") == name, keys))
+    if queue_qos0 is not None:
+        keys["queue_qos0"] = queue_qos0 or None
+    if not keys or "name" in keys:
+        raise UsageError(f"{name}: expected keys to change, other than the name")
+    old = next((row for row in parse(read(path).encode(), str(path)).get("uplink", []) if row["name"] == name), None)
+    if old is None:
+        raise RefusedError(f"{name} is declared in the broker's environment or command line, and not in {path}")
+    wanted = old | ({"password": MASK} if old.get("password") else {}) | keys
+    missing: list[str] = []
+    (row,) = masked.unmasked(gateway, "uplink", [{k: v for k, v in wanted.items() if v is not None}], missing)
+    if missing:
+        raise UsageError(masked.complaint(missing))
+    keys = {key: None if value is None else row[key] for key, value in keys.items()}
+    new, text = _parsed(row), read(path)
+    if keys.keys() & {"values", "rules"} and (rules := _decoded(gateway, row, new)):
+        keys["rules"] = rules
+        text = planned(path, changes) if (changes := decoding_settings(gateway)) else text
+    saved = save_or_warn(gateway, with_keys(path, text, "uplink", lambda one: one.get("name") == name, keys), discard)
+    if problem := rule_problem(new):
+        gateway.warn(f"{name}: {problem}")
+    return saved
+
+
+def _parsed(uplink: dict[str, Any]) -> UplinkRow:
+    try:
+        return parsed(uplink, "")
+    except RowError as error:
+        raise UsageError(f"uplink{error}") from None
+
+
+def _decoded(gateway: Gateway, uplink: dict[str, Any], row: UplinkRow) -> Sequence[object]:
+    """Return the rules with decoded topics in place of Sparkplug ones, if an uplink of values has any."""
+    if row.values is None or not any(map(sends_sparkplug, uplink.get("rules", ()))):
+        return []
+    return decoded_rules(gateway.settings.decoded_prefix, uplink["rules"])
 
 
 @operation("DELETE", "/uplinks", OPERATOR)

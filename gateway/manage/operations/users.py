@@ -7,6 +7,7 @@ from gateway.auth.passwords import generate as generated
 from gateway.auth.policy import ADMIN, Access, Ban, read_ban
 from gateway.auth.tokens import READ_ONLY
 from gateway.core.base.acl import ANONYMOUS, OPERATOR, ROLES
+from gateway.manage.endpoint import endpoint
 from gateway.manage.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
@@ -28,6 +29,13 @@ class AddedUser(TypedDict):
     user: str
     added: bool  # False if only its password changed
     password: NotRequired[str]
+
+
+class ClientEndpoint(TypedDict):
+    host: str
+    port: int
+    tls: bool
+    own_ca: bool  # the gateway's CA has issued its certificate
 
 
 class RemovedUser(TypedDict):
@@ -53,12 +61,14 @@ def add(
     generate: bool = False,
     default_role: str | None = None,
     strict: bool = False,
+    new: bool = False,
 ) -> AddedUser:
     """Add a user or change the password. Without `role` the role is unchanged, and a new user gets `default_role`;
     "none" removes it.
 
     With `generate`, the gateway creates the password and returns it once. Such a password is much cheaper to verify.
     A password of under 8 characters for an admin or operator gives a warning, or an error with `strict`.
+    With `new`, a name that exists is refused.
     """
     if generate and password:
         raise UsageError("expected either a password or generate")
@@ -68,6 +78,8 @@ def add(
     access = Access(gateway.settings.access_file)
     if role is None and name not in passwords.names() and name not in access.roles:
         role = default_role
+    if new and (name in passwords.names() or name in access.roles):
+        raise UsageError(f"{name}: a user with this name exists already")
     weakness = "" if generate else _weakness(name, password, role or access.role_of(name))
     if weakness and strict:
         raise UsageError(weakness)
@@ -79,6 +91,26 @@ def add(
     setup_code.end_if_spent(passwords, Access(gateway.settings.access_file))
     gateway.reload_users()
     return {"user": name, "added": added, "password": secret.decode()} if generate else {"user": name, "added": added}
+
+
+@operation("POST", "/users/set", ADMIN)
+def set_(gateway: Gateway, name: str, password: str = "", role: str | None = None, generate: bool = False) -> AddedUser:
+    """Change the password or the role of a user who exists. Arguments are as for adding, with `strict`."""
+    if all(row["user"] != name for row in list_.function(gateway)):
+        raise UsageError(f"{name}: no such user")
+    if password or generate:
+        return add.function(gateway, name, password, role, generate, strict=True)
+    if role is None:
+        raise UsageError(f"{name}: expected a password or a role")
+    set_role.function(gateway, name, role)
+    return {"user": name, "added": False}
+
+
+@operation("GET", "/users/endpoint", ADMIN)
+def address(gateway: Gateway) -> ClientEndpoint:
+    """Return the address at which a client reaches this gateway, with TLS if there is such a listener."""
+    found = endpoint(gateway, "", None)
+    return {"host": found.host, "port": found.port, "tls": found.tls, "own_ca": bool(found.ca_pem)}
 
 
 @operation("DELETE", "/users", ADMIN)

@@ -147,7 +147,7 @@ async def test_password_is_never_shown_or_overwritten_by_its_mask(tmp_path: Path
     async with Rig(tmp_path, config=FILE + UPLINK) as rig:
         page = await rig.get("/settings")
         assert "s3cret" not in page.text
-        assert "holds a password: change it in the file" in page.text
+        assert "holds a password: change it with the forms" in page.text
         review = await rig.post("/settings/review", form={"set.uplink": "[]", NAME: "50"})
         assert review.status == 200
         assert "s3cret" not in review.text

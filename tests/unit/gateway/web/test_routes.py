@@ -9,7 +9,8 @@ from starlette.routing import Route
 from gateway.auth.policy import Access
 from gateway.auth.tokens import ROLES, Tokens
 from gateway.manage.catalog import catalog
-from gateway.web.manage_pages import ACTIONS
+from gateway.web import manage_pages
+from gateway.web.forms.routes import ACTIONS, FORMS
 from tests.support.process.asgi import called
 from tests.support.process.status_page import basic
 from tests.unit.gateway.web.rig import FAR, Rig
@@ -88,10 +89,12 @@ async def test_operator_cannot_perform_admin_actions_through_forms(tmp_path: Pat
         rig.passwords.add("ann", b"right")
         await rig.post("/login", form={"user": "ann", "password": "right"}, **FAR)
         before = snapshot(tmp_path)
-        for page, actions in ACTIONS.items():
-            for name in (name for name, action in actions.items() if action.operation.role == "admin"):
-                form = {"action": name, "name": "ann", "password": "another one", "role": "admin"}
-                assert (await rig.post(f"/{page}", form=form, **FAR)).status == 403, (page, name)
+        posts = [(form.path, "", form.operation) for form in FORMS]
+        posts += [(path, name, form.operation) for path, forms in ACTIONS.items() for name, form in forms.items()]
+        posts += [("/system", name, action.operation) for name, action in manage_pages.ACTIONS.items()]
+        for path, action, _ in (post for post in posts if post[2].role == "admin"):
+            form = {"action": action, "name": "ann", "password": "another one", "role": "admin"}
+            assert (await rig.post(path, form=form, **FAR)).status == 403, (path, action)
         assert snapshot(tmp_path) == before and not Access(tmp_path / "access.toml").admins
 
 

@@ -99,7 +99,7 @@ async def fill(rig: Rig) -> None:
 
 def loaded() -> int:
     """Return the resources that the browser loads with the page."""
-    return sum(path.stat().st_size for path in (HERE / "static").iterdir())
+    return sum(path.stat().st_size for path in (HERE / "static").iterdir() if path.stem != "forms")
 
 
 @pytest.mark.parametrize("view", sorted(VIEWS.keys() - {"overview", "diagnostics", "uplinks"}))

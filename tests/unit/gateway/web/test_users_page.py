@@ -27,8 +27,8 @@ async def save(rig: Rig, name: str, password: str, role: str = "") -> int:
 
 
 async def test_preset_role_keeps_that_of_a_user_and_makes_a_new_one_a_device(rig: Rig, tmp_path: Path) -> None:
-    select = (await rig.get("/users")).text.partition('<select id="role"')[2]
-    assert select.partition("<option ")[2].startswith('value=""') and "selected" not in select
+    select = (await rig.get("/users")).text.partition('<select id="field-role"')[2]
+    assert select.partition("<option ")[2].startswith('value="" selected')
     roles = {"monitor": "application", "roleless": "", "new": "device", "boss": "admin"}
     for name in roles:
         assert await save(rig, name, "a new password") == 200

@@ -6,10 +6,8 @@ import pytest
 
 from gateway.appliance import settings_gate
 from gateway.appliance.slots import TRIAL
-from gateway.cli.common.target import gateway_at
 from gateway.services.uplink.core_config import uplink_of
 from gateway.settings.table import Sources, load
-from gateway.web.manage_pages import ACTIONS
 
 ALL = {"queue_qos0", "keep_queue", "grow_window"}
 UPLINK = ("uplink", "add", "cloud", "mqtt://127.0.0.1:9", "--out", "line/#")
@@ -113,19 +111,6 @@ def test_set_gives_a_collector_with_values_the_decoded_topics(run, file, added, 
     assert (found.decoded_enabled, found.collector[0].topics) == (True, ("line/#", "uns/#"))
     for topic in ("uns/g/n/d/x", "spBv1.0/g/DDATA/n/d"):
         run("acl", "check", "read", topic, "--user", "h")
-
-
-def test_web_forms_declare_values(file, monkeypatch):
-    monkeypatch.chdir(file.parent)
-    gateway = gateway_at(file, None)
-    form = {"name": "h", "product": "telegraf", "topics": "spBv1.0/#", "values": "on", "timestamp": "off"}
-    form |= {"timestamp_format": "unix_ms", "addresses": "mqtt://127.0.0.1:9", "out": "spBv1.0/#"}
-    for page in ("collectors", "uplinks"):
-        action = ACTIONS[page]["add"]
-        gateway.call(action.operation, **action.arguments(form))
-    found = load(Sources(file))
-    assert found.collector[0].values and found.uplink[0].values
-    assert [*found.collector[0].topics, found.uplink[0].rules[0].filter] == ["uns/#", "uns/#"]
 
 
 def test_set_lets_a_sparkplug_host_send_commands_to_its_new_group(run):

@@ -1,0 +1,150 @@
+"""The forms for devices and other users."""
+
+import dataclasses
+from typing import Final
+
+from gateway.auth.policy import ADMIN
+from gateway.core.base.acl import APPLICATION, DEVICE, OPERATOR, SPARKPLUG_HOST
+from gateway.manage.operations import sessions, users
+from gateway.manage.operations.users import AddedUser
+from gateway.util.units import count
+from gateway.web.forms.fields import CHOICE, SECRET, SWITCH, Field, FieldError, filled
+from gateway.web.forms.form import Content, Form, Job, Note, Printed, Table, link, row_named
+from gateway.web.render import Values
+
+_ROLES: Final = (
+    (DEVICE, "Device: publishes"),
+    (APPLICATION, "Application: reads all topics"),
+    (SPARKPLUG_HOST, "Sparkplug host: reads Sparkplug, and sends commands"),
+    (OPERATOR, "Operator: also uses this site"),
+    (ADMIN, "Admin: also manages users, keys, backups and updates"),
+)
+_LENGTH: Final = "At least 8 characters for an admin or operator."
+
+
+async def _login(job: Job, user: AddedUser) -> Content:
+    """Print what a client needs to connect, with the password if the gateway has generated it."""
+    end = await job.peek(users.address) or {}
+    lines = [f"address    {end['host']}", f"port       {end['port']}"] if end else []
+    lines += [
+        f"TLS        {'on' if end.get('tls') else 'off'}",
+        f"user       {job.name}",
+        f"password   {user.get('password', '(as you typed it)')}",
+        "client id  any that no other client has",
+        "QoS        1; Sparkplug needs no change",
+    ]
+    notes = [Note("The password is shown only once.")] if "password" in user else []
+    links = [link("Download ca.crt", "/ca.crt")] if end.get("own_ca") else []
+    printed = Printed("Enter this on the device", "device.txt", "\n".join(lines) + "\n")
+    return Content(notes, printed=printed, links=[*links, link("See live values", "/values")])
+
+
+async def _new_password(job: Job, user: AddedUser) -> Content:
+    if "password" not in user:
+        return Content()
+    return Content(
+        [Note("The password is shown only once.")], printed=Printed("Password", "password.txt", user["password"])
+    )
+
+
+async def _user(job: Job) -> Content:
+    row = row_named(await job.run(users.list_), job.name, "user", "user")
+    return Content(values={"role": row["role"] or "none"})
+
+
+def _changes(job: Job) -> Values:
+    if job.given["password"] and job.given["generate"]:
+        raise FieldError("password", "leave this empty to have one generated")
+    return {"name": job.name} | filled(job.changed)
+
+
+async def _loses(job: Job) -> Content:
+    await _user(job)
+    own = [row for row in await job.peek(sessions.list_) or [] if row.get("user") == job.name]
+    notes = [Note(f"{job.name} can then no longer log in.")]
+    if connected := sum(row["connected"] for row in own):
+        notes.append(Note(f"Clients that are disconnected at once: {connected}.", bad=True))
+    if queued := sum(row["queue_messages"] for row in own):
+        notes.append(Note(f"The {count(queued)} messages that are queued for it stay, until you end its sessions."))
+    return Content(notes)
+
+
+async def _accounts(job: Job) -> Content:
+    rows = [
+        (
+            name,
+            (row["role"] or "no role") + ("" if row["password"] else ", by certificate"),
+            (link("Edit", "/users/edit", name, name=name), link("Remove", "/users/remove", name, name=name)),
+        )
+        for row in await job.run(users.list_)
+        for name in [row["user"]]
+    ]
+    return Content(tables=[Table("Accounts", ("Name", "Role", "Actions"), rows)])
+
+
+ADD_DEVICE: Final = Form(
+    path="/devices/add",
+    title="Add a device",
+    lead="A PLC, sensor or edge node that publishes with MQTT. Give each one its own account.",
+    back="/sources",
+    operation=users.add,
+    fields=(
+        Field("name", "Name", hint="Also its user name, such as press-1.", required=True),
+        Field("password", "Password", SECRET, "Leave it empty to have a strong one generated."),
+    ),
+    arguments=lambda job: filled(job.given) | {"role": DEVICE, "generate": not job.given["password"], "new": True},
+    button="Add the device",
+    done="Device {name} is added.",
+    result=_login,
+)
+EDIT_USER: Final = Form(
+    path="/users/edit",
+    title="Change the account {name}",
+    back="/users",
+    operation=users.set_,
+    edits=True,
+    load=_user,
+    fields=(
+        Field("password", "New password", SECRET, f"Leave it empty to keep the present one. {_LENGTH}"),
+        Field("generate", "Generate a new password", SWITCH),
+        Field("role", "Role", CHOICE, options=(*_ROLES, ("none", "None: only its ACL rules apply"))),
+    ),
+    arguments=_changes,
+    button="Save the changes",
+    done="The account {name} is changed.",
+    result=_new_password,
+)
+REMOVE_USER: Final = Form(
+    path="/users/remove",
+    title="Remove the account {name}?",
+    back="/users",
+    operation=users.remove,
+    load=_loses,
+    destroys=True,
+    button="Remove the account",
+    done="The account {name} is removed.",
+)
+USERS: Final = Form(
+    path="/users",
+    title="Users",
+    lead="Add an account here, or give one a new password.",
+    back="/settings",
+    operation=users.add,
+    load=_accounts,
+    fields=(
+        Field("name", "Name", required=True),
+        Field("password", "Password", SECRET, _LENGTH, required=True),
+        Field("role", "Role", CHOICE, options=(("", "Unchanged (device for a new user)"), *_ROLES)),
+    ),
+    arguments=lambda job: filled(job.given) | {"default_role": DEVICE, "strict": True},
+    button="Save the user",
+    done="User {name} is saved.",
+    result=lambda job, _: _accounts(job),
+)
+FORMS: Final = (
+    ADD_DEVICE,
+    dataclasses.replace(EDIT_USER, path="/devices/edit", back="/sources"),
+    dataclasses.replace(REMOVE_USER, path="/devices/remove", back="/sources"),
+    EDIT_USER,
+    REMOVE_USER,
+)

@@ -1,0 +1,190 @@
+"""The forms for collectors."""
+
+import dataclasses
+from typing import Final
+
+from gateway.commission.collector_config import CA_COMMAND
+from gateway.core.base.stamp import NO_STAMP
+from gateway.manage.operations import collectors, sessions
+from gateway.manage.operations.collectors import PASSWORD, AddedCollector
+from gateway.settings.groups.collector import DELIVERY_KEYS
+from gateway.util.units import count
+from gateway.web.forms import payloads, wording
+from gateway.web.forms.fields import CHOICE, LINES, NUMBER, ON, SWITCH, Field, filled, folded
+from gateway.web.forms.form import Content, Form, Job, Link, Note, Printed, Table, link, row_named
+from gateway.web.render import Values
+
+_PRODUCTS: Final = (
+    ("telegraf", "Telegraf"), ("ignition", "Ignition"), ("factry", "Factry"), ("node-red", "Node-RED"),
+    ("redpanda", "Redpanda Connect"), ("other", "Another MQTT client"),
+)  # fmt: skip
+_ENDINGS: Final = {"telegraf": "conf", "redpanda": "yaml"}
+_TOPICS: Final = Field(
+    "topics", "Topic filters", LINES, "One per line, such as line4/# or spBv1.0/#", required=True, aka=("topic",)
+)
+_DELIVERY: Final = folded(
+    "Delivery",
+    Field("failover_client_id", "Failover client id", hint="A standby that takes turns on the same queue."),
+    Field("drain_rate", "Catch-up rate", NUMBER, "Messages per second, above that of your traffic; 0 for no limit."),
+    Field("max_inflight", "Inflight window", NUMBER, "The most unacknowledged messages. Empty for the default."),
+    Field("queue_qos0", "Queue QoS 0 messages", SWITCH, preset=ON),
+    Field(
+        "keep_queue", "Keep queueing after a clean session or an unsubscribe", SWITCH, "Not for a Sparkplug host.", ON
+    ),
+    Field("grow_window", "Let the window grow to fit its batches", SWITCH, preset=ON),
+)
+_ADDRESS: Final = folded(
+    "How it reaches the gateway",
+    Field("host", "Gateway address", hint="Empty for the address in your browser."),
+    Field("port", "Port", NUMBER, "Only if a port is forwarded to the gateway's."),
+    Field("no_tls", "Connect without TLS", SWITCH),
+)
+
+
+def _format(job: Job) -> Values:
+    reader = payloads.reader(job)
+    options = {"value_options": reader} if isinstance(reader, dict) else {}
+    return {"values": bool(reader), "timestamp": payloads.place(job)} | options
+
+
+def _address(job: Job) -> Values:
+    return filled(job.given, "host", "port") | ({"tls": False} if job.given["no_tls"] else {})
+
+
+def _new(job: Job) -> Values:
+    turned_off = {key: False for key in DELIVERY_KEYS if not job.given[key]}  # else the operation decides
+    others = {
+        key: value for key, value in filled(job.given).items() if key not in (*DELIVERY_KEYS, "payloads", "no_tls")
+    }
+    return others | turned_off | _format(job) | _address(job)
+
+
+def _changes(job: Job) -> Values:
+    cleared: Values = {"failover_client_id": "", "drain_rate": 0, "max_inflight": 0, "timestamp_field": NO_STAMP.field}
+    own = {key: value for key, value in job.changed.items() if "." not in key and key != "payloads"}
+    own = {key: cleared.get(key) if value is None else value for key, value in own.items()}
+    return {"name": job.name} | own | (_format(job) if job.touched("payloads", "values") else {})
+
+
+def _printed(product: str, name: str, lines: list[str], note: str) -> Content:
+    printed = Printed("Enter this on the collector", f"{name}.{_ENDINGS.get(product, 'txt')}", wording.printed(lines))
+    links = [link("Download ca.crt", "/ca.crt")] if any(CA_COMMAND in line for line in lines) else []
+    return Content([Note(note)], printed=printed, links=links)
+
+
+async def _added(job: Job, added: AddedCollector) -> Content:
+    note = "Its messages are queued from now on. The password is shown only once."
+    return _printed(job.given["product"], job.name, added["set"], note)
+
+
+async def _settings(job: Job, _: object = None) -> Content:
+    row = await job.run(collectors.show, name=job.name)
+    content = _printed(row["product"], job.name, row["set"], f"Replace {PASSWORD} with its password.")
+    return dataclasses.replace(
+        content, links=[*content.links, link("Give it a new password", "/users/edit", name=job.name)]
+    )
+
+
+async def _collector(job: Job) -> Content:
+    row = await job.run(collectors.show, name=job.name)
+    job.warnings.clear()  # they are about the printed address
+    limits = {key: row[key] or None for key in ("max_inflight", "drain_rate")}
+    values = dict.fromkeys(DELIVERY_KEYS, False) | row | limits | payloads.loaded(row)
+    return Content(values=values, links=[link("Show its settings", "/collectors/show", name=job.name)])
+
+
+async def _queues(job: Job) -> list[Values]:
+    return [row for row in await job.peek(sessions.list_) or [] if row["persistent"] and row.get("user") == job.name]
+
+
+async def _loses(job: Job) -> Content:
+    row_named(await job.run(collectors.list_), job.name, "collector")
+    notes = [Note("Its account and its settings are deleted, and it is disconnected.", bad=True)]
+    if queued := sum(row["queue_messages"] + row["inflight"] for row in await _queues(job)):
+        notes.append(Note(f"It has not collected {count(queued)} messages. They stay until you end its session."))
+    return Content(notes)
+
+
+async def _left(job: Job, _: object) -> Content:
+    ids = [row["client_id"] for row in await _queues(job)]
+    return Content([Note(f"Its session {id} still takes disk space.", link=_end(id)) for id in ids])
+
+
+def _end(client_id: str) -> Link:
+    return link("End the session", "/session/end", client_id, id=client_id)
+
+
+async def _declared(job: Job) -> Content:
+    rows = [
+        (row["name"], ", ".join(row["topics"]), (link("Edit", "/collectors/edit", row["name"], name=row["name"]),))
+        for row in await job.run(collectors.list_)
+    ]
+    return Content(tables=[Table("Collectors", ("Name", "Topic filters", "Actions"), rows)] if rows else [])
+
+
+ADD: Final = Form(
+    path="/collectors/add",
+    title="Add a collector",
+    lead="A historian or agent that connects to the gateway. Its messages are queued while it is offline.",
+    back="/destinations",
+    operation=collectors.add,
+    fields=(
+        Field("product", "Product", CHOICE, preset="telegraf", options=_PRODUCTS, required=True),
+        Field("name", "Name", hint="Also its user name, such as historian.", required=True),
+        _TOPICS,
+        Field("client_id", "Client id", hint="Empty for the name. Factry needs its UUID between asterisks: *UUID*"),
+        *payloads.FORMAT,
+        *payloads.READER,
+        *payloads.SAMPLE_OF_VALUES,
+        *_DELIVERY,
+        *folded(
+            "Sparkplug host",
+            Field("host_id", "Primary host id", hint="For Ignition with a Sparkplug topic, empty means the name."),
+            Field("stand_in", "Report it online to the nodes while it is offline", SWITCH),
+        ),
+        *_ADDRESS,
+    ),
+    arguments=_new,
+    preview=lambda job: payloads.preview(job, "topics"),
+    button="Add the collector",
+    done="Collector {name} is added.",
+    result=_added,
+)
+REMOVE: Final = Form(
+    path="/collectors/remove",
+    title="Remove the collector {name}?",
+    back="/destinations",
+    operation=collectors.remove,
+    load=_loses,
+    destroys=True,
+    button="Remove the collector",
+    done="Collector {name} is removed.",
+    result=_left,
+)
+COLLECTORS: Final = dataclasses.replace(ADD, path="/collectors", load=_declared)
+FORMS: Final = (
+    ADD,
+    Form(
+        path="/collectors/edit",
+        title="Change the collector {name}",
+        lead="Its queue and its password stay.",
+        back="/destinations",
+        operation=collectors.set_,
+        edits=True,
+        load=_collector,
+        fields=(_TOPICS, *payloads.FORMAT, *payloads.READER, *payloads.SAMPLE_OF_VALUES, *_DELIVERY),
+        arguments=_changes,
+        preview=lambda job: payloads.preview(job, "topics"),
+        button="Save the changes",
+        done="Collector {name} is changed.",
+        result=_settings,
+    ),
+    Form(
+        path="/collectors/show",
+        title="Settings of the collector {name}",
+        back="/destinations",
+        operation=collectors.show,
+        load=_settings,
+    ),
+    REMOVE,
+)

@@ -1,0 +1,134 @@
+"""The pages that show, requeue and delete the messages that a destination has rejected."""
+
+import asyncio
+import json
+from typing import Final
+
+from gateway.core.base.uplink_config import DEAD_PREFIX
+from gateway.core.dead_letters import WHY
+from gateway.manage.message_rows import QueuedRow
+from gateway.manage.operations import queues, sessions
+from gateway.util.units import count
+from gateway.web.callers import HttpError
+from gateway.web.forms.form import Cell, Content, Form, Job, Link, Note, Table, link, row_named
+from gateway.web.forms.payloads import SHOWN_CHARS_MAX
+from gateway.web.render import Values
+from gateway.web.views.times import clock_of
+
+PATH: Final = "/dead-letters"
+SHOWN_MAX: Final = 50
+_REASONS: Final = (WHY.decode(), "uplink-refused")  # user properties
+
+
+async def _queues(job: Job) -> list[Values]:
+    return [row for row in await job.run(sessions.list_) if row["client_id"].startswith(DEAD_PREFIX)]
+
+
+def _actions(id: str, subject: str, **position: int) -> tuple[Link, ...]:
+    every = "" if position else " all"
+    delete = link(f"Delete{every}", f"{PATH}/delete" if position else f"{PATH}/delete-all", subject, id=id, **position)
+    return link(f"Requeue{every}", f"{PATH}/requeue", subject, id=id, **position), delete
+
+
+def _row(id: str, message: QueuedRow) -> list[Cell]:
+    properties = {pair[0]: pair[1] for pair in message.get("properties", {}).get("user_properties", [])}
+    arrived = message.get("arrived")
+    return [
+        message["topic"][:SHOWN_CHARS_MAX],
+        message.get("payload", f"{message['bytes']} bytes of binary data")[:SHOWN_CHARS_MAX],
+        next((properties[key] for key in _REASONS if key in properties), ""),
+        clock_of(arrived) if arrived else "",
+        _actions(id, f"message {message['position']}", position=message["position"]),
+    ]
+
+
+async def _messages(job: Job, id: str) -> Content:
+    total = row_named(await _queues(job), id, "dead-letter queue", "client_id")["queue_messages"]
+    if not total:
+        return Content([Note(f"{id} is empty.")])
+    actions = list(_actions(id, ""))
+    if not job.caller.has(queues.export.role):
+        return Content([Note(f"{id} has {count(total)} messages. Only an admin can read them.")], links=actions)
+    chunks = (await job.run(queues.export, client_id=id, count=SHOWN_MAX)).chunks
+    rows = await asyncio.to_thread(
+        lambda: [_row(id, json.loads(line)) for chunk in chunks for line in chunk.splitlines()]
+    )
+    title = f"{id}: " + (f"the oldest {len(rows)} of {count(total)}" if total > len(rows) else f"{total} messages")
+    table = Table(title, ("Topic", "Payload", "Reason", "Arrived", "Actions"), rows)
+    return Content(tables=[table], links=[*actions, link("Download as CSV", "/session/queue.csv", id=id)])
+
+
+async def _overview(job: Job) -> Content:
+    if id := job.query.get("id"):
+        return await _messages(job, id)
+    rows = [
+        (id, count(row["queue_messages"]), (link("Inspect", PATH, id, id=id), *_actions(id, f"of {id}")))
+        for row in await _queues(job)
+        if row["queue_messages"] and (id := row["client_id"])
+    ]
+    return (
+        Content(tables=[Table("Queues", ("Queue", "Messages", "Actions"), rows)])
+        if rows
+        else Content([Note("There are none.")])
+    )
+
+
+def _chosen(job: Job) -> Values:
+    position = job.query.get("position")
+    if position is not None and not (position.isascii() and position.isdigit() and len(position) < 19):
+        raise HttpError(422, "The link names no message: open the list again.")
+    return {"client_id": job.query.get("id", "")} | ({} if position is None else {"positions": [int(position)]})
+
+
+async def _concerned(job: Job, fate: str, bad: bool = False, can_choose: bool = True) -> Content:
+    row = row_named(await _queues(job), _chosen(job)["client_id"], "dead-letter queue", "client_id")
+    which = "One message" if can_choose and "position" in job.query else f"All {count(row['queue_messages'])} messages"
+    return Content([Note(f"{which} of {row['client_id']} will be {fate}.", bad)])
+
+
+async def _done(verb: str, messages: int) -> Content:
+    return Content([Note(f"Messages {verb}: {count(messages)}.")], links=[link("Dead letters", PATH)])
+
+
+FORMS: Final = (
+    Form(
+        path=PATH,
+        title="Dead letters",
+        lead="Messages that a destination has rejected. Repair the cause, then requeue them.",
+        back="/destinations",
+        operation=sessions.list_,
+        load=_overview,
+    ),
+    Form(
+        path=f"{PATH}/requeue",
+        title="Requeue dead letters",
+        back="/destinations",
+        operation=queues.requeue,
+        load=lambda job: _concerned(job, "moved to the end of the destination's queue"),
+        arguments=_chosen,
+        button="Requeue",
+        result=lambda _, messages: _done("requeued", messages),
+    ),
+    Form(
+        path=f"{PATH}/delete",
+        title="Delete a dead letter?",
+        back="/destinations",
+        operation=queues.drop_messages,
+        load=lambda job: _concerned(job, "lost for good", bad=True),
+        arguments=_chosen,
+        destroys=True,
+        button="Delete",
+        result=lambda _, messages: _done("deleted", messages),
+    ),
+    Form(
+        path=f"{PATH}/delete-all",
+        title="Delete all dead letters?",
+        back="/destinations",
+        operation=queues.drop,
+        load=lambda job: _concerned(job, "lost for good", bad=True, can_choose=False),
+        arguments=lambda job: {"client_id": job.query["id"]},
+        destroys=True,
+        button="Delete all",
+        result=lambda _, messages: _done("deleted", messages),
+    ),
+)

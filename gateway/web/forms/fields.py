@@ -1,0 +1,121 @@
+"""The fields of forms, and the conversion between their text and the arguments of operations."""
+
+import dataclasses
+from collections.abc import Callable, Mapping
+from datetime import datetime
+from typing import Any, Final, NamedTuple, final
+
+from gateway.util.times import parse_time, utc_ms
+from gateway.web.render import Values
+from gateway.web.views.times import local, zone
+
+Options = tuple[tuple[str, str], ...]  # each value with its text
+ON: Final = "on"
+
+
+class Kind(NamedTuple):
+    """A type of field. ``read`` gets text that is not empty, and raises ValueError with what it expects."""
+
+    widget: str  # a branch of the macro ``control``
+    read: Callable[[str], object] = str
+    show: Callable[[Any], str] = str
+    empty: object = None  # the value of an empty field
+
+
+def _number(text: str) -> int:
+    if not text.isascii() or not text.isdigit() or len(text) > 18:
+        raise ValueError("a whole number")
+    return int(text)
+
+
+def _lines(text: str) -> list[str]:
+    return [line.strip() for line in text.splitlines() if line.strip()]
+
+
+def _moment(text: str) -> int:
+    try:
+        moment = datetime.fromisoformat(text)
+        return max(0, round(moment.replace(tzinfo=moment.tzinfo or zone()).timestamp() * 1000))
+    except (ValueError, OverflowError, OSError):
+        raise ValueError("a date and a time") from None
+
+
+def _local(time: str) -> str:
+    try:
+        return f"{local(parse_time(time, utc_ms())):%Y-%m-%dT%H:%M:%S}"
+    except (ValueError, OverflowError, OSError):
+        return ""
+
+
+TEXT: Final = Kind("text")
+SECRET: Final = Kind("password")
+NUMBER: Final = Kind("text", _number)
+LINES: Final = Kind("area", _lines, "\n".join)
+BLOCK: Final = Kind("area")
+TABLE: Final = Kind("table")  # CSV text, which can be loaded from a file
+CHOICE: Final = Kind("select")
+SWITCH: Final = Kind("checkbox", lambda text: text == ON, lambda value: ON if value else "", False)
+TIME: Final = Kind("datetime-local", _moment, _local)
+
+
+@final
+@dataclasses.dataclass(frozen=True, slots=True)
+class Field:
+    """A field. ``name`` is the operation's argument, or the key of a table; with a dot, it is a key of a group."""
+
+    name: str
+    label: str
+    kind: Kind = TEXT
+    hint: str = ""
+    preset: str = ""
+    options: Options = ()
+    required: bool = False
+    section: str = ""  # the title under which it is folded away
+    when: str = ""  # NAME=VALUE|VALUE: it is shown only while that field has one of these values
+    aka: tuple[str, ...] = ()  # the other options and keys by which errors name it
+    is_saved: bool = True  # if not, editing it alone is no change
+
+    def text(self, posted: str) -> str:
+        """Undo what a browser does to a field's text. A password keeps its spaces."""
+        return posted if self.kind is SECRET else posted.replace("\r\n", "\n").strip()
+
+
+class FieldError(Exception):
+    """A field's text cannot be used."""
+
+    def __init__(self, name: str, message: str) -> None:
+        super().__init__(message)
+        self.name = name
+
+
+def folded(section: str, *fields: Field) -> tuple[Field, ...]:
+    return tuple(dataclasses.replace(one, section=section) for one in fields)
+
+
+def read(fields: tuple[Field, ...], texts: Mapping[str, str]) -> Values:
+    """Return the value of each field. Raises FieldError."""
+    values: Values = {}
+    for field in fields:
+        text = texts[field.name]
+        try:
+            values[field.name] = field.kind.read(text) if text else field.kind.empty
+        except ValueError as error:
+            raise FieldError(field.name, f"expected {error}") from None
+    return values
+
+
+def filled(values: Values, *names: str) -> Values:
+    """Return the values that are not empty: those with these names, or else all outside groups."""
+    wanted = names or [name for name in values if "." not in name]
+    return {name: values[name] for name in wanted if values.get(name) is not None}
+
+
+def group_of(values: Values, group: str) -> Values:
+    """Return the keys of a group that are set."""
+    start = f"{group}."
+    return {name.removeprefix(start): value for name, value in values.items() if name.startswith(start) and value}
+
+
+def spread(group: str, table: object) -> Values:
+    """Return the keys of a table as the values of a group's fields."""
+    return {f"{group}.{key}": value for key, value in table.items()} if isinstance(table, dict) else {}

@@ -1,0 +1,140 @@
+"""A form: a list of fields over a management operation, and what its page shows around them."""
+
+import dataclasses
+import urllib.parse
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple, final
+
+from gateway.manage.gateway import Caller
+from gateway.manage.operation import Operation
+from gateway.util.json_schema import check
+from gateway.web.callers import HttpError
+from gateway.web.forms.fields import Field, Options, filled
+from gateway.web.render import Values
+from gateway.web.runner import Runner
+
+ROWS_MAX: Final = 200  # of a table
+
+
+class Link(NamedTuple):
+    text: str
+    href: str
+    subject: str = ""  # completes the text for a screen reader
+    is_step: bool = False  # it sends the form to its preview, with ``href`` as the step
+
+
+def link(text: str, path: str, subject: str = "", /, **query: object) -> Link:
+    return Link(text, f"{path}?{urllib.parse.urlencode(query)}" if query else path, subject)
+
+
+class Note(NamedTuple):
+    text: str
+    bad: bool = False
+    link: Link | None = None
+
+
+Cell = str | tuple[Link, ...]
+
+
+class Table(NamedTuple):
+    title: str
+    headings: tuple[str, ...]
+    rows: Sequence[Sequence[Cell]]
+
+
+class Printed(NamedTuple):
+    """Settings to copy or download, for another program."""
+
+    title: str
+    file: str
+    text: str
+
+
+@final
+@dataclasses.dataclass(frozen=True, slots=True)
+class Content:
+    """What a page shows besides fields. For a form, ``values`` and ``options`` replace those of its fields."""
+
+    notes: Sequence[Note] = ()
+    tables: Sequence[Table] = ()
+    printed: Printed | None = None
+    links: Sequence[Link] = ()
+    values: Values = dataclasses.field(default_factory=dict)
+    options: Mapping[str, Options] = dataclasses.field(default_factory=dict)
+
+
+@final
+class Job:
+    """One request for a form. ``given`` has the value of each field, and ``changed`` of those that were edited."""
+
+    def __init__(self, runner: Runner, caller: Caller, query: Mapping[str, str]) -> None:
+        self.caller = caller
+        self.query = query
+        self.start = Content()
+        self.given: Values = {}
+        self.changed: Values = {}
+        self.warnings: list[str] = []
+        self.step = ""  # what the button that asked for a preview stands for
+        self._runner = runner
+
+    @property
+    def name(self) -> str:
+        """The name of what the form adds, changes or removes."""
+        return str(self.given.get("name") or self.query.get("name", ""))
+
+    def touched(self, *names: str) -> bool:
+        """Tell whether one of these fields, or a field of one of these groups, was edited."""
+        return any(name.partition(".")[0] in names for name in self.changed)
+
+    async def run(self, operation: Operation[Any, Any], /, **arguments: object) -> Any:
+        """Check the arguments as the API does, and return the operation's result. Raises HttpError."""
+        if faults := check(arguments, operation.schema):
+            raise HttpError(422, faults[0])
+        result, warnings = await self._runner.run(operation, self.caller, arguments)
+        self.warnings += warnings
+        return result
+
+    async def peek(self, operation: Operation[Any, Any], /, **arguments: object) -> Any:
+        """Return an operation's result, or None if it is unavailable to this caller or on this gateway."""
+        try:
+            return (await self._runner.run(operation, self.caller, arguments)).result
+        except HttpError:
+            return None
+
+
+async def _nothing(*_: object) -> Content:
+    return Content()
+
+
+def named(job: Job) -> Values:
+    return {"name": job.name} | filled(job.given)
+
+
+@final
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class Form:
+    """A page. ``title`` and ``done`` may contain {name}. Its functions raise HttpError and FieldError."""
+
+    path: str
+    title: str
+    back: str  # the page that lists its subject
+    operation: Operation[Any, Any]  # its role is that of the page
+    button: str = ""  # empty for a page that only shows something
+    done: str = ""
+    lead: str = ""
+    fields: tuple[Field, ...] = ()
+    load: Callable[[Job], Awaitable[Content]] = _nothing
+    arguments: Callable[[Job], Values] = named
+    result: Callable[[Job, Any], Awaitable[Content]] = _nothing
+    preview: Callable[[Job], Awaitable[Content]] | None = None
+    steps: tuple[Link, ...] = ()  # the buttons of a preview that runs only on request
+    edits: bool = False  # it passes on only what was changed
+    destroys: bool = False
+
+
+def row_named(rows: Sequence[Values], name: str, kind: str, key: str = "name") -> Values:
+    """Return the row with this name. Raises HttpError."""
+    for row in rows:
+        if row[key] == name:
+            return row
+    raise HttpError(404, f'There is no {kind} named "{name}".')

@@ -1,0 +1,127 @@
+"""The forms that deal with a gap in the report: resend and acknowledge."""
+
+from typing import Final
+
+from gateway.manage.operations import report, resend
+from gateway.services.report.state import DEAD_LETTERS, ENGINE, SERVICE
+from gateway.status.report import GapRow, describe
+from gateway.status.resend import Resend
+from gateway.util.units import count
+from gateway.web.callers import HttpError
+from gateway.web.forms import storage
+from gateway.web.forms.fields import CHOICE, SWITCH, TIME, Field
+from gateway.web.forms.form import Content, Form, Job, Note, Table, link
+from gateway.web.render import Values
+from gateway.web.views.times import clock_of
+
+_SELECTION: Final = ("since", "until", "destination", "source")
+_KEEP_FIRST: Final = "The gateway keeps no delivered messages, so there is nothing to resend."
+
+
+def _gaps(title: str, gaps: list[GapRow]) -> Table:
+    rows = [
+        (
+            gap["destination"] or "all", gap["source"], clock_of(gap["from"]), clock_of(gap["to"]),
+            "unknown" if gap["messages"] is None else count(gap["messages"]), describe(gap["cause"]),
+        )
+        for gap in gaps
+    ]  # fmt: skip
+    return Table(title, ("Destination", "Source", "From", "To", "Messages", "Cause"), rows)
+
+
+def _selection(job: Job) -> Values:
+    return {key: job.query[key] for key in _SELECTION if job.query.get(key)}
+
+
+async def _open_gaps(job: Job) -> Content:
+    gaps = [gap for gap in (await job.run(report.report, **_selection(job)))["gaps"] if gap["open"]]
+    if not gaps:
+        raise HttpError(404, "This period has no gap that is still open.")
+    return Content(tables=[_gaps("Gaps to acknowledge", gaps)])
+
+
+async def _acknowledged(_: Job, gaps: int) -> Content:
+    return Content([Note(f"Gaps acknowledged: {gaps}. They stay in the report, and no longer count against health.")])
+
+
+async def _destinations(job: Job) -> Content:
+    rows = (await job.run(report.report))["destinations"]
+    names = [row["name"] for row in rows if not row["ended"] and row["kind"] not in (SERVICE, ENGINE, DEAD_LETTERS)]
+    notes = []
+    if not (await storage.running(job))[storage.KEEP]:
+        notes.append(Note(_KEEP_FIRST, True, link("Keep them from now on", storage.PATH)))
+    return Content(
+        notes,
+        values={"since": job.query.get("since") or "1h", "until": job.query.get("until") or None, "kept": not notes},
+        options={"to": (("", "Choose one"), *((name, name) for name in dict.fromkeys(names)))},
+    )
+
+
+def _period(job: Job) -> Values:
+    """A time that the link gave keeps its milliseconds, and one that was typed stands for its whole second."""
+    if not job.start.values["kept"]:
+        raise HttpError(409, _KEEP_FIRST)
+    times = {
+        key: job.query[key] if key not in job.changed and job.query.get(key, "").isdigit() else f"{ms + extra:011d}"
+        for key, extra in (("since", 0), ("until", 999))
+        if (ms := job.given[key]) is not None
+    }
+    return {"destination": job.given["to"], "force": job.given["force"]} | times
+
+
+async def _resent(job: Job, found: Resend) -> Content:
+    period = f"from {clock_of(found['from'])} to {clock_of(found['to'])}"
+    notes = [Note(f"{count(found['messages'])} messages are queued again for {job.given['to']}, {period}.")]
+    left_out = (
+        (found["pending"], "are still in its queue", False),
+        (found["own"], "may have come from the destination itself", False),
+        (found["commands"], "are Sparkplug commands", False),
+        (found["expired"], "have passed their message expiry", True),
+        (found["unnamed"], "have Sparkplug values that no stored birth names", True),
+        (found["unlogged"], "were sent at QoS 0, and may not have been kept", True),
+    )
+    notes += [Note(f"Left out: {count(number)} that {why}.", bad) for number, why, bad in left_out if number]
+    notes += [
+        Note(f"Not stored: {clock_of(one['from'])} to {clock_of(one['to'])}.", True) for one in found["not_stored"]
+    ]
+    if found["fills"]:
+        notes.append(Note(f"Gaps that close once the destination has acknowledged the copies: {found['fills']}."))
+    if found["stopped_at"] is not None:
+        rest = link("Resend the rest", "/resend", to=job.given["to"], since=found["stopped_at"], until=found["to"])
+        notes.append(Note(f"The resend has stopped: {found['error']}.", True, rest))
+    return Content(notes, [_gaps("Gaps that the kept messages may not fill", found["gaps"])] if found["gaps"] else [])
+
+
+FORMS: Final = (
+    Form(
+        path="/resend",
+        title="Resend a period",
+        lead="Queue the kept messages of a period again for one destination, with their original times.",
+        back="/report",
+        operation=resend.resend,
+        load=_destinations,
+        fields=(
+            Field("to", "Destination", CHOICE, required=True),
+            Field("since", "From", TIME, required=True),
+            Field("until", "Until", TIME, "Empty for now."),
+            Field(
+                "force", "Also send to a device", SWITCH, "It may take the copies as new commands.", section="Devices"
+            ),
+        ),
+        arguments=_period,
+        button="Resend",
+        result=_resent,
+    ),
+    Form(
+        path="/report/acknowledge",
+        title="Acknowledge gaps",
+        lead="Record that somebody has seen this loss. That brings no message back.",
+        back="/report",
+        operation=report.acknowledge,
+        load=_open_gaps,
+        fields=(Field("note", "What happened", hint="The report keeps this note with your name.", required=True),),
+        arguments=lambda job: _selection(job) | job.given,
+        button="Acknowledge",
+        result=_acknowledged,
+    ),
+)

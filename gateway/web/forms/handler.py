@@ -1,0 +1,158 @@
+"""Show a form, check what was typed, and run its operation."""
+
+import hashlib
+import json
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple, final
+
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, PlainTextResponse, Response
+
+from gateway.util.times import utc_ms
+from gateway.web.access import Visitor
+from gateway.web.callers import HttpError, with_host
+from gateway.web.forms import fields, wording
+from gateway.web.forms.fields import SECRET, SWITCH, Field, FieldError
+from gateway.web.forms.form import ROWS_MAX, Content, Form, Job, Note
+from gateway.web.page_state import PageState
+from gateway.web.pages import Page, PageHandlers
+from gateway.web.views.times import zone_at
+
+WAS: Final = "was"  # the hidden field with a digest of each text that the form began with
+Texts = Mapping[str, str]
+
+
+class Fault(NamedTuple):
+    text: str
+    field: str = ""
+
+
+class View(NamedTuple):
+    """A form's page. Without ``texts``, it has no fields."""
+
+    content: Content
+    texts: Texts | None = None
+    was: Texts | None = None
+    status: int = 200
+    fault: Fault | None = None
+    preview: Content | None = None
+    done: str = ""
+
+
+@final
+class FormPages:
+    def __init__(self, state: PageState, pages: PageHandlers) -> None:
+        self._state = state
+        self._pages = pages
+
+    def page(self, form: Form) -> Page:
+        async def handle(request: Request, visitor: Visitor, posted: dict[str, str]) -> Response:
+            caller = with_host(self._state.callers.of_visitor(request, visitor), request)
+            subject = {"name": posted["name"]} if "name" in posted else {}
+            job = Job(self._state.runner, caller, subject | dict(request.query_params))
+            view = await _answer(form, job, posted if request.method == "POST" else None)
+            if request.method == "POST" and view.texts is None:
+                self._state.forget()
+            warnings = [Note(wording.reworded(line, form.fields)) for line in dict.fromkeys(job.warnings)]
+            frame = self._pages.frame(
+                visitor, form.title.format(name=job.name), form.back, form=form, view=view, warnings=warnings,
+                sections=_sections(form), rows_max=ROWS_MAX, was=json.dumps(view.was), zone=zone_at(utc_ms()),
+                action=form.path + (f"?{request.url.query}" if request.url.query else ""),
+            )  # fmt: skip
+            return HTMLResponse(self._state.pages.page("form", frame), view.status)
+
+        return handle
+
+    def actions(self, forms: Mapping[str, Form]) -> Page:
+        """Return a handler that passes a POST to the form that its field ``action`` names."""
+        pages = {action: self.page(form) for action, form in forms.items()}
+
+        async def handle(request: Request, visitor: Visitor, posted: dict[str, str]) -> Response:
+            page = pages.get(posted.get("action", "add"))
+            return await page(request, visitor, posted) if page else PlainTextResponse("no such action\n", 400)
+
+        return handle
+
+
+async def _answer(form: Form, job: Job, posted: Texts | None) -> View:
+    if not job.caller.has(form.operation.role):
+        fault = Fault(f"This needs a login with the {form.operation.role} role.")
+        return View(Content(), status=403, fault=fault)
+    try:
+        job.start = await form.load(job)
+    except HttpError as error:
+        return View(Content(), status=error.status, fault=Fault(wording.reworded(str(error), form.fields)))
+    shown = {field.name: _first_text(form, field, job) for field in form.fields}
+    was = _was(posted or {}, shown)
+    if posted is None or not form.button:
+        return View(job.start, shown if form.button else None, was)
+    texts = {field.name: _posted_text(field, posted, shown[field.name]) for field in form.fields}
+    view = View(job.start, texts, was)
+    try:
+        job.given = fields.read(form.fields, texts)
+        edited = (
+            field.name for field in form.fields if field.is_saved and _digest(texts[field.name]) != was[field.name]
+        )
+        job.changed = {name: job.given[name] for name in edited}
+        if form.preview is not None and "preview" in posted:
+            job.step = posted["preview"]
+            preview = await form.preview(job)
+            return view._replace(preview=preview, texts=texts | preview.values)
+        return await _submit(form, job, texts)
+    except FieldError as error:
+        return view._replace(status=422, fault=_fault(next(f for f in form.fields if f.name == error.name), str(error)))
+    except HttpError as error:
+        return view._replace(status=error.status, fault=_fault(*wording.blame(str(error), form.fields, texts)))
+
+
+async def _submit(form: Form, job: Job, texts: Texts) -> View:
+    for field in form.fields:
+        if field.required and not texts[field.name]:
+            raise FieldError(field.name, "this must be filled in")
+    if form.edits and not job.changed:
+        return View(Content(), done="Nothing was changed.")
+    job.warnings.clear()  # those of loading were shown with the form
+    result = await job.run(form.operation, **form.arguments(job))
+    done = form.done.format(name=job.name)
+    try:
+        return View(await form.result(job, result), done=done)
+    except HttpError as error:  # the change was made, so the form must not be offered again
+        return View(Content([Note(wording.reworded(str(error), form.fields), bad=True)]), done=done)
+
+
+def _first_text(form: Form, field: Field, job: Job) -> str:
+    """Return the loaded value, or else for a new thing what the link has filled in, or else the preset."""
+    if field.name in job.start.values:
+        value = job.start.values[field.name]
+        return "" if value is None else field.text(field.kind.show(value))
+    from_link = not form.edits and field.kind not in (SECRET, SWITCH) and field.name in job.query
+    return field.text(job.query[field.name]) if from_link else field.preset
+
+
+def _was(posted: Texts, shown: Texts) -> Texts:
+    """Identify the texts that the visitor saw, so that an old page does not undo what somebody has changed since."""
+    try:
+        was: Any = json.loads(posted.get(WAS, ""))
+        return {name: str(was[name]) for name in shown}
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return {name: _digest(text) for name, text in shown.items()}
+
+
+def _digest(text: str) -> str:
+    return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
+
+
+def _posted_text(field: Field, posted: Texts, shown: str) -> str:
+    unticked = field.kind is SWITCH and WAS in posted  # a browser leaves it out
+    return field.text(posted.get(field.name, "" if unticked else shown))
+
+
+def _fault(field: Field | None, text: str) -> Fault:
+    return Fault(f"{field.label}: {text}", field.name) if field else Fault(text)
+
+
+def _sections(form: Form) -> dict[str, list[Field]]:
+    found: dict[str, list[Field]] = {}
+    for field in form.fields:
+        found.setdefault(field.section, []).append(field)
+    return found

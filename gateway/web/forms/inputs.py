@@ -1,0 +1,217 @@
+"""The forms for PLC inputs, with the test of a connection and the OPC UA browser."""
+
+import dataclasses
+import json
+import urllib.parse
+from typing import Final
+
+from gateway.manage.operations import certificates, inputs
+from gateway.manage.operations.inputs import ChangedInput
+from gateway.settings.groups.input import NONE, SIGN
+from gateway.settings.modbus_tags import LOW_FIRST
+from gateway.settings.tag_table import Tag, TagError, checked, read_table, write_table
+from gateway.status.inputs import Node, Probe
+from gateway.web.forms.fields import CHOICE, NUMBER, SECRET, SWITCH, TABLE, Field, FieldError, folded
+from gateway.web.forms.form import Cell, Content, Form, Job, Link, Note, Printed, Table, link
+from gateway.web.forms.payloads import SHOWN_CHARS_MAX
+from gateway.web.render import Values
+
+_FILES: Final = {"user_certificate": "User certificate", "user_key": "User key"}
+_FIELDS: Final = (
+    Field("address", "Address", hint="Such as opc.tcp://10.0.0.5:4840 or modbus://10.0.0.6:502", required=True),
+    Field(
+        "tags", "Tags", TABLE,
+        "CSV that begins with the line name,address,type,scale,unit, such as: Oven,40001,int16,0.1,°C. "
+        "For OPC UA, browse the server instead.",
+        required=True,
+    ),
+    Field("interval", "Interval", hint="Between two readings. Empty for 1s."),
+    *folded(
+        "OPC UA",
+        Field("security", "Security", CHOICE, options=(("", "Sign and encrypt"), (SIGN, "Sign"), (NONE, "None"))),
+        Field("trust", "Server fingerprint", hint="A test offers the one that the server presents."),
+        Field("user", "User"),
+        Field("password", "Password", SECRET, "Left empty, a stored one stays."),
+        Field("plain_password", "Send the password even if it cannot be encrypted", SWITCH),
+        *(Field(key, label, CHOICE) for key, label in _FILES.items()),
+        Field("sampling", "Sampling", hint="How often the server samples; 0 for every change. Empty for the interval."),
+        Field("buffer", "Server buffer", hint="The downtime for which the server should queue values. Empty for 10m."),
+    ),
+    *folded(
+        "Modbus",
+        Field("unit_id", "Unit id", NUMBER, "Empty for 1."),
+        Field("word_order", "Word order", CHOICE, options=(("", "High word first"), (LOW_FIRST, "Low word first"))),
+        Field("first_address", "First address", NUMBER, "0 or 1, for addresses such as holding:5. Empty for 0."),
+    ),
+    *folded(
+        "Topic and timeout",
+        Field("topic", "Topic", hint="Empty for inputs/NAME."),
+        Field("timeout", "Timeout", hint="How long the PLC may take to answer. Empty for 5s."),
+    ),
+)  # fmt: skip
+
+
+def _step(text: str, subject: str = "", /, **step: str) -> Link:
+    """A button. ``node`` is the folder to list, ``path`` its name, and ``add`` or ``trust`` what to fill in first."""
+    return Link(text, urllib.parse.urlencode(step), subject, is_step=True)
+
+
+def _keys(values: Values) -> Values:
+    return {key: None if value is False else value for key, value in values.items()}
+
+
+def _table(job: Job) -> Values:
+    return {key: value for key, value in _keys(job.given).items() if value is not None}
+
+
+def _changes(job: Job) -> Values:
+    return _keys(job.changed) | ({"password": None} if job.changed.get("user", "") is None else {})
+
+
+async def _files(job: Job) -> Content:
+    files = tuple((row["path"], row["name"]) for row in await job.peek(certificates.uploads) or [])
+    links = [link("Certificate for OPC UA servers", "/inputs/certificate")]
+    return Content(links=links, options=dict.fromkeys(_FILES, (("", "None"), *files)))
+
+
+async def _input(job: Job) -> Content:
+    values = (await job.run(inputs.show, name=job.name))["settings"] | {"password": None}
+    return dataclasses.replace(await _files(job), values=values)
+
+
+async def _ask(job: Job) -> Content:
+    """Read the values, or list a folder, with the settings in the form."""
+    step = dict(urllib.parse.parse_qsl(job.step, keep_blank_values=True))
+    filled: Values = {"trust": step.pop("trust")} if "trust" in step else {}
+    if not job.given["address"]:
+        raise FieldError("address", "fill this in first")
+    is_new = "name" in job.given
+    draft: Values = {"input": _table(job) | filled} if is_new else {"name": job.name, "input": _changes(job) | filled}
+    is_browsing, node = "node" in step, step.get("node", "")
+    probe: Probe = await (job.run(inputs.browse, node=node, **draft) if is_browsing else job.run(inputs.try_, **draft))
+    if probe["error"] or not is_browsing:
+        return dataclasses.replace(_failed(probe, step) if probe["error"] else _values(probe), values=filled)
+    path, notes = step.get("path", ""), []
+    if "add" in step:
+        below = probe if step["add"] else await job.run(inputs.browse, node=node, recursive=True, **draft)
+        chosen = [one for one in below.get("nodes", []) if one["is_variable"] and step["add"] in ("", one["address"])]
+        tags = _with_tags(job.given["tags"], chosen, path)
+        filled["tags"] = write_table(tags).strip()
+        notes = [Note(below["error"], bad=True) if below["error"] else Note(f"Tags in the form: {len(tags)}.")]
+    links = [
+        _step("Add all below", node=node, path=path, add=""),
+        *([_step("Back to the top", node="")] if node else []),
+    ]
+    rows = [_node_row(one, node, path) for one in probe.get("nodes", [])]
+    return Content(notes, [Table(path or "Objects", ("Name", "Node id", "Actions"), rows)], links=links, values=filled)
+
+
+def _failed(probe: Probe, step: dict[str, str]) -> Content:
+    if "untrusted" not in probe:
+        return Content([Note(probe["error"] or "", bad=True)])
+    text = (
+        f"The server's certificate has the SHA-256 fingerprint {probe['untrusted']}. Compare it with that on the PLC."
+    )
+    return Content([Note(text)], links=[_step("Trust this certificate", trust=probe["untrusted"], **step)])
+
+
+def _values(probe: Probe) -> Content:
+    values = sorted(probe.get("values", []), key=lambda one: not one["error"])
+    failed = sum(bool(one["error"]) for one in values)
+    rows = [
+        (one["name"], one["error"] or json.dumps(one["value"], ensure_ascii=False)[:SHOWN_CHARS_MAX], one["unit"])
+        for one in values
+    ]
+    note = Note(f"The PLC answers. Tags read: {len(values) - failed} of {len(values)}.", bad=bool(failed))
+    return Content([note], [Table("Values", ("Name", "Value", "Unit"), rows)] if rows else [])
+
+
+def _node_row(one: Node, folder: str, path: str) -> list[Cell]:
+    name, address = one["name"], one["address"]
+    if one["is_variable"]:
+        return [name, address, (_step("Add", name, node=folder, path=path, add=address),)]
+    return [name, address, (_step("Open", name, node=address, path=f"{path}/{name}".lstrip("/")),)]
+
+
+def _with_tags(text: str | None, nodes: list[Node], path: str) -> list[Tag]:
+    """Add the nodes that are no tags yet. A name that is in use gets its folder's path."""
+    try:
+        tags = read_table(text) if text else []
+        names, addresses = {tag.name for tag in tags}, {tag.address for tag in tags}
+        for one in (one for one in nodes if one["address"] not in addresses):
+            tags.append(Tag(f"{path}/{one['name']}" if one["name"] in names else one["name"], one["address"]))
+        return checked(tags)
+    except TagError as error:
+        raise FieldError("tags", str(error)) from None
+
+
+async def _added(_: Job, added: ChangedInput) -> Content:
+    note = Note(f"It publishes on {added['topic']}. A collector or an uplink must take that topic.")
+    return Content([note], links=[link("See live values", "/values")])
+
+
+async def _loses(job: Job) -> Content:
+    row = await job.run(inputs.show, name=job.name)
+    text = f"{row['address']} is then no longer read, and its {row['tags']} tags are deleted. Queued values stay."
+    return Content(
+        [Note(text, bad=True)], printed=Printed("Its tags", f"{job.name}.csv", row["settings"].get("tags", ""))
+    )
+
+
+async def _certificate(job: Job) -> Content:
+    own = await job.run(inputs.certificate)
+    notes = [Note(f"Application URI: {own['uri']}"), Note(f"SHA-1 thumbprint: {own['sha1']}")]
+    return Content(notes, printed=Printed("Trust this on the server", "forebay-opcua.pem", own["pem"]))
+
+
+_STEPS: Final = (_step("Read the values", test=""), _step("Browse the OPC UA server", node=""))
+_ADD: Final = Form(
+    path="/inputs/add",
+    title="Add a PLC input",
+    lead="The gateway reads this PLC over OPC UA or Modbus TCP, and never writes to it.",
+    back="/sources",
+    operation=inputs.add,
+    load=_files,
+    fields=(Field("name", "Name", hint="Such as oven-2.", required=True), *_FIELDS),
+    arguments=lambda job: {"input": _table(job)},
+    preview=_ask,
+    steps=_STEPS,
+    button="Add the input",
+    done="Input {name} is added.",
+    result=_added,
+)
+FORMS: Final = (
+    _ADD,
+    dataclasses.replace(_ADD, path="/inputs/browse", title="Browse an OPC UA server"),
+    Form(
+        path="/inputs/edit",
+        title="Change the input {name}",
+        back="/sources",
+        operation=inputs.set_,
+        edits=True,
+        load=_input,
+        fields=_FIELDS,
+        arguments=lambda job: {"name": job.name, "changes": _changes(job)},
+        preview=_ask,
+        steps=_STEPS,
+        button="Save the changes",
+        done="Input {name} is changed.",
+    ),
+    Form(
+        path="/inputs/remove",
+        title="Remove the input {name}?",
+        back="/sources",
+        operation=inputs.remove,
+        load=_loses,
+        destroys=True,
+        button="Remove the input",
+        done="Input {name} is removed.",
+    ),
+    Form(
+        path="/inputs/certificate",
+        title="The gateway's OPC UA certificate",
+        back="/sources",
+        operation=inputs.certificate,
+        load=_certificate,
+    ),
+)

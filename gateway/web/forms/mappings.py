@@ -1,0 +1,125 @@
+"""The forms for mappings."""
+
+from typing import Final
+
+from gateway.manage.operations import mappings
+from gateway.settings.groups.mapping import FIELDS, TYPES
+from gateway.web.forms import payloads
+from gateway.web.forms.fields import CHOICE, NUMBER, Field, Kind, filled, folded
+from gateway.web.forms.form import Content, Form, Job, Note, link, row_named
+from gateway.web.forms.payloads import VALUES
+from gateway.web.render import Values
+
+
+def _types(text: str) -> dict[str, str]:
+    pairs = [line.rpartition("=") for line in text.splitlines() if line.strip()]
+    if not all(name.strip() and word.strip() in TYPES for name, _, word in pairs):
+        raise ValueError(f"NAME = TYPE on each line, with one of {', '.join(TYPES)}")
+    return {name.strip(): word.strip() for name, _, word in pairs}
+
+
+_TYPES: Final = Kind("area", _types, lambda types: "\n".join(f"{name} = {word}" for name, word in types.items()))
+_FIELDS: Final = (
+    Field("topic", "Topic filter", hint="The plain messages to map, such as line4/#", required=True),
+    Field("group", "Group id", hint="{1} stands for the first level of the topic, {2} for the second.", required=True),
+    Field("node", "Edge node id", hint="Such as {1}.", required=True),
+    Field("device", "Device id", hint="Empty if the metrics belong to the node."),
+    Field("metric", "Metric name", hint="Of a bare value, and the folder of JSON fields. Empty for unused levels."),
+    Field(
+        "payloads", "Payloads", CHOICE, preset=VALUES, aka=("values",),
+        options=((VALUES, "Named values with their times"), ("off", "Each JSON field is a metric")),
+    ),
+    *payloads.READER,
+    *payloads.SAMPLE,
+    *folded(
+        "Types and limits",
+        Field("types", "Fixed datatypes", _TYPES, "One per line, such as speed = Double"),
+        Field("time_field", "Time field", hint="The JSON field with the time. Empty for any usual one."),
+        Field("silence", "Longest silence", hint="A node or device then dies.", preset=str(FIELDS["silence"].default)),
+        Field("max_nodes", "Most edge nodes", NUMBER, preset=str(FIELDS["max_nodes"].default)),
+        Field("max_metrics", "Most metrics", NUMBER, preset=str(FIELDS["max_metrics"].default)),
+    ),
+)  # fmt: skip
+
+
+def _table(job: Job) -> Values:
+    row = {key: value for key, value in filled(job.given).items() if key != "payloads"}
+    return row | {"name": job.name or "preview", "values": payloads.reader(job)}
+
+
+def _changes(job: Job) -> Values:
+    keys = {key: value for key, value in job.changed.items() if "." not in key and key != "payloads"}
+    reader = {"values": payloads.reader(job) or None} if job.touched("payloads", VALUES) else {}
+    return {"name": job.name, "mapping": keys | reader}
+
+
+async def _mapping(job: Job) -> Content:
+    row = row_named((await job.run(mappings.list_))["mappings"], job.name, "mapping")
+    return Content(values=row | payloads.loaded(row))
+
+
+async def _preview(job: Job) -> Content:
+    found = await payloads.sample(job, "topic")
+    if found is None:
+        return payloads.no_message()
+    if not job.given["group"] or not job.given["node"]:
+        return Content(
+            [payloads.described(found), Note("Fill in the group id and the edge node id to see its metrics.")]
+        )
+    mapped = await job.run(mappings.try_, topic=found["topic"], payload=found["payload"], mapping=_table(job))
+    notes = [payloads.described(found)]
+    if mapped["dead_letter"]:
+        notes.append(Note(f"It would become a dead letter: {mapped['dead_letter']}", bad=True))
+    title = "Metrics of " + "/".join(filter(None, (mapped["group"], mapped["node"], mapped["device"])))
+    return Content(notes, [payloads.table(title, mapped["metrics"])] if mapped["metrics"] else [])
+
+
+async def _added(*_: object) -> Content:
+    collect = link("Add a collector", "/collectors/add", topics="spBv1.0/#")
+    return Content([Note("A destination gets these nodes if it takes Sparkplug topics.", link=collect)])
+
+
+async def _loses(job: Job) -> Content:
+    topic = (await _mapping(job)).values["topic"]
+    text = f"The edge nodes that it makes of {topic} die, and their metrics are forgotten. Its dead letters stay."
+    return Content([Note(text, bad=True)])
+
+
+FORMS: Final = (
+    Form(
+        path="/mappings/add",
+        title="Add a mapping",
+        lead="Present plain MQTT topics as Sparkplug edge nodes, for a host such as Ignition.",
+        back="/destinations",
+        operation=mappings.add,
+        fields=(Field("name", "Name", required=True), *_FIELDS),
+        arguments=lambda job: {"mapping": _table(job)},
+        preview=_preview,
+        button="Add the mapping",
+        done="Mapping {name} is added.",
+        result=_added,
+    ),
+    Form(
+        path="/mappings/edit",
+        title="Change the mapping {name}",
+        back="/destinations",
+        operation=mappings.set_,
+        edits=True,
+        load=_mapping,
+        fields=_FIELDS,
+        arguments=_changes,
+        preview=_preview,
+        button="Save the changes",
+        done="Mapping {name} is changed.",
+    ),
+    Form(
+        path="/mappings/remove",
+        title="Remove the mapping {name}?",
+        back="/destinations",
+        operation=mappings.remove,
+        load=_loses,
+        destroys=True,
+        button="Remove the mapping",
+        done="Mapping {name} is removed.",
+    ),
+)

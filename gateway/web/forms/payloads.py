@@ -1,0 +1,131 @@
+"""The fields and the preview for reading payloads as values, which collectors, uplinks and mappings share."""
+
+import dataclasses
+import json
+from collections.abc import Iterable
+from typing import Final
+
+from gateway.core.base.stamp import ISO8601, NO_STAMP, OFF, PAYLOAD, PROPERTY, UNIX_MS
+from gateway.core.base.topics import split_share
+from gateway.core.values.model import BAD, GOOD, UNCERTAIN
+from gateway.manage.operations import topics
+from gateway.manage.operations.topics import Sample
+from gateway.settings.groups.values import KEYS, Given
+from gateway.settings.kinds import Boolean
+from gateway.web.forms.fields import BLOCK, CHOICE, SWITCH, TEXT, Field, FieldError, folded, group_of, spread
+from gateway.web.forms.form import Content, Job, Note, Table
+from gateway.web.render import Values
+from gateway.web.views.times import clock_of
+
+VALUES: Final = "values"
+WAIT_S: Final = 4  # for a live message
+SHOWN_CHARS_MAX: Final = 300
+_QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
+_LABELS: Final = {
+    "arrival_time": "Ignore the device's clock", "time_zone": "Device time zone", "decimal_comma": "Decimal comma",
+    "name_field": "Name field", "value_field": "Value field", "time_field": "Device time field",
+    "quality_field": "Quality field", "unit_field": "Unit field", "good_quality": "Good quality",
+}  # fmt: skip
+
+FORMAT: Final = (
+    Field(
+        "payloads", "Payloads", CHOICE, "Without a time, the values of an outage are dated by their delivery.", VALUES,
+        (
+            (VALUES, "Named values with their times"),
+            (PAYLOAD, "JSON with the arrival time added"),
+            (PROPERTY, "As published, with the arrival time as an MQTT 5 property"),
+            (OFF, "As published, without a time"),
+        ),
+        aka=("values", "decoded", "timestamp", "timestamp_property"),
+    ),
+    Field("timestamp_field", "Time field", preset=NO_STAMP.field, when=f"payloads={PAYLOAD}"),
+    Field(
+        "timestamp_format", "Time format", CHOICE, preset=NO_STAMP.format,
+        options=((UNIX_MS, "UTC milliseconds"), (ISO8601, "ISO 8601")), when=f"payloads={PAYLOAD}",
+    ),
+)  # fmt: skip
+READER: Final = tuple(
+    Field(
+        f"values.{name}", _LABELS[name], SWITCH if isinstance(key.kind, Boolean) else TEXT, key.help,
+        section="If values are read wrongly", when=f"payloads={VALUES}", aka=(f"value_options.{name}",),
+    )
+    for name, key in KEYS.items()
+)  # fmt: skip
+SAMPLE: Final = folded(
+    "Preview a message of your own",
+    Field("sample.topic", "Sample topic", is_saved=False),
+    Field("sample.payload", "Sample payload", BLOCK, is_saved=False),
+)
+SAMPLE_OF_VALUES: Final = tuple(dataclasses.replace(one, when=f"payloads={VALUES}") for one in SAMPLE)
+
+
+def loaded(row: Values) -> Values:
+    """Return the values of the fields for a row with the keys `values` and `timestamp`."""
+    return {"payloads": VALUES if row.get("values") else row.get("timestamp", OFF)} | spread(VALUES, row.get("values"))
+
+
+def reader(job: Job) -> Given:
+    """Return the key `values`."""
+    return job.given["payloads"] == VALUES and (group_of(job.given, VALUES) or True)
+
+
+def place(job: Job) -> str:
+    """Return the key `timestamp`."""
+    return OFF if job.given["payloads"] == VALUES else str(job.given["payloads"] or OFF)
+
+
+async def sample(job: Job, field: str) -> Sample | None:
+    """Return the visitor's own message, or else a live one on the topics of a field."""
+    options = group_of(job.given, VALUES) or None
+    if payload := job.given["sample.payload"]:
+        if not job.given["sample.topic"]:
+            raise FieldError("sample.topic", "a sample needs its topic")
+        arguments: Values = {"filters": [job.given["sample.topic"]], "payload": payload}
+    elif given := job.given[field]:
+        arguments = {"filters": [given] if isinstance(given, str) else list(map(_unshared, given)), "seconds": WAIT_S}
+    else:
+        raise FieldError(field, "fill this in to see a preview")
+    found: Sample | None = await job.run(topics.sample, value_options=options, **arguments)
+    return found
+
+
+def _unshared(filter: str) -> str:
+    try:
+        return split_share(filter)[1]
+    except ValueError:
+        return filter
+
+
+async def preview(job: Job, field: str) -> Content:
+    """Show the values that a destination would get."""
+    if job.given["payloads"] != VALUES:
+        return Content([Note("Only named values have a preview.")])
+    found = await sample(job, field)
+    if found is None:
+        return no_message()
+    notes = [described(found), *(Note(text, bad=not found["metrics"]) for text in found["notes"])]
+    return Content(notes, [table("Values", found["metrics"])] if found["metrics"] else [])
+
+
+def no_message() -> Content:
+    return Content([Note(f"No message arrived on these topics in {WAIT_S} s. Try again, or preview one of your own.")])
+
+
+def described(found: Sample) -> Note:
+    payload = _cut(found["payload"]) if "\ufffd" not in found["payload"] and "\0" not in found["payload"] else "binary"
+    return Note(f"Message on {found['topic']}: {payload}")
+
+
+def table(title: str, metrics: Iterable[Values]) -> Table:
+    rows = [
+        (
+            _cut(one["name"]), _cut(json.dumps(one["value"], ensure_ascii=False)), one.get("unit") or "",
+            str(_QUALITIES.get(one.get("quality", GOOD), one.get("quality") or "")), clock_of(one["timestamp"] or 0),
+        )
+        for one in metrics
+    ]  # fmt: skip
+    return Table(title, ("Name", "Value", "Unit", "Quality", "Time"), rows)
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}..."

@@ -1,0 +1,37 @@
+"""All forms, and their routes."""
+
+from typing import Final
+
+from starlette.routing import Route
+
+from gateway.web.forms import accounts, collectors, dead_letters, gaps, inputs, mappings, sources, storage, uplinks
+from gateway.web.forms.handler import FormPages
+from gateway.web.page_state import PageState
+from gateway.web.pages import Guard, PageHandlers
+
+FORMS: Final = tuple(
+    form
+    for module in (accounts, inputs, sources, collectors, uplinks, mappings, dead_letters, gaps, storage)
+    for form in module.FORMS
+)
+ACTIONS: Final = {  # pages that pass a POST to one of several forms
+    "/users": {"add": accounts.USERS, "remove": accounts.REMOVE_USER},
+    "/collectors": {"add": collectors.COLLECTORS, "remove": collectors.REMOVE},
+    "/uplinks": uplinks.ACTIONS,
+}
+
+
+def form_routes(state: PageState, pages: PageHandlers, guard: Guard) -> list[Route]:
+    forms = FormPages(state, pages)
+    return [
+        *(
+            Route(
+                form.path,
+                guard.wrap(forms.page(form), bytes_max=form.operation.upload_bytes_max),
+                methods=["GET", "POST"],
+            )
+            for form in FORMS
+        ),
+        *(Route(form.path, guard.wrap(forms.page(form))) for form in (accounts.USERS, collectors.COLLECTORS)),
+        *(Route(path, guard.wrap(forms.actions(actions)), methods=["POST"]) for path, actions in ACTIONS.items()),
+    ]

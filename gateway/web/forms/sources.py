@@ -1,0 +1,83 @@
+"""The forms for expected sources."""
+
+from typing import Final
+
+from gateway.manage.operations import sources
+from gateway.settings.groups.source import SILENCE
+from gateway.web.forms.fields import Field
+from gateway.web.forms.form import Content, Form, Job, Note, Table, link, row_named
+from gateway.web.render import Values
+
+_FIELDS: Final = (
+    Field("topic", "Topic filter", hint="The topics on which it publishes, such as line4/press/#"),
+    Field("node", "Sparkplug node", hint="In place of a topic filter: GROUP/NODE"),
+    Field(
+        "silence", "Longest silence", hint="Such as 5m or 1h: more than its longest normal pause. Or never.",
+        preset="5m", required=True,
+    ),
+)  # fmt: skip
+
+
+def _texts(row: Values) -> dict[str, str]:
+    return {
+        "topic": row["topic"] or "",
+        "node": row["node"] or "",
+        "silence": SILENCE.show(row["silence_s"]).strip('"'),
+    }
+
+
+async def _suggestions(job: Job) -> Content:
+    found = None if "name" in job.query else await job.peek(sources.list_, suggest=True)
+    rows = [
+        (row["topic"] or row["node"], (link("Fill in", "/sources/add", row["name"], name=row["name"], **_texts(row)),))
+        for row in (found["suggestions"] if found else ())
+    ]
+    return Content(tables=[Table("Seen in the last 24 hours", ("Topic or node", "Actions"), rows)] if rows else [])
+
+
+async def _source(job: Job) -> Content:
+    return Content(values=_texts(row_named((await job.run(sources.list_))["sources"], job.name, "source")))
+
+
+async def _loses(job: Job) -> Content:
+    await _source(job)
+    return Content(
+        [Note("Its silence then raises no alarm. Its messages are still taken, and the report keeps its past.")]
+    )
+
+
+FORMS: Final = (
+    Form(
+        path="/sources/add",
+        title="Expect a source",
+        lead="The gateway raises an alarm if this machine falls silent, or if no destination collects it.",
+        back="/sources",
+        operation=sources.add,
+        load=_suggestions,
+        fields=(Field("name", "Name", hint="Its name in alarms and in the report.", required=True), *_FIELDS),
+        button="Add the source",
+        done="Source {name} is added.",
+    ),
+    Form(
+        path="/sources/edit",
+        title="Change the source {name}",
+        back="/sources",
+        operation=sources.set_,
+        edits=True,
+        load=_source,
+        fields=_FIELDS,
+        arguments=lambda job: {"name": job.name} | {key: value or "" for key, value in job.changed.items()},
+        button="Save the changes",
+        done="Source {name} is changed.",
+    ),
+    Form(
+        path="/sources/remove",
+        title="Stop expecting {name}?",
+        back="/sources",
+        operation=sources.remove,
+        load=_loses,
+        destroys=True,
+        button="Remove the source",
+        done="Source {name} is removed.",
+    ),
+)

@@ -1,0 +1,221 @@
+"""The forms for uplinks."""
+
+import dataclasses
+from typing import Final
+
+from gateway.core.base.stamp import NO_STAMP
+from gateway.core.base.uplink_config import BOTH, IN, OUT
+from gateway.manage.operations import certificates, uplinks
+from gateway.manage.operations.uplinks import AddedUplink, AddressTest, RemovedUplink
+from gateway.settings.groups.replay import SparkplugTable
+from gateway.settings.uplink_presets import PRESETS, publish_prefix
+from gateway.util.units import count
+from gateway.web.forms import payloads
+from gateway.web.forms.fields import CHOICE, LINES, ON, SECRET, SWITCH, Field, FieldError, folded, spread
+from gateway.web.forms.form import Content, Form, Job, Note, Table, link
+from gateway.web.forms.storage import DISCARD
+from gateway.web.render import Values
+
+_FILES: Final = {"ca": "CA of the remote broker", "cert": "Client certificate", "key": "Client key"}
+_QUEUE: Final = "Connection and queue"
+_FILE_HINT: Final = "An admin uploads the files on the System page."
+_DERIVED: Final = (OUT, IN, "payloads", "sparkplug")  # fields that are no key as they are
+_DEFAULTS: Final[Values] = {"queue_qos0": False, "timestamp_field": NO_STAMP.field, "timestamp_format": NO_STAMP.format}
+_FIELDS: Final = (
+    Field(
+        "addresses", "Addresses", LINES, "Such as mqtts://broker.example.com:8883. More lines are tried in order.",
+        required=True,
+    ),
+    Field(OUT, "Topics to send", LINES, "One filter per line, such as line4/#", aka=("rules",)),
+    *payloads.FORMAT,
+    Field("user", "Remote user"),
+    Field("password", "Remote password", SECRET),
+    Field(
+        "preset", "Kind of broker", CHOICE, "Its known limits are then kept.",
+        options=(("", "Any other"), *((name, name) for name in PRESETS)),
+    ),
+    *payloads.READER,
+    *payloads.SAMPLE_OF_VALUES,
+    *folded("Certificates", *(Field(key, label, CHOICE, _FILE_HINT * (key == "ca")) for key, label in _FILES.items())),
+    *folded(
+        "Sparkplug",
+        Field("sparkplug", "Forward edge nodes as Sparkplug, with outage data as history", SWITCH),
+        Field("sparkplug.primary_host", "Remote primary host id", hint="History waits until this host is online."),
+    ),
+    *folded(
+        _QUEUE,
+        Field(IN, "Topics to receive", LINES),
+        Field("client_id", "Remote client id", hint="Empty for one that is derived from the gateway's id."),
+        Field("version", "MQTT version", CHOICE, options=(("", "The usual one"), ("5", "5"), ("3.1.1", "3.1.1"))),
+        Field("max_bytes", "Largest queue", hint="Such as 2GiB. Beyond it, messages are dropped. Empty for no limit."),
+        Field("max_rate", "Highest rate", hint="Messages per second. Empty for the usual one."),
+        Field("queue_qos0", "Queue QoS 0 messages", SWITCH, preset=ON),
+    ),
+)  # fmt: skip
+
+
+def _local_filter(rule: Values) -> str:
+    return str(rule.get("local_prefix", "") + rule["filter"])
+
+
+def _filters(rules: list[Values], way: str) -> list[str]:
+    return [_local_filter(rule) for rule in rules if rule["direction"] in (way, BOTH)]
+
+
+def _rules(job: Job, old: list[Values]) -> list[Values]:
+    """Return the rules for the listed filters. One that stays keeps its prefixes and its QoS."""
+    wanted = {
+        way: list(job.given[way] or []) if not old or way in job.changed else _filters(old, way) for way in (OUT, IN)
+    }
+    rules = []
+    for rule in old:
+        ways = [way for way in wanted if rule["direction"] in (way, BOTH) and _local_filter(rule) in wanted[way]]
+        rules += [rule | {"direction": BOTH if len(ways) > 1 else ways[0]}] if ways else []
+    prefix = publish_prefix(job.given["preset"] or "", job.given["client_id"]) if job.given["client_id"] else ""
+    for way, filters in wanted.items():
+        more = {"remote_prefix": prefix} if prefix and way == OUT else {}
+        new = [one for one in dict.fromkeys(filters) if one not in _filters(old, way)]
+        rules += [{"direction": way, "filter": one, **more} for one in new]
+    if not rules and not job.given["sparkplug"]:
+        raise FieldError(OUT, "expected a topic filter, unless the uplink only receives or forwards edge nodes")
+    return rules
+
+
+def _keys(job: Job, edited: Values) -> Values:
+    """Return the keys for these fields. None stands for a key's default."""
+    old, groups = job.start.values.get("row", {}), {name.partition(".")[0] for name in edited}
+    keys = {key: value for key, value in edited.items() if "." not in key and key not in _DERIVED}
+    if groups & {OUT, IN}:
+        keys["rules"] = _rules(job, old.get("rules", [])) or None
+    if groups & {"payloads", "values"}:
+        place = payloads.place(job)
+        keys |= {"values": payloads.reader(job) or None, "timestamp": None if place == NO_STAMP.place else place}
+    if "sparkplug" in groups:
+        table = {key: value for key, value in (old.get("sparkplug") or {}).items() if key != "primary_host"}
+        host = {"primary_host": host} if (host := job.given["sparkplug.primary_host"]) else {}
+        keys["sparkplug"] = (table | host or True) if job.given["sparkplug"] else None
+    return {key: None if value == _DEFAULTS.get(key) else value for key, value in keys.items()}
+
+
+def _new(job: Job) -> Values:
+    row = {key: value for key, value in _keys(job, job.given).items() if value is not None}
+    if job.given["queue_qos0"]:
+        del row["queue_qos0"]  # the operation knows when it may be written
+    return {"uplink": row if job.given["queue_qos0"] else row | {"queue_qos0": False}}
+
+
+def _changes(job: Job) -> Values:
+    keys = _keys(job, job.changed)
+    if "user" in keys and "password" not in keys and "password" in job.start.values["row"]:
+        if keys["user"]:
+            raise FieldError("password", "another user needs its own password")
+        keys["password"] = None
+    return {"name": job.name, "uplink": keys, "discard": job.given["discard"]}
+
+
+async def _files(job: Job) -> Content:
+    files = tuple((row["path"], row["name"]) for row in await job.peek(certificates.uploads) or [])
+    return Content(options=dict.fromkeys(_FILES, (("", "None"), *files)))
+
+
+async def _uplink(job: Job) -> Content:
+    row = await job.run(uplinks.show, name=job.name)
+    values = _DEFAULTS | row | payloads.loaded(row) | spread("sparkplug", row.get("sparkplug"))
+    values |= {way: _filters(row.get("rules", []), way) for way in (OUT, IN)}
+    values |= {"password": None, "row": row, "sparkplug": SparkplugTable().parse(row.get("sparkplug", False))}
+    notes = [Note("A password is stored. Leave the field empty to keep it.")] if "password" in row else []
+    return dataclasses.replace(await _files(job), notes=notes, values=values)
+
+
+async def _added(job: Job, added: AddedUplink) -> Content:
+    notes = [] if added["state"] == "applied" else [Note(f"It is not started: {added['state']}.", bad=True)]
+    return Content(notes, links=[link("Test the connection", "/uplinks/test", name=job.name)])
+
+
+async def _tested(job: Job, trials: list[AddressTest]) -> Content:
+    notes = [
+        Note(f"{one['address']}: all {len(one['steps'])} steps passed.")
+        if one["works"]
+        else Note(f"{one['address']}: {one['failed']} failed: {one['error']}", bad=True)
+        for one in trials
+    ]
+    tables = [
+        Table(one["address"], ("Step", "Result"), [(step["step"], step["result"]) for step in one["steps"]])
+        for one in trials
+        if one["steps"]
+    ]
+    return Content(notes, tables, links=[link("Change the uplink", "/uplinks/edit", name=job.name)])
+
+
+async def _loses(job: Job) -> Content:
+    row = next((row for row in await job.peek(uplinks.list_) or [] if row["name"] == job.name), None)
+    if row is None:
+        await job.run(uplinks.show, name=job.name)
+        return Content([Note("The broker does not run it, so the size of its queue is unknown.")])
+    history = row["sparkplug"]["backlog"] if row.get("sparkplug") else 0
+    if waiting := row.get("orphaned_messages") or row["queue_messages"] + row["inflight"] + history:
+        return Content([Note(f"{count(waiting)} queued messages have not been sent. They would be lost.", bad=True)])
+    return Content([Note("Its queue is empty. Nothing is forwarded or queued for it afterwards.")])
+
+
+async def _removed(_: Job, removed: RemovedUplink) -> Content:
+    return Content([Note(f"{count(removed['discarded'])} queued messages were deleted.")] * bool(removed["discarded"]))
+
+
+def _action(action: str, title: str, lead: str, done: str) -> Form:
+    return Form(
+        path=f"/uplinks/{action}", title=f"{title} the uplink {{name}}", lead=lead, back="/destinations",
+        operation=getattr(uplinks, action), button=title, done=done,
+    )  # fmt: skip
+
+
+ACTIONS: Final = {
+    "add": Form(
+        path="/uplinks/add",
+        title="Add an uplink",
+        lead="The gateway connects to another broker and forwards to it. Messages are queued while the link is down.",
+        back="/destinations",
+        operation=uplinks.add,
+        load=_files,
+        fields=(Field("name", "Name", hint="Such as central.", required=True), *_FIELDS),
+        arguments=_new,
+        preview=lambda job: payloads.preview(job, OUT),
+        button="Add the uplink",
+        done="Uplink {name} is added.",
+        result=_added,
+    ),
+    "edit": Form(
+        path="/uplinks/edit",
+        title="Change the uplink {name}",
+        lead="Its queue stays.",
+        back="/destinations",
+        operation=uplinks.set_,
+        edits=True,
+        load=_uplink,
+        fields=(*_FIELDS, *folded(_QUEUE, DISCARD)),
+        arguments=_changes,
+        preview=lambda job: payloads.preview(job, OUT),
+        button="Save the changes",
+        done="Uplink {name} is changed.",
+    ),
+    "remove": Form(
+        path="/uplinks/remove",
+        title="Remove the uplink {name}?",
+        back="/destinations",
+        operation=uplinks.remove,
+        load=_loses,
+        fields=(
+            Field("discard", "Delete its queued messages", SWITCH, "Without this, it is only removed if it has none."),
+        ),
+        destroys=True,
+        button="Remove the uplink",
+        done="Uplink {name} is removed.",
+        result=_removed,
+    ),
+    "test": dataclasses.replace(
+        _action("test", "Test", "The gateway connects to each address, and reports every step.", ""), result=_tested
+    ),
+    "pause": _action("pause", "Pause", "It disconnects, and its messages are queued.", "Uplink {name} is paused."),
+    "resume": _action("resume", "Resume", "It connects again, and sends its queue.", "Uplink {name} is resumed."),
+}
+FORMS: Final = tuple(ACTIONS.values())

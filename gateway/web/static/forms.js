@@ -1,0 +1,83 @@
+// Copy printed settings, hide the fields that do not apply, and refresh the preview. Forms also work without this.
+"use strict";
+(() => {
+  for (const button of document.querySelectorAll("[data-copy]")) {
+    const text = button.closest("section").querySelector("pre");
+    button.hidden = false;
+    button.addEventListener("click", async () => {
+      getSelection().selectAllChildren(text);
+      // The clipboard interface exists only with HTTPS.
+      const copied = await navigator.clipboard?.writeText(text.textContent).then(() => true, () => false);
+      button.textContent = copied || document.execCommand("copy") ? "Copied" : "Press Ctrl+C";
+    });
+  }
+
+  const form = document.getElementById("job");
+  if (!form) return;
+
+  const fit = () => {
+    for (const field of form.querySelectorAll("[data-when]")) {
+      const [name, values] = field.dataset.when.split("=");
+      field.hidden = !values.split("|").includes(form.elements[name].value);
+    }
+    for (const section of form.querySelectorAll("details")) {
+      section.hidden = !section.querySelector(".field:not([hidden])");
+    }
+  };
+  form.addEventListener("change", fit);
+  fit();
+
+  // Spreadsheets save CSV as UTF-8, UTF-16 or Windows-1252.
+  const decode = (bytes) => {
+    const marked = { 0xff: "utf-16le", 0xfe: "utf-16be" }[bytes[0]];
+    try {
+      return new TextDecoder(marked ?? "utf-8", { fatal: true }).decode(bytes);
+    } catch {
+      return new TextDecoder("windows-1252").decode(bytes);
+    }
+  };
+  for (const chooser of form.querySelectorAll("[data-into]")) {
+    chooser.hidden = false;
+    chooser.addEventListener("change", async () => {
+      const [file] = chooser.files;
+      if (file) document.getElementById(chooser.dataset.into).value = decode(new Uint8Array(await file.arrayBuffer()));
+    });
+  }
+
+  const preview = document.querySelector("[data-follows]");
+  if (!preview) return;
+  let running = false;
+  let again = false;
+
+  const say = (text) => {
+    const line = Object.assign(document.createElement("p"), { className: "soft", textContent: text });
+    preview.replaceChildren(line);
+  };
+
+  // One request at a time, since each may wait for a message.
+  const refresh = async () => {
+    again = running;
+    if (running) return;
+    running = true;
+    try {
+      const body = new URLSearchParams(new FormData(form));
+      body.set("preview", "1");
+      const answer = await fetch(form.getAttribute("action"), { method: "POST", body });
+      const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+      if (answer.ok) preview.replaceChildren(...page.getElementById("preview").childNodes);
+      else say(page.getElementById("fault")?.textContent ?? page.body.textContent);
+    } catch {
+      say("No connection to the gateway");
+    }
+    running = false;
+    if (again) refresh();
+  };
+
+  form.addEventListener("change", refresh);
+  form.addEventListener("submit", (event) => {
+    if (event.submitter?.name !== "preview") return;
+    event.preventDefault();
+    say("Waiting for a message ...");
+    refresh();
+  });
+})();

@@ -1,0 +1,373 @@
+"""The forms of the web UI, against a real gateway."""
+
+import re
+import tomllib
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from gateway.auth.passwords import Passwords
+from gateway.auth.policy import Access
+from gateway.web.forms.routes import FORMS
+from tests.support.mqtt.wire import Wire
+from tests.support.peers.plc import NodeOpcua
+from tests.support.process.harness import Broker, free_port
+from tests.support.process.status_page import broker_with_page, wait_for
+from tests.support.process.web_user import WebUser
+
+PASSWORD = "correct horse"
+MARKUP = '<script>alert("x")</script>'
+COMMAND_LINE = re.compile(r"\s--[a-z]|forebay [a-z]+ ")
+CONFIG = """\
+# hall 3
+[[uplink]]
+name = "rich"
+addresses = ["ws://127.0.0.1:PORT/mqtt?sig=secret"]
+user = "site"
+password = "remote secret"
+keep_alive = "11s"
+timestamp = "payload"
+timestamp_field = "at"
+sparkplug = { primary_host = "scada", history = "in_order" }
+rules = [
+  { direction = "out", filter = "#", local_prefix = "a/", remote_prefix = "site/", qos = 2 },
+  { direction = "both", filter = "b/#", qos = 0 },
+]
+
+[[collector]]
+name = "rich"
+product = "telegraf"
+topics = ["c/#", "d/+"]
+values = { time_zone = "+01:00", decimal_comma = true }
+
+[[mapping]]
+name = "rich"
+topic = "m/#"
+group = "G"
+node = "{2}"
+types = { "a=b" = "Double" }
+silence = 90
+
+[[input]]
+name = "rich"
+address = "modbus://127.0.0.1:PORT"
+unit_id = 3
+tags = "Name;Address;Type\\nspeed;40001;int16"
+
+[[source]]
+name = "rich"
+node = "G/N"
+silence = "never"
+"""
+
+
+class Site(NamedTuple):
+    broker: Broker
+    config: Path
+    admin: WebUser
+    operator: WebUser
+
+    def state(self):
+        """Return the settings, the passwords and the roles."""
+        files = {name: (self.broker.data_dir / name).read_text() for name in ("passwd", "access.toml")}
+        return tomllib.loads(self.config.read_text()) | files
+
+    def row(self, table, name="rich"):
+        return next(row for row in self.state()[table] if row["name"] == name)
+
+    def device(self):
+        return Wire.connect(self.broker.port, "plc", username="rich", password=PASSWORD)
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("forms")
+    config = folder / "forebay.toml"
+    config.write_text(CONFIG.replace("PORT", str(free_port())))
+    broker, page = broker_with_page(folder / "data", {"http.login": "always"}, arguments=["--config", str(config)])
+    broker.data_dir.mkdir()
+    access = Access(broker.data_dir / "access.toml")
+    for name, role in (("boss", "admin"), ("ann", "operator"), ("rich", "operator")):
+        Passwords(broker.data_dir / "passwd").add(name, PASSWORD.encode())
+        with access.change():
+            access.set_role(name, role)
+    with broker:
+        page.wait()
+        yield Site(broker, config, WebUser(page, "boss", PASSWORD), WebUser(page, "ann", PASSWORD))
+        assert "Traceback" not in broker.log()
+
+
+def done(page):
+    assert page.status == 200 and not page.fault, page.text
+    assert not COMMAND_LINE.search(page.text), page.text
+    return page
+
+
+def test_every_edit_form_submitted_unchanged_changes_nothing(site):
+    before, text = site.state(), site.config.read_text()
+    for path in [*(f"{form.path}?name=rich" for form in FORMS if form.edits), "/settings"]:
+        assert "Nothing was changed" in site.admin.submit(path).text, path
+    assert (site.state(), site.config.read_text()) == (before, text)
+
+
+@pytest.mark.parametrize(
+    ("table", "field", "text", "keys"),
+    [
+        ("uplink", "max_bytes", "1GiB", {"max_bytes": "1GiB"}),
+        ("uplink", "queue_qos0", "on", {"queue_qos0": True}),
+        ("uplink", "timestamp_field", "when", {"timestamp_field": "when"}),
+        ("uplink", "sparkplug.primary_host", "h2", {"sparkplug": {"primary_host": "h2", "history": "in_order"}}),
+        ("uplink", "payloads", "values", {"values": True, "timestamp": None}),
+        (
+            "collector",
+            "values.unit_field",
+            "u",
+            {"values": {"time_zone": "+01:00", "decimal_comma": True, "unit_field": "u"}},
+        ),
+        ("collector", "failover_client_id", "spare", {"failover_client_id": "spare"}),
+        ("collector", "grow_window", "on", {"grow_window": True}),
+        ("collector", "topics", "c/#", {"topics": ["c/#"]}),
+        ("mapping", "device", "{3}", {"device": "{3}"}),
+        ("mapping", "max_nodes", "7", {"max_nodes": 7}),
+        ("mapping", "payloads", "values", {"values": True}),
+        ("input", "interval", "2s", {"interval": "2s"}),
+        ("input", "unit_id", "", {"unit_id": None}),
+        ("source", "silence", "1h", {"silence": "1h"}),
+    ],
+)
+def test_editing_one_field_changes_no_other(site, table, field, text, keys):
+    path, before = f"/{table}s/edit?name=rich", site.state()
+    former = site.admin.get(path).fields[field]
+    done(site.admin.submit(path, {field: text}))
+    row = {key: value for key, value in (before[table][0] | keys).items() if value is not None}
+    assert site.state() == before | {table: [row, *before[table][1:]]}
+    done(site.admin.submit(path, {field: former}))
+    assert site.admin.get(path).fields[field] == former
+
+
+def test_uplink_keeps_the_details_of_its_rules_and_its_secrets(site):
+    path, before = "/uplinks/edit?name=rich", site.row("uplink")
+    page = site.admin.get(path)
+    assert "remote secret" not in page.html and "sig=secret" not in page.html
+    elsewhere = {"addresses": f"{page.fields['addresses']}\nmqtt://127.0.0.1:{free_port()}"}
+    assert "requires the admin role" in site.operator.submit(path, elsewhere).fault
+    done(site.admin.submit(path, elsewhere | {"out": "a/#\nnew/#"}))
+    rules = [
+        before["rules"][0],
+        {"direction": "in", "filter": "b/#", "qos": 0},
+        {"direction": "out", "filter": "new/#"},
+    ]
+    addresses = [*before["addresses"], elsewhere["addresses"].split()[1]]
+    assert site.row("uplink") == before | {"rules": rules, "addresses": addresses}
+
+
+def test_old_page_does_not_undo_a_newer_change(site):
+    path = "/mappings/edit?name=rich"
+    old = site.admin.get(path)
+    done(site.admin.submit(path, {"max_metrics": "50"}))
+    done(site.admin.submit(path, {"group": "H"}, old))
+    assert (site.row("mapping")["max_metrics"], site.row("mapping")["group"]) == (50, "H")
+
+
+def test_password_and_role_change_separately(site):
+    page = done(site.admin.submit("/devices/add", {"name": "press"}))
+    password = re.search(r"password +(\S+)", page.printed)[1]
+    done(site.admin.submit("/devices/edit?name=press", {"role": "application"}))
+    Wire.connect(site.broker.port, "press", username="press", password=password).close()
+    done(site.admin.submit("/devices/edit?name=press", {"password": " with spaces "}))
+    Wire.connect(site.broker.port, "press", username="press", password=" with spaces ").close()
+    assert Access(site.broker.data_dir / "access.toml").role_of("press") == "application"
+    done(site.admin.submit("/devices/remove?name=press"))
+    Wire.connect(site.broker.port, "press", username="press", password=" with spaces ", code=4).close()
+
+
+COLLECTOR = {"name": "new", "topics": "x/#"}
+UPLINK = {"name": "new", "addresses": "mqtt://127.0.0.1:9", "out": "x/#", "user": "u", "password": "typed"}
+MAPPING = {"name": "new", "topic": "x/+", "group": "G", "node": "N"}
+
+
+@pytest.mark.parametrize(
+    ("path", "typed", "field"),
+    [
+        ("/devices/add", {"name": "boss"}, "name"),
+        ("/devices/add", {"name": "a:b"}, "name"),
+        ("/collectors/add", COLLECTOR | {"name": "rich"}, "name"),
+        ("/collectors/add", COLLECTOR | {"topics": "x/#\nx/#/y"}, "topics"),
+        ("/collectors/add", COLLECTOR | {"topics": ""}, "topics"),
+        ("/collectors/add", COLLECTOR | {"payloads": "property"}, "payloads"),
+        ("/collectors/add", COLLECTOR | {"values.time_zone": "Mars"}, "values.time_zone"),
+        ("/collectors/add", COLLECTOR | {"port": "70000"}, "port"),
+        ("/collectors/add", COLLECTOR | {"drain_rate": "fast"}, "drain_rate"),
+        ("/collectors/add", COLLECTOR | {"host_id": "scada"}, "host_id"),
+        ("/collectors/add", COLLECTOR | {"stand_in": "on"}, "stand_in"),
+        ("/collectors/add", COLLECTOR | {"product": "factry"}, None),
+        ("/uplinks/add", UPLINK | {"addresses": "broker:1883"}, "addresses"),
+        ("/uplinks/add", UPLINK | {"out": "x/#/y"}, "out"),
+        ("/uplinks/add", UPLINK | {"out": ""}, "out"),
+        ("/uplinks/add", UPLINK | {"user": ""}, "user"),
+        ("/uplinks/add", UPLINK | {"name": "rich"}, "name"),
+        ("/uplinks/edit?name=rich", {"max_bytes": "lots"}, "max_bytes"),
+        ("/uplinks/edit?name=rich", {"user": "other"}, "password"),
+        ("/mappings/add", MAPPING | {"node": "{3}"}, "node"),
+        ("/mappings/add", MAPPING | {"types": "speed = fast"}, "types"),
+        ("/mappings/add", MAPPING | {"topic": "m/#"}, "topic"),
+        ("/inputs/add", {"name": "new", "address": "plc:502", "tags": "name,address\na,1"}, "address"),
+        ("/inputs/add", {"name": "new", "address": "modbus://127.0.0.1:9"}, "tags"),
+        (
+            "/inputs/edit?name=rich",
+            {"tags": "name,address\n" + "\n".join(f"tag {n},40001" for n in range(15_000)) + "\nx,y"},
+            "tags",
+        ),
+        ("/inputs/edit?name=rich", {"user": "u"}, "user"),
+        ("/sources/add", {"name": "new"}, None),
+        ("/sources/edit?name=rich", {"silence": "long"}, "silence"),
+        ("/settings/storage", {"store.max_bytes": "4"}, "store.max_bytes"),
+    ],
+)
+def test_error_names_the_label_and_keeps_what_was_typed(site, path, typed, field):
+    before, page = site.state(), site.admin.submit(path, typed)
+    form = next(form for form in FORMS if form.path == path.partition("?")[0])
+    labels = {one.name: one.label for one in form.fields}
+    assert page.status in (409, 422) and not COMMAND_LINE.search(page.fault), page.fault
+    assert page.invalid == field, page.fault
+    assert (
+        page.fault.startswith(f"{labels[field]}: ")
+        if field
+        else any(f'"{one}"' in page.fault for one in labels.values())
+    )
+    assert {name: page.fields[name].replace("\r", "") for name in typed} == typed
+    assert site.state() == before
+
+
+@pytest.mark.parametrize("product", ["telegraf", "ignition", "factry", "node-red", "redpanda", "other"])
+@pytest.mark.parametrize(("payloads", "topics"), [("values", "spBv1.0/#"), ("payload", "x/#"), ("off", "x/#")])
+def test_printed_settings_name_no_command(site, product, payloads, topics):
+    typed = {"product": product, "name": "new", "client_id": "new", "topics": topics, "payloads": payloads}
+    assert "new" in done(site.admin.submit("/collectors/add", typed)).printed
+    done(site.admin.submit("/collectors/remove?name=new"))
+
+
+def test_presets_are_the_safe_choices(site):
+    done(site.admin.submit("/collectors/add", {"name": "safe", "topics": "spBv1.0/#"}))
+    done(site.admin.submit("/uplinks/add", UPLINK | {"name": "safe", "out": "spBv1.0/#"}))
+    collector, uplink = site.row("collector", "safe"), site.row("uplink", "safe")
+    assert all(collector[key] is True for key in ("values", "queue_qos0", "keep_queue", "grow_window"))
+    assert uplink["values"] is uplink["queue_qos0"] is True
+    assert [*collector["topics"], uplink["rules"][0]["filter"]] == ["uns/#", "uns/#"]
+
+
+def test_operator_gets_only_its_own_forms(site):
+    before, token = site.state(), site.operator.get("/uplinks/add").fields["token"]
+    forbidden = {form.path for form in FORMS if form.operation.role == "admin"}
+    assert {"/devices/add", "/collectors/edit", "/mappings/remove", "/sources/edit"} <= forbidden
+    for path in forbidden:
+        page = site.operator.get(f"{path}?name=rich")
+        assert (page.status, page.fields) == (403, {})
+        assert site.operator.post(f"{path}?name=rich", {"token": token, "role": "admin"}).status == 403
+    assert site.state() == before
+    pages = ["/", "/sources", "/destinations", "/report", "/dead-letters", "/resend", "/uplinks/edit?name=rich"]
+    offered = [{link.partition("?")[0] for path in pages for link in user.get(path).links} for user in site[2:]]
+    assert {"/collectors/edit", "/devices/add"} <= offered[0]
+    assert "/uplinks/edit" in offered[1] and not offered[1] & forbidden
+
+
+def test_previews_show_a_live_message_as_text_and_save_nothing(site):
+    before = site.state()
+    with site.device() as wire:
+        wire.publish_done("p/<i>", b'{"<b>speed": 21.5, "note": "<script>alert(1)</script>"}', retain=True)
+    for path, typed in (
+        ("/collectors/add", {"topics": "none/#\np/#"}),
+        ("/uplinks/add", {"out": "p/#"}),
+        ("/mappings/add", MAPPING | {"topic": "p/+", "device": "{2}"}),
+    ):
+        page = done(site.admin.submit(path, typed | {"preview": "1"}))
+        assert re.search(r"<b>speed\s+21.5", page.text) and "<script>alert" not in page.html and "<i>" not in page.html
+    own = {"sample.topic": "q/t", "sample.payload": "21,5", "values.decimal_comma": "on", "preview": "1"}
+    assert re.search(r"t\s+21.5", done(site.admin.submit("/collectors/add", own)).text)
+    assert site.state() == before
+
+
+def test_names_with_markup_stay_text(site):
+    pages = [done(site.admin.submit("/collectors/add", {"name": MARKUP, "topics": f"{MARKUP}/#"}))]
+    pages += [site.admin.submit("/devices/add", {"name": MARKUP}), site.admin.get("/users")]
+    name = "%3Cscript%3Ealert(%22x%22)%3C/script%3E"
+    pages += [site.admin.get(f"{form.path}?name={name}&id={name}&to={name}") for form in FORMS]
+    pages.append(done(site.admin.submit(f"/collectors/remove?name={name}")))
+    assert all("<script>alert" not in page.html for page in pages)
+    assert all(MARKUP in page.text for page in (*pages[:3], pages[-1]))
+
+
+def test_forms_say_what_they_destroy_and_need_consent(site):
+    done(site.operator.submit("/uplinks/add", UPLINK | {"name": "far", "out": "far/#"}))
+    with site.device() as wire:
+        for _ in range(3):
+            wire.publish_done("far/x", b"1" * 1000)
+    review = site.operator.submit("/settings", {"set.store.when_full": '"block"'})
+    assert "discard" not in review.fields
+    page = site.operator.submit("/uplinks/edit?name=far", {"max_bytes": "1KiB"})
+    assert "deletes" in page.fault and not COMMAND_LINE.search(page.fault) and "discard" in page.fields
+    page = site.operator.submit("/uplinks/remove?name=far")
+    assert "3 queued messages have not been sent" in page.text and '"Delete its queued messages"' in page.fault
+    assert "3 queued messages were deleted" in site.operator.submit("/uplinks/remove?name=far", {"discard": "on"}).text
+
+
+def test_settings_page_asks_before_a_limit_deletes_messages(site):
+    done(site.admin.submit("/collectors/add", {"name": "slow", "topics": "slow/#"}))
+    with site.device() as wire:
+        for _ in range(3):
+            wire.publish_done("slow/x", b"1" * 40_000)
+    review = site.operator.submit("/settings", {"set.application_log.max_bytes": '"64KiB"'})
+    assert "of the 3 messages queued for slow" in review.fault
+    refused = site.operator.submit("", page=review)
+    assert refused.status == 409 and not COMMAND_LINE.search(refused.fault)
+    assert refused.fields["set.application_log.max_bytes"] == '"64KiB"'
+    assert site.operator.submit("", {"discard": "on"}, review).status == 200
+    assert site.state()["application_log"]["max_bytes"] == "64KiB"
+
+
+def test_dead_letters_are_inspected_requeued_and_deleted(site):
+    typed = MAPPING | {"name": "typed", "topic": "t/+", "metric": "v", "types": "v = Int64", "payloads": "off"}
+    done(site.admin.submit("/mappings/add", typed))
+    host = Wire.connect(site.broker.port, "host", username="ann", password=PASSWORD)
+    host.subscribe("spBv1.0/G/+/N")  # without a synchronised clock, a mapping waits for a receiver
+    with site.device() as wire:
+        for text in (b"<u>one", b"two", b"three"):
+            wire.publish_done("t/1", text)
+    wait_for(lambda: re.search(r"mapping\s+3", site.admin.get("/dead-letters").text), "no dead letters")
+    path = next(link for link in site.admin.get("/dead-letters").links if link.startswith("/dead-letters?"))
+    page = site.admin.get(path)
+    assert "<u>one" in page.text and "<u>" not in page.html and "Int64" in page.text
+    assert "two" not in site.operator.get(path).text
+    delete = next(link for link in page.links if link.startswith("/dead-letters/delete?"))
+    assert "deleted: 1" in done(site.operator.submit(delete)).text
+    assert "<u>one" not in site.admin.get(path).text
+    done(site.admin.submit("/mappings/edit?name=typed", {"types": "v = String"}))
+    with host:
+        assert "requeued: 2" in done(site.operator.submit(path.replace("?", "/requeue?"))).text
+        got = b""
+        while b"two" not in got or b"three" not in got:
+            got += host.take(1)[0]["payload"]
+    assert b"one" not in got and "is empty" in site.admin.get(path).text
+
+
+def test_opcua_server_is_trusted_and_browsed_in_the_form(site, tmp_path):
+    if why := NodeOpcua.missing():
+        pytest.skip(why)
+
+    def press(page, button, **typed):
+        return done(site.admin.submit("", typed | {"preview": page.buttons[button]}, page))
+
+    with NodeOpcua(tmp_path / "plc") as plc:
+        page = press(site.admin.get("/inputs/browse"), "Browse the OPC UA server", name="ua", address=plc.address)
+        assert plc.fingerprint() in page.text and not page.fields["trust"]
+        page = press(press(press(page, "Trust this certificate"), "Open Types"), "Add Text")
+        page = press(press(press(page, "Back to the top"), "Open Line"), "Add all below")
+        page = press(page, "Read the values")
+        assert "4 of 4" in page.text and "Größe <b>" in page.text
+        done(site.admin.submit("", page=page))
+        row = site.row("input", "ua")
+        assert row["trust"] == plc.fingerprint()
+        assert [line.partition(",")[0] for line in row["tags"].split()] == ["name", "Text", "v0", "v1", "v2"]
+        assert "v2" in site.admin.get("/inputs/remove?name=ua").printed
+        done(site.admin.submit("/inputs/remove?name=ua"))
