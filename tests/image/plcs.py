@@ -22,6 +22,6 @@ def read_plcs(laptop, name, opcua, modbus, tls_port):
     login = f"--id historian --user historian --password-file historian.pw --port {tls_port}"
     cli(f"collect 'inputs/#' --values --into values.csv --count 2 {login}")
     with (laptop.folder / "values.csv").open() as file:
-        values = {row["name"]: row["value"] for row in csv.DictReader(file)}
+        values = {row["metric"]: row["value"] for row in csv.DictReader(file)}
     assert (values["Float"], values["Temperature"]) == ("21.3", "21.5")
     assert [row["status"]["state"] for row in json.loads(cli("input list --json"))] == ["connected"] * 2
