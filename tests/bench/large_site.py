@@ -22,7 +22,7 @@ from tests.support.process.status_page import broker_with_page
 
 TOPICS: Final = 5  # of each source
 MOST_S: Final = 1.0
-PAUSE_S: Final = 10.0
+PAUSE_S: Final = 5.0
 PAGES: Final = list(dict.fromkeys(path for tab in TABS for path in (tab.path, *dict(tab.within))))
 
 

@@ -22,10 +22,15 @@
 
   const add = (parent, tag, properties) => parent.appendChild(Object.assign(document.createElement(tag), properties));
 
-  // Keeps the children that have a name in its order.
+  // Keeps the children in the order of their names, after the first one, which is a heading.
   const insert = (parent, tag, name) => {
-    const next = [...parent.children].find((one) => "name" in one.dataset && byName(name, one.dataset.name) < 0);
-    const element = parent.insertBefore(document.createElement(tag), next ?? null);
+    let [low, high] = [1, parent.children.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (byName(name, parent.children[middle].dataset.name) < 0) high = middle;
+      else low = middle + 1;
+    }
+    const element = parent.insertBefore(document.createElement(tag), parent.children[low] ?? null);
     element.dataset.name = name;
     return element;
   };
