@@ -115,6 +115,7 @@ async def test_large_gateway_does_not_wait_for_its_health_and_claims_none(tmp_pa
 
 async def test_every_tab_and_next_step_leads_to_a_page(tmp_path):
     paths = {path for tab in TABS for path in (tab.path, *dict(tab.within))}
+    paths |= {re.split("[?#]", step.href)[0] for step in advice.STEPS.values()}
     async with Rig(tmp_path) as rig:
         assert paths <= {route.path for route in rig.app._app.routes}
     assert len(TABS) <= 7
