@@ -30,7 +30,7 @@ def check(case: Case) -> Iterator[Finding]:
     yield from _expiry(case)
     for session in case.collectors:
         yield from _queue(case, session)
-        yield from _drops(case, session)
+        yield from _drops(session)
     yield from _flush_and_clock(case)
     webhook = case.snapshot.webhook
     if webhook and webhook["error"]:
@@ -191,7 +191,7 @@ def _queue_limit(code: str, what: str, setting: str, lasts: float, collector: st
     )  # fmt: skip
 
 
-def _drops(case: Case, session: Session) -> Iterator[Finding]:
+def _drops(session: Session) -> Iterator[Finding]:
     lost = {reason: count for reason, count in session.drops.items() if count and drop_reason(reason).fix}
     if lost and session.persistent:
         worst = max(lost, key=lambda reason: lost[reason])
