@@ -161,7 +161,9 @@ REMOVE: Final = Form(
     done="Collector {name} is removed.",
     result=_left,
 )
-COLLECTORS: Final = dataclasses.replace(ADD, path="/collectors", load=_declared)
+COLLECTORS: Final = dataclasses.replace(
+    ADD, path="/collectors", load=_declared, preview=None, fields=tuple(one for one in ADD.fields if one.is_saved)
+)
 FORMS: Final = (
     ADD,
     Form(
