@@ -1,0 +1,187 @@
+"""The first day and a bad day, in Chromium alone. Real clients count what arrives."""
+
+import json
+import re
+import ssl
+from pathlib import Path
+
+import pytest
+
+from tests.browser.conftest import visit
+from tests.browser.new_gateway import new_gateway
+from tests.support.mqtt.wire import Wire
+from tests.support.peers.plc import Libmodbus
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import WAIT_S, wait_for
+
+PASSWORD = "correct horse"
+PADDING = "x" * 1000
+
+
+class Engineer:
+    """Uses only what the pages offer."""
+
+    def __init__(self, page):
+        self.page = page
+
+    def go(self, *links):
+        for name in links:
+            self.page.get_by_role("link", name=name, exact=True).first.click()
+            self.page.wait_for_load_state()
+
+    def fill(self, fields):
+        for label, text in fields.items():
+            field = self.page.get_by_label(label, exact=True)
+            if field.evaluate("one => one.tagName") == "SELECT":
+                field.select_option(label=text)
+            else:
+                field.fill(text)
+
+    def submit(self, button, fields, expected):
+        self.fill(fields)
+        self.page.get_by_role("button", name=button, exact=True).click()
+        self.sees(expected)
+
+    def sees(self, text):
+        self.page.get_by_text(text).locator("visible=true").first.wait_for()
+
+    def waits_for(self, text, *links):
+        wait_for(lambda: (self.go(*links), self.page.get_by_text(text).count())[1], f"no page says {text}")
+
+    def download(self, name):
+        with self.page.expect_download() as download:
+            self.page.get_by_role("link", name=name).click()
+        return Path(download.value.path())
+
+
+def counts(packets):
+    documents = [json.loads(packet["payload"]) for packet in packets]
+    metrics = (one for document in documents for one in document.get("metrics", [document]))  # a decoded one is alone
+    return [one["value"] for one in metrics if one.get("name") == "count"]
+
+
+def receive(wire, last):
+    """Return the counts that arrive, up to this one."""
+    found = []
+    while last not in found:
+        found += counts(wire.take(1, WAIT_S))
+    return found
+
+
+@pytest.fixture
+def engineer(browser):
+    pages = visit(browser, 1280, None, ignore_https_errors=True, timezone_id="Asia/Kolkata")
+    yield Engineer(next(pages))
+    next(pages, None)
+
+
+@pytest.mark.timeout(600)
+def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tmp_path, tmp_path_factory):
+    if why := Libmodbus.missing():
+        pytest.skip(why)
+    page, central, plc = engineer.page, Broker(tmp_path / "central"), Libmodbus(tmp_path / "plc")
+    with new_gateway(tmp_path, tmp_path_factory.mktemp("run")) as gateway, central, plc:
+        page.goto(gateway.url)
+        engineer.go("Set it up with its setup code")
+        admin = {"Admin's user name": "boss", "New password": PASSWORD, "Repeat the password": PASSWORD}
+        engineer.submit("Create the admin", {"Setup code": gateway.code, **admin}, "First steps")
+
+        engineer.go("Add a device")
+        engineer.submit("Add the device", {"Name": "press"}, "shown only once")
+        device = dict(line.split(maxsplit=1) for line in page.locator("pre").inner_text().splitlines())
+        tls = ssl.create_default_context(cafile=engineer.download("Download ca.crt"))
+        press = Wire.connect(
+            int(device["port"]),
+            "press",
+            keepalive=0,
+            host=device["address"],
+            username="press",
+            password=device["password"],
+            tls=tls,
+        )
+
+        def publish(numbers, **more):
+            for number in numbers:
+                press.publish_done("line/press", json.dumps({"count": number, "note": PADDING}).encode(), **more)
+
+        def add_collector(name, topics):
+            engineer.go("Destinations", "Add a collector")
+            fields = {"Product": "Another MQTT client", "Name": name, **topics}
+            engineer.submit("Add the collector", fields, "shown only once")
+            settings = engineer.download(f"Download {name}.txt").read_text()
+            assert settings.strip() == page.locator("pre").inner_text().strip()
+            password, port = re.search(r"password +(\S+)", settings)[1], int(re.search(r"port (\d+)", settings)[1])
+            return lambda: Wire.connect(port, name, clean=False, keepalive=0, username=name, password=password, tls=tls)
+
+        publish([0], retain=True)
+        engineer.go("Destinations", "Add a mapping")
+        mapping = {"Name": "line", "Topic filter": "line/+", "Group id": "Plant", "Edge node id": "{2}"}
+        engineer.submit("Preview", mapping, "Metrics of Plant/press")
+        press.publish_done("line/press", b"", retain=True)
+        engineer.submit("Add the mapping", {}, "Mapping line is added")
+
+        engineer.go("Report", "Resend a period", "Keep them from now on")
+        engineer.submit("Save the changes", {"Keep delivered messages": "50MiB"}, "are changed")
+        historian = add_collector("historian", {"Topic filters": "line/#"})
+        page.get_by_role("button", name="Copy").click()
+        engineer.sees("Copied")
+        scada = add_collector("scada", {"Topic filters": "spBv1.0/Plant/#"})
+
+        oven = add_collector("oven", {"Topic filters": "inputs/#"})
+        engineer.go("Sources", "Add an input")
+        (tmp_path / "tags.csv").write_bytes("Name;Address;Type;Unit\r\ncount;40001;int16;°C".encode("cp1252"))
+        page.get_by_label("Load a CSV file").set_input_files(tmp_path / "tags.csv")
+        wait_for(page.get_by_label("Tags", exact=True).input_value, "the file is not loaded")
+        engineer.submit("Read the values", {"Name": "oven", "Address": plc.address}, "-1234")
+        engineer.submit("Add the input", {}, "Input oven is added")
+        with oven() as wire:
+            wire.subscribe("inputs/#", qos=1)
+            (metric,) = json.loads(wire.take(1, WAIT_S)[0]["payload"])["metrics"]
+            assert (metric["value"], metric["unit"]) == (-1234, "°C")
+
+        engineer.go("Destinations", "Add an uplink")
+        page.get_by_text("Connection and queue").click()
+        uplink = {"Name": "central", "Addresses": f"127.0.0.1:{central.port}", "Topics to send": "line/#"}
+        engineer.submit("Add the uplink", uplink | {"Largest queue": "64KiB"}, "Addresses: ")
+        engineer.submit("Add the uplink", {"Addresses": f"mqtt://127.0.0.1:{central.port}"}, "Uplink central is added")
+        engineer.go("Test the connection")
+        engineer.submit("Test", {}, "steps passed")
+
+        def far():
+            return Wire.connect(central.port, "far", clean=False, keepalive=0)
+
+        with far() as remote, historian() as local:
+            for wire in (remote, local):
+                wire.subscribe("line/#", qos=1)
+            publish(range(1, 11))
+            assert receive(remote, 10) == receive(local, 10) == list(range(1, 11))
+
+        # The outage is longer than the uplink's queue.
+        engineer.waits_for("no backlog", "Destinations")
+        central.sigterm()
+        publish(range(11, 211))
+        central.start()
+        with far() as remote, historian() as local, scada() as decoded:
+            assert receive(local, 210) == list(range(11, 211))
+            decoded.subscribe("uns/Plant/#", qos=1)
+            missing = set(range(1, 211))  # a birth has the newest value, and the others follow as history
+            while missing:
+                missing -= set(counts(decoded.take(1, WAIT_S)))
+            kept = [number for number in receive(remote, 210) if number > 10]
+            assert kept == list(range(kept[0], 211)) and 11 < kept[0] < 210
+
+            engineer.waits_for(re.compile("^Acknowledge$"), "Report")
+            engineer.go("Acknowledge")
+            lost = page.locator("td[data-label=Messages]").all_inner_texts()
+            assert sum(map(int, lost)) == kept[0] - 11
+            engineer.submit("Acknowledge", {"What happened": "WAN was down"}, "Gaps acknowledged")
+            engineer.waits_for("WAN was down", "Report")
+
+            engineer.go("Resend a period")
+            engineer.submit("Resend", {"Destination": "historian"}, "messages are queued again")
+            assert re.search(r"\b210 messages are queued again", page.locator("main").inner_text())
+            assert receive(local, 210) == list(range(1, 211))
+            local.expect_nothing()
+            remote.expect_nothing()
+        press.close()
+        page.goto("about:blank")
