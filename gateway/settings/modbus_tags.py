@@ -2,6 +2,7 @@
 
 import re
 import struct
+from collections.abc import Sequence
 from decimal import Decimal
 from typing import Final, NamedTuple
 
@@ -27,6 +28,9 @@ _FORMATS: Final = {
     # the names of IEC 61131-3
     "int": "h", "uint": "H", "word": "H", "dint": "i", "udint": "I", "dword": "I", "lint": "q", "ulint": "Q",
     "lword": "Q", "real": "f", "lreal": "d", "float": "f", "double": "d", "boolean": "?", "bit": "?",
+    # those of meters and inverters
+    "s16": "h", "i16": "h", "u16": "H", "s32": "i", "i32": "i", "u32": "I", "s64": "q", "i64": "q", "u64": "Q",
+    "f32": "f", "f64": "d", "int16u": "H", "int32u": "I", "int64u": "Q",
 }  # fmt: skip
 _ORDERS: Final = {"highfirst": HIGH_FIRST, "abcd": HIGH_FIRST, "lowfirst": LOW_FIRST, "cdab": LOW_FIRST}
 _ADDRESS: Final = re.compile(r"(?:([a-z _]+):\s*)?(0x[0-9a-f]{1,4}|[0-9]{1,6})(?:[.,]([0-9]{1,2}))?")
@@ -69,6 +73,12 @@ def point_of(tag: Tag, unit_id: int, word_order: str, first_address: int | None)
         raise TagError(f"tag {tag.name!r}: {error}") from None
     own_id = int(tag.unit_id or unit_id)
     return Point(own_id, table, start, length, tag.name, format, bit, order == LOW_FIRST, scale, offset, tag.unit)
+
+
+def check_offsets(points: Sequence[Point]) -> None:
+    """Refuse a manual's column "Offset" that holds the address, since it would be added to each value."""
+    if len({one.start for one in points}) > 1 and {one.offset - one.start for one in points} in ({-1}, {0}, {1}):
+        raise TagError("the column offset repeats the addresses, but would be added to the values: remove it")
 
 
 def _plain(word: str) -> str:

@@ -34,7 +34,7 @@ _COLUMNS: Final = {
     **{name.replace("_", ""): name for name in Tag._fields},
     "tag": "name", "tagname": "name", "node": "address", "nodeid": "address", "register": "address",
     "datatype": "type", "factor": "scale", "units": "unit", "slave": "unit_id", "slaveid": "unit_id",
-    "comment": "", "comments": "", "description": "", "note": "", "notes": "",
+    "comment": "", "comments": "", "description": "", "note": "", "notes": "", "access": "", "r/w": "", "rw": "",
 }  # fmt: skip
 _NEXT_OPTION: Final = re.compile(rf",\s*({'|'.join(name.replace('_', '[_-]') for name in Tag._fields[2:])})=")
 

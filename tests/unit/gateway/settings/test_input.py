@@ -60,6 +60,7 @@ def test_both_ways_of_numbering_modbus_addresses(option, first_address, place):
         ({"tags": "name,address\na,holding:40001"}, "ambiguous"),
         ({"tags": "name,address,type\na,00001,int16"}, "a single bit is a bool"),
         ({"tags": "name;address;scale\na;40001;1,000"}, "thousands separator"),
+        ({"tags": "Name,Register,Offset,Type,R/W\na,40001,0,U16,R\nb,40003,2,INT32U,R"}, "repeats the addresses"),
         ({"user": "lab"}, "only with an address that begins with opc.tcp"),
         ({"topic": "a/#"}, "a topic without"),
         ({"address": "opc.tcp://lab:secret@plc"}, "without user and password"),
