@@ -20,6 +20,7 @@ from gateway.system.clock import boottime_ms, wall_ms
 HOLE_MAX: Final = 8  # unused entries that a merged request may include
 BITS_MAX: Final = 2000  # in one request
 SILENT_MAX: Final = 2  # requests without an answer, after which a poll gives up on a unit
+REST_TIMEOUTS: Final = 6  # a silent unit is left out for so many timeouts, since waiting for it delays the others
 NO_ANSWER: Final = "no answer"
 _EXCEPTIONS: Final = {
     1: "the device lacks this table", 2: "illegal address", 3: "illegal length", 4: "device failure",
@@ -27,14 +28,15 @@ _EXCEPTIONS: Final = {
     11: "this unit id does not answer the gateway",
 }  # fmt: skip
 _OF_THE_UNIT: Final = (1, 5, 6, 10, 11)  # smaller requests would fail too
+_UNREACHED: Final = (10, 11)
 
 Block = list[Point]
 
 
 class _ReadError(Exception):
-    def __init__(self, text: str, splits: bool = False) -> None:
+    def __init__(self, text: str, splits: bool = False, reached: bool = True) -> None:
         super().__init__(text)
-        self.splits = splits
+        self.splits, self.reached = splits, reached
 
 
 def merged(points: Iterable[Point]) -> list[Block]:
@@ -83,6 +85,8 @@ class Modbus:
             row.address.host, port=row.address.port, timeout=row.timeout / 1000, retries=0, reconnect_delay=0
         )
         self._blocks = merged(self._points)
+        self._resting: dict[int, int] = {}  # by unit id: until when
+        self._is_probing = False  # the blocks were split while nothing answered
         self._polling = asyncio.Lock()
 
     async def connect(self) -> None:
@@ -98,6 +102,9 @@ class Modbus:
 
     async def disconnect(self, for_good: bool) -> None:
         self._client.close()
+
+    def repeat(self) -> None:
+        """Each poll does that."""
 
     async def browse(self, node: str, recursive: bool) -> list[Node]:
         raise InputError("Modbus has no way to list a device's tags: take them from its manual")
@@ -129,7 +136,8 @@ class Modbus:
         samples: list[Sample] = []
         done: list[Block] = []
         unanswered: list[Block] = []
-        silent, answering = Counter[int](), set[int]()
+        resting = {unit_id for unit_id, until in self._resting.items() if until > boottime_ms()}
+        silent, answering = Counter(dict.fromkeys(resting, SILENT_MAX)), set[int]()
         failures: dict[str, str] = {}
         todo = self._blocks[::-1]
         while todo:
@@ -149,18 +157,30 @@ class Modbus:
                     silent[unit_id] += 1
                     unanswered.append(block)
                     continue
+                if not error.reached:
+                    done.append(block)
+                    continue
             answering.add(unit_id)
             done.append(block)
-        if unanswered and not answering:
-            self._blocks = unanswered[1:] + unanswered[:1]  # in case the device ignores only the first requests
+        if failures and not answering:
+            self._resting.clear()
+            if not unanswered:
+                raise InputError(next(iter(failures.values())))
+            # The device may ignore only the first request, or one address in it.
+            self._blocks, self._is_probing = unanswered[1:] + done + _halves(unanswered[0]), True
             raise InputError(f"no answer within {self._row.timeout / 1000:g} s: check the unit id")
+        rest_to = boottime_ms() + REST_TIMEOUTS * self._row.timeout
+        twice = {block[0].unit_id for block in unanswered if self.failures.get(block[0].name) == NO_ANSWER}
+        self._resting |= dict.fromkeys(twice - answering - resting, rest_to)
         for block in unanswered:  # some devices ignore a bad address
-            done += _halves(block) if block[0].unit_id in answering and len(block) > 1 else [block]
-        self._blocks = merged(self._points) if self.failures and not failures else done
-        self.failures = failures
+            done += _halves(block) if block[0].unit_id in answering else [block]
+        has_recovered = (self.failures and not failures) or (self._is_probing and not unanswered)
+        self._blocks = merged(self._points) if has_recovered else done
+        self.failures, self._is_probing = failures, False
         return samples
 
-    async def _read(self, block: Block) -> list[Sample]:
+    async def _read(self, block: Block, again: bool = False) -> list[Sample]:
+        """Many devices close an idle connection, and some each one after its answer, so it is opened once more."""
         first, client = block[0], self._client
         count = max(point.start + point.length for point in block) - first.start
         request = {
@@ -170,12 +190,16 @@ class Modbus:
         try:
             answer = await request(first.start, count=count, device_id=first.unit_id)
         except ModbusException:
-            if not client.connected:
+            if client.connected:
+                raise _ReadError(NO_ANSWER) from None
+            if again:
                 raise InputError("the connection was lost") from None
-            raise _ReadError(NO_ANSWER) from None
+            await self.connect()
+            return await self._read(block, True)
         if answer.isError():
             code = answer.exception_code
-            raise _ReadError(f"{_EXCEPTIONS.get(code, 'refused')} (exception {code})", code not in _OF_THE_UNIT)
+            text = f"{_EXCEPTIONS.get(code, 'refused')} (exception {code})"
+            raise _ReadError(text, code not in _OF_THE_UNIT, code not in _UNREACHED)
         words: list[int] = [*answer.bits[:count]] if first.table in BITS else [*answer.registers]
         if len(words) != count:
             raise _ReadError("the answer has the wrong length", True)
@@ -187,7 +211,7 @@ class Modbus:
 
 
 def _halves(block: Block) -> list[Block]:
-    return [block[: len(block) // 2], block[len(block) // 2 :]]
+    return [half for half in (block[: len(block) // 2], block[len(block) // 2 :]) if half]
 
 
 def _bad(points: Iterable[Point], error: str) -> Iterator[Sample]:
