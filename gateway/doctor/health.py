@@ -28,6 +28,7 @@ NEXT_STEPS: Final = {
     alarm.UNCOLLECTED: "add its topics to a collector or uplink; if it is gone: forebay source remove {subject}",
     alarm.UNTAKEN: "compare forebay source list --suggest with the topics of forebay collector list",
 }
+_UNCOLLECTED_INPUT: Final = "add its topic to a collector or uplink; if it is gone: forebay input remove {subject}"
 _FAILING: Final = {
     alarm.DISK, alarm.UNCOLLECTED, alarm.UNTAKEN, "store_full", "store_read_errors", "store_share", "safe_mode",
     "uplink_rejected", "uplink_denied", "collector_poisoned", "publisher_stuck",
@@ -72,12 +73,18 @@ def _of_error(error: Finding) -> Reason:
     return _reason(ALWAYS in error.loses or error.code in _FAILING, error.code, error.what, error.setting + place)
 
 
+def _next_step(name: str, subject: str) -> str:
+    step = NEXT_STEPS.get(name, "forebay doctor")
+    if name == alarm.UNCOLLECTED and subject.startswith(USER_PREFIX):
+        step, subject = _UNCOLLECTED_INPUT, subject.removeprefix(USER_PREFIX)
+    return step.format(subject=shlex.quote(subject))
+
+
 def _of_alarms(alarms: Iterable[AlarmRow], errors: set[str]) -> Iterator[Reason]:
     for row in alarms:
         name = row["alarm"]
         if name not in _LOSSES and errors.isdisjoint(_EXPLAINED_BY.get(name, ())):
-            step = NEXT_STEPS.get(name, "forebay doctor").format(subject=shlex.quote(row["subject"]))
-            step = step.replace(f"source remove {USER_PREFIX}", "input remove ")
+            step = _next_step(name, row["subject"])
             yield _reason(name in _FAILING, name, row["text"], step) | {"subject": row["subject"]}
 
 

@@ -100,8 +100,9 @@ class BrokerLink:
             await asyncio.sleep(self._keep_alive_s / 2)
             await self._mqtt.exchange(encode(Pingreq(), V5))
 
-    async def report(self, progress: Progress) -> None:
-        await self._control.ask(cmd="input", name=self._row.name, progress=progress)
+    async def report(self, progress: Progress) -> bool:
+        """Return whether the topic has got a new destination since the last report."""
+        return bool(await self._control.ask(cmd="input", name=self._row.name, progress=progress))
 
     async def missed(self, cause: str, first: int, last: int) -> None:
         await self._control.ask(cmd="input", name=self._row.name, missed=[cause, first, last])

@@ -71,6 +71,9 @@ class Device(Protocol):
     async def read(self) -> list[Sample]:
         """Return the current value of each tag."""
 
+    def repeat(self) -> None:
+        """Publish each tag's value soon, even if it has not changed."""
+
     async def browse(self, node: str, recursive: bool) -> list[Node]: ...
 
     async def disconnect(self, for_good: bool) -> None:

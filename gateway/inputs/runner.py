@@ -123,7 +123,8 @@ class Runner:
     async def _report(self) -> None:
         while True:
             changed = self._changed
-            await self._link.report(self._progress())
+            if await self._link.report(self._progress()):
+                self._device.repeat()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(changed.wait(), REPORT_S)
 

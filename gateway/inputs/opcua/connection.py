@@ -159,11 +159,11 @@ class Connection:
         try:
             await self._activate(saved)
         except ua.UaStatusCodeError:
-            self.session.reset_authentication_token()
             return False
         return True
 
     async def create_session(self, saved: Saved, timeout_ms: int) -> None:
+        self.session.reset_authentication_token()
         self._client.session_timeout = timeout_ms
         await self._client.create_session()
         try:

@@ -29,7 +29,10 @@ PER_NOTIFICATION: Final = 10_000
 PROBE_SESSION_MS: Final = 30_000
 _OVERFLOW: Final = 0x480  # in a status code: older values were discarded from the item's queue
 _GONE: Final = (ua.StatusCodes.BadNoSubscription, ua.StatusCodes.BadSubscriptionIdInvalid)
-_UNKNOWN_NODE: Final = ("BadNodeIdUnknown", "BadNotReadable", "BadUserAccessDenied", STRUCTURE)
+_UNREADABLE: Final = (  # unlike a sensor's failure, these say nothing about the machine
+    "BadNodeIdUnknown", "BadNotReadable", "BadUserAccessDenied", "BadConfigurationError", "BadNoCommunication",
+    "BadCommunicationError", "BadNotConnected", "BadOutOfService", STRUCTURE,
+)  # fmt: skip
 
 
 @final
@@ -57,6 +60,8 @@ class OpcUa:
         self._next = 0  # the expected sequence number; 0 = unknown
         self._silence_s = 0.0  # the longest time that a Publish request may take
         self._clock_offset = 0
+        # The tags whose current value is due. A resumed subscription reports only changes.
+        self._due = {tag.name for tag in row.tags} if self._saved.subscription else set()
 
     def _save(self) -> None:
         if self._path is not None:
@@ -66,12 +71,16 @@ class OpcUa:
         self._connection = connection = Connection(self._row, self._data_dir)
         with input_errors():
             await connection.open()
-            self._is_resumed = await connection.resume_session(self._saved)
+            state, nodes = self._saved, Nodes(connection.session)
+            # A restarted server can have given the saved ids to another client, whose values would pass for these tags.
+            self._is_resumed = await connection.resume_session(state) and await nodes.start_time() == state.started
             if not self._is_resumed:
-                await connection.create_session(self._saved, self._row.buffer if self._path else PROBE_SESSION_MS)
+                await connection.create_session(state, self._row.buffer if self._path else PROBE_SESSION_MS)
+                if (started := await nodes.start_time()) != state.started:
+                    state.started, state.subscription = started, 0
             self._save()
-            self._nodes = Nodes(connection.session)
-            await self._nodes.load_namespaces()
+            self._nodes = nodes
+            await nodes.load_namespaces()
 
     async def disconnect(self, for_good: bool) -> None:
         connection, self._connection = self._connection, None
@@ -86,6 +95,9 @@ class OpcUa:
     async def read(self) -> list[Sample]:
         with input_errors():
             return await self._nodes.read_tags(self._row.tags, wall_ms())
+
+    def repeat(self) -> None:
+        self._due = {tag.name for tag in self._row.tags}
 
     async def browse(self, node: str, recursive: bool) -> list[Node]:
         with input_errors():
@@ -139,6 +151,8 @@ class OpcUa:
         self.cover = {"seconds": min(queue_ms // 1000, lifetime_s), "queue": queue, "lifetime_s": lifetime_s}
         if state.is_new or not state.retransmits or queue == 1:  # a queue of one does not flag an overflow
             if state.complete_to:
+                set_back = max(self._clock_offset - state.clock_offset, 0)  # the server's clock, as after a power cut
+                state.complete_to, state.clock_offset = state.complete_to - set_back, state.clock_offset + set_back
                 await self._fill(self._monitored(), now)
             state.is_new = False
             self._complete(now)
@@ -157,6 +171,7 @@ class OpcUa:
         refused = self._items.refused
         new = [Sample(tag.name, None, wall_ms(), BAD, tag.unit) for tag in refused if tag.name not in self.failures]
         self.failures |= {tag.name: why for tag, why in refused.items()}
+        self._due -= {tag.name for tag in refused}
         await self._sink.publish(new)
 
     def _monitored(self) -> list[Tag]:
@@ -190,6 +205,8 @@ class OpcUa:
                 await self._fill(self._monitored(), await self._server_now())
             if not result.MoreNotifications:
                 self._complete(ms_of(message.PublishTime) or now)
+                if self._due and (due := [tag for tag in self._monitored() if tag.name in self._due]):
+                    await self._publish(await self._nodes.read_tags(due, now))
                 if received >= upkeep:
                     upkeep = received + UPKEEP_MS
                     await self._create_items()
@@ -227,12 +244,17 @@ class OpcUa:
                     samples.append(one := sample_of(tag, value, time))
                     if value.StatusCode is not None and value.StatusCode.value & _OVERFLOW == _OVERFLOW:
                         overflowed[tag] = one.time
-                    if one.error in _UNKNOWN_NODE:
-                        self.failures[tag.name] = one.error
-                    elif self.failures:
-                        self.failures.pop(tag.name, None)
         if overflowed:
             await self._fill(list(overflowed), max(overflowed.values()))
+        await self._publish(samples)
+
+    async def _publish(self, samples: Sequence[Sample]) -> None:
+        for one in samples:
+            self._due.discard(one.name)
+            if one.error in _UNREADABLE:
+                self.failures[one.name] = one.error
+            elif self.failures:
+                self.failures.pop(one.name, None)
         await self._sink.publish(samples)
 
     async def _fill(self, tags: Sequence[Tag], last: int) -> None:

@@ -19,7 +19,7 @@ _NO_HISTORY: Final = (
 
 async def fill(nodes: Nodes, sink: Sink, tags: Sequence[Tag], first: int, last: int) -> int | None:
     """Publish what the history has. Return the time up to which values may still be missing, or None."""
-    started = await nodes.server_time(ua.ObjectIds.Server_ServerStatus_StartTime)
+    started = await nodes.start_time()
     missing_to = [min(started, last)] if started > first else []  # it has kept no history while it was down
     current = await nodes.read([nodes.node_id(tag.address) for tag in tags])
     for tag, data in zip(tags, current, strict=True):

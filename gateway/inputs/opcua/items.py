@@ -38,10 +38,10 @@ class Items:
         self.tags = {item[HANDLE]: self._by_address.get(key.split(" ", 2)[2], []) for key, item in items}
 
     def granted(self) -> tuple[int, int]:
-        """Return the smallest queue, and the ms that it lasts."""
+        """Return the smallest queue, and the ms until the first one is full."""
         items = self._saved.items.values()
-        sizes = [(item[QUEUE], item[QUEUE] * (item[SAMPLING] or FASTEST_MS)) for item in items]
-        return min(sizes, default=(self._queue, self._queue * (self._sampling or FASTEST_MS)))
+        grants = [(item[QUEUE], item[SAMPLING]) for item in items] or [(self._queue, self._sampling)]
+        return min(queue for queue, _ in grants), min(queue * (ms or FASTEST_MS) for queue, ms in grants)
 
     async def create(self, nodes: Nodes) -> None:
         """Create the items that are missing, including those that the server has refused before."""

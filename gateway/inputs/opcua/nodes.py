@@ -118,6 +118,9 @@ class Nodes:
         value = found.Value and found.Value.Value
         return ms_of(value) if isinstance(value, datetime.datetime) else 0
 
+    async def start_time(self) -> int:
+        return await self.server_time(ua.ObjectIds.Server_ServerStatus_StartTime)
+
     async def browse(self, start: str, recursive: bool) -> list[Node]:
         """List the children of a node, which is given by its id or by a path of names below Objects."""
         found: list[Node] = []

@@ -15,6 +15,7 @@ class Saved:
     """Times are in UTC ms, by the server's clock."""
 
     peer: str = ""  # the address and the login to which the rest belongs
+    started: int = 0  # the start of the server's run to which the ids belong
     token: str = ""  # of the session
     nonce: str = ""
     session_ms: int = 0

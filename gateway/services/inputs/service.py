@@ -6,6 +6,7 @@ import pickle
 import signal
 from typing import Final, final
 
+from gateway.core.base.topics import matches, split_share
 from gateway.net.control import CommandError
 from gateway.services.base import Context, Request, Service
 from gateway.services.inputs.job import COMMAND, Job, missing_library
@@ -16,6 +17,7 @@ from gateway.status.report import CONNECTION, INPUT_GAP, MISSED_POLLS
 from gateway.system.child_process import ChildProcess
 
 CHECK_S: Final = 1.0
+DESTINATIONS_MS: Final = 3000  # between two searches for new destinations
 SILENT_MS, HUNG_MS = 15_000, 60_000  # without a report, until an input counts as disconnected, and is killed
 _STARTING: Final[Progress] = {
     "state": STARTING, "error": None, "values": 0, "failed_tags": 0, "failures": [], "cover": None,
@@ -32,6 +34,7 @@ class _Input:
         self.heard = self.working = now  # its last report, and the last one in which it was connected
         self.has_worked = False
         self.is_stale = False  # its process is being replaced
+        self.has_new_destination = False  # which lacks the values that do not change
         self.gaps = 0
 
 
@@ -44,6 +47,7 @@ class Inputs(Service):
         self._task: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
         self._stopped = False
+        self._taken, self._taken_at = self._durable_filters(), context.turn.now()
 
     def configure(self, settings: Settings) -> None:
         self._settings = settings
@@ -68,6 +72,7 @@ class Inputs(Service):
             try:
                 await self._apply({} if is_last else {row.name: row for row in self._settings.input})
                 self._check()
+                self._find_new_destinations()
             except Exception as error:  # one fault must not end all inputs
                 self.context.log.defect("inputs", error)
             if is_last:
@@ -118,6 +123,19 @@ class Inputs(Service):
             elif state not in (DISCONNECTED, STARTING) and now - one.heard > SILENT_MS:
                 self._take(one, one.progress | {"state": DISCONNECTED, "error": "its process does not respond"})
 
+    def _durable_filters(self) -> set[tuple[int, str]]:
+        sessions = (s for s in self.context.turn.router.all_sessions() if s.durable)
+        return {(s.sid, filter) for s in sessions for filter in (*s.subscriptions, *s.policy.declared_filters())}
+
+    def _find_new_destinations(self) -> None:
+        now = self.context.turn.now()
+        if not self._inputs or now - self._taken_at < DESTINATIONS_MS:
+            return
+        before, self._taken, self._taken_at = self._taken, self._durable_filters(), now
+        new = {split_share(filter)[1] for _, filter in self._taken - before}
+        for one in self._inputs.values():
+            one.has_new_destination |= any(matches(filter, one.row.topic) for filter in new)
+
     def _take(self, one: _Input, progress: Progress) -> None:
         log, before, now = self.context.log, one.progress, self.context.turn.now()
         if progress["state"] == CONNECTED:
@@ -152,7 +170,10 @@ class Inputs(Service):
         }  # fmt: skip
 
     def command(self, name: str, request: Request) -> "asyncio.Task[bool] | bool":
-        """Take a report from an input's process. The answer to a gap comes when its record is on disk."""
+        """Take a report from an input's process.
+
+        The answer to its progress tells whether it has a new destination. That to a gap comes when it is on disk.
+        """
         one = self._inputs.get(str(request.get("name")))
         if one is None:
             raise CommandError("no such input")
@@ -160,7 +181,8 @@ class Inputs(Service):
         if "progress" in request:
             self._take(one, request["progress"])
         if "missed" not in request:
-            return True
+            is_new, one.has_new_destination = one.has_new_destination, False
+            return is_new
         cause, first, last = request["missed"]
         if cause not in (INPUT_GAP, MISSED_POLLS) or type(first) is not int or type(last) is not int:
             raise CommandError("expected a cause and two times")

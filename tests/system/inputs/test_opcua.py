@@ -45,10 +45,12 @@ def test_from_the_first_connection_to_removal(plant, node_opcua):
     listed = list(csv.DictReader(io.StringIO(plant.run("input browse plc Line --csv").out)))
     assert listed[0] == {"name": "v0", "address": "ns=1;s=v0"}
     assert plant.reasons() == []
+    plant.run("collector add telegraf later -t inputs/#")
+    plant.until(lambda: "Float" in plant.run("queue peek later").out, "a later collector gets the constant values")
 
     plant.run("input set plc --tag 'Counter=ns=1;s=v0,unit=mm' --tag 'Typo=ns=1;s=w0' --remove-tag Text")
     plant.gets_newer_than(wall_ms())
-    assert plant.values[-1] | {"value": 0, "timestamp": 0} == {
+    assert next(one for one in plant.values if one["name"] == "Counter") | {"value": 0, "timestamp": 0} == {
         "name": "Counter", "value": 0, "timestamp": 0, "quality": 192, "unit": "mm",
     }  # fmt: skip
     assert "1 of 8 tags (Typo: BadNodeIdUnknown)" in plant.run("status").out
