@@ -136,7 +136,8 @@ def _print(found: Report, source: str) -> None:
             shown(row["name"]), ("hour", *headings), row["hours"], lambda hour: [_time(hour["from"]), *_counts(hour)]
         )
     _table("Sources", ("source", "messages", "last seen", "note"), _declared_last(found.get("sources", [])), _source)
-    _table("Sent while no destination collected it", ("source", "from", "to"), found.get("uncollected", []), _span)
+    uncollected = found.get("uncollected", [])
+    _table("Sent while no destination collected all of it", ("source", "from", "to"), uncollected, _span)
     _table("Gaps", ("destination", "source", "from", "to", "cause", "messages"), _open_last(found), _gap)
     _table("Interruptions", ("source", "from", "to", "cause"), found["interruptions"], _interruption)
     typer.echo()

@@ -1,10 +1,12 @@
 """Tell whether any destination takes a source's messages, directly or through a mapping or the decoded topics."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, Generic, TypeVar, final
 
 from gateway.core.base.acl import covers
 from gateway.core.base.decoded_topics import sources_of
+from gateway.core.base.topics import overlap
+from gateway.core.base.uplink_config import DECODED_ID, MAPPING_ID
 from gateway.services.report import sources
 from gateway.services.report.state import NEVER, Taken
 from gateway.settings.groups.mapping import LEVEL
@@ -49,47 +51,95 @@ class FilterIndex(Generic[T]):
 
 
 @final
+class _Subscriptions:
+    def __init__(self, taken: Iterable[Taken] = ()) -> None:
+        self._index = FilterIndex[tuple[Taken, Sequence[str]]]()
+        for own in taken:
+            self.add(own)
+
+    def add(self, own: Taken, in_part: Sequence[str] = ()) -> None:
+        """``in_part`` has the filters of whose messages it may get only some metrics."""
+        self._index.add(own.filter, (own, in_part))
+
+    def spans(self, filter: str, whole: bool) -> Iterator[Span]:
+        """Yield the times in which a subscription has taken some of a filter's data, or the ``whole`` of it."""
+        for own, in_part in self._index.overlapping(filter):
+            if whole:
+                takes = covers(own.filter, filter) and not any(overlap(one, filter) for one in (*own.denied, *in_part))
+            else:
+                takes = not any(covers(one, filter) for one in own.denied)
+            if takes:
+                yield own.first, own.last or NEVER
+
+
+@final
 class Coverage:
-    """``mapped`` tells when the mappings have read each of their filters, if that is known."""
+    """``read`` has what each service has read, and when. Without it, the services read what the settings say."""
 
     def __init__(
-        self, taken: Iterable[Taken], settings: Settings, mapped: Mapping[str, list[Span]] | None = None
+        self, taken: Iterable[Taken], settings: Settings, read: Mapping[str, list[Taken]] | None = None
     ) -> None:
-        self._index = FilterIndex[Taken]()
-        for own in taken:
-            decoded = sources_of(settings.decoded_prefix, own.filter) if settings.decoded_enabled else []
-            for one in () if own.filter.startswith("$") else (own.filter, *decoded):
-                self._index.add(one, own)
+        read, prefix = _configured(settings) if read is None else read, settings.decoded_prefix
+        self._direct, self._decoded = _Subscriptions(), _Subscriptions()
+        self._decoder = _Subscriptions(read.get(DECODED_ID, ()))
+        for own in (own for own in taken if not own.filter.startswith("$")):
+            self._direct.add(own)
+            all_metrics = own.filter.split("/")[prefix.count("/") + 4 :] in ([], ["#"])
+            in_part = [one for denied in own.denied for one in sources_of(prefix, denied)] if all_metrics else ["#"]
+            for one in sources_of(prefix, own.filter):
+                self._decoded.add(own._replace(filter=one), in_part)
+        mapped: dict[str, list[Span]] = {}
+        for own in read.get(MAPPING_ID, ()):
+            mapped.setdefault(own.filter, []).append((own.first, own.last or NEVER))
         for row in settings.mapping:
-            group, node = ("+" if LEVEL.search(id) else id for id in (row.group, row.node))
-            for first, last in set(self._spans_of_node(group, node)):
-                for start, end in (mapped or {}).get(row.topic, [ALWAYS]):
-                    if max(first, start) <= min(last, end):
-                        self._index.add(row.topic, Taken(row.topic, (), max(first, start), min(last, end)))
+            group, node, device = ("+" if LEVEL.search(id) else id for id in (row.group, row.node, row.device))
+            of_node, of_device = _data_filters(group, node, device)
+            collected = set(self._spans(of_device if device else of_node, False))
+            for first, last in _common(collected, mapped.get(row.topic, [ALWAYS])):
+                self._direct.add(Taken(row.topic, (), first, last))
 
     def takes(self, source: str) -> bool:
         """Tell whether a destination takes any of a source's data."""
-        return any(True for _ in self._spans_of(source))
+        return any(True for filter in _filters_of(source) for _ in self._spans(filter, False))
 
     def untaken(self, source: str, first: int, last: int) -> Iterator[Span]:
-        """Yield the parts of a period in which no destination has taken any of a source's data."""
-        for start, end in sorted(self._spans_of(source)):
-            if first < start and first <= last:
-                yield first, min(start - 1, last)
-            first = max(first, end + 1)
-        if first <= last:
-            yield first, last
+        """Yield the parts of a period in which no destination has taken all of a source's data.
 
-    def _spans_of(self, source: str) -> Iterator[Span]:
-        node = sources.node_of(source)
-        return self._spans_of_node(*node.split("/")) if node else self._spans(source)
+        The counts do not tell on which of its topics a node has sent, so only all of them are proof.
+        """
+        lacking = (span for one in _filters_of(source) for span in _outside(self._spans(one, True), first, last))
+        return _outside(_outside(lacking, first, last), first, last)
 
-    def _spans_of_node(self, group: str, node: str) -> Iterator[Span]:
-        start = sources.SPARKPLUG + group
-        yield from self._spans(f"{start}/NDATA/{node}")
-        yield from self._spans(f"{start}/DDATA/{node}/+")
+    def _spans(self, filter: str, whole: bool) -> Iterator[Span]:
+        yield from self._direct.spans(filter, whole)
+        yield from _common(self._decoded.spans(filter, whole), list(self._decoder.spans(filter, whole)))
 
-    def _spans(self, filter: str) -> Iterator[Span]:
-        for own in self._index.overlapping(filter):
-            if not any(covers(one, filter) for one in own.denied):
-                yield own.first, own.last or NEVER
+
+def _configured(settings: Settings) -> dict[str, list[Taken]]:
+    decodes = settings.decoded_enabled and settings.bridge_enabled
+    nodes = [name if "/" in name else f"{name}/+" for name in settings.decoded_nodes or ["+"]]
+    return {DECODED_ID: [Taken(sources.of_node(node)) for node in nodes if decodes]}
+
+
+def _common(some: Iterable[Span], others: Sequence[Span]) -> Iterator[Span]:
+    both = ((max(first, start), min(last, end)) for first, last in some for start, end in others)
+    return (span for span in both if span[0] <= span[1])
+
+
+def _data_filters(group: str, node: str, device: str = "+") -> tuple[str, str]:
+    return f"{sources.SPARKPLUG}{group}/NDATA/{node}", f"{sources.SPARKPLUG}{group}/DDATA/{node}/{device}"
+
+
+def _filters_of(source: str) -> tuple[str, ...]:
+    node = sources.node_of(source)
+    return _data_filters(*node.split("/")) if node else (source,)
+
+
+def _outside(spans: Iterable[Span], first: int, last: int) -> Iterator[Span]:
+    """Yield the parts of a period that no span covers."""
+    for start, end in sorted(spans):
+        if first < start and first <= last:
+            yield first, min(start - 1, last)
+        first = max(first, end + 1)
+    if first <= last:
+        yield first, last

@@ -9,10 +9,9 @@ from operator import add
 
 from gateway.core.base.acl import covers
 from gateway.core.base.decoded_topics import sources_of
-from gateway.core.base.uplink_config import MAPPING_ID
 from gateway.core.model.traffic import wider
 from gateway.services.report import sources
-from gateway.services.report.coverage import Coverage, FilterIndex, Span
+from gateway.services.report.coverage import Coverage, FilterIndex
 from gateway.services.report.destinations import RESUBSCRIBE_MS
 from gateway.services.report.state import NEVER, SERVICE, Destination, Taken, stored_destinations
 from gateway.services.report.traffic import Row, Run
@@ -131,14 +130,13 @@ def _coverage(report: Report, stored: Mapping[str, bytes], settings: Settings) -
     """Return what the destinations of a report have taken within its period."""
     reported = {row["name"] for row in report["destinations"] if row["kind"] != SERVICE and not row.get("ignored")}
     taken: list[Taken] = []
-    mapped: dict[str, list[Span]] = {}
+    read: dict[str, list[Taken]] = {}
     for one in stored_destinations(stored).values():
         if one.name in reported:
             taken += (own for own in _taken_by(one) if own.first <= report["to"] and own.last >= report["from"])
-        elif one.name == MAPPING_ID:
-            for own in _taken_by(one):
-                mapped.setdefault(own.filter, []).append((own.first, own.last))
-    return Coverage(taken, settings, mapped)
+        elif one.kind == SERVICE:
+            read[one.name] = list(_taken_by(one))
+    return Coverage(taken, settings, read)
 
 
 def _taken_by(one: Destination) -> Iterator[Taken]:

@@ -7,12 +7,14 @@ import pytest
 
 from gateway.core.base.acl import READ, WRITE, Acl, Rule
 from gateway.core.base.topics import overlap
+from gateway.core.base.uplink_config import DECODED_ID
 from gateway.core.model import traffic as tallies
 from gateway.core.model.outcomes import HOUR_MS
 from gateway.services.report import traffic
-from gateway.services.report.coverage import FilterIndex
+from gateway.services.report.coverage import Coverage, FilterIndex
 from gateway.services.report.destinations import FORMER_MAX
-from gateway.services.report.state import NEVER, stored_destinations
+from gateway.services.report.sources import of_node
+from gateway.services.report.state import NEVER, Taken, stored_destinations
 from gateway.services.report.traffic_summary import seen_in, with_sources
 from gateway.settings.groups.mapping import mapping_of
 from gateway.settings.groups.source import SourceRules
@@ -213,3 +215,41 @@ def test_a_declared_topic_is_no_prefix():
     rule = SourceRules().row({"name": "press", "topic": "line/press"}, "")
     found = report(site, source="line/press", declared=[rule])
     assert (found["verdict"], found["source_messages"]) == ("unknown", 0)
+
+
+@pytest.mark.parametrize(
+    ("filters", "denied", "whole"),
+    [
+        (["spBv1.0/#"], (), True),
+        (["spBv1.0/g/NDATA/n", "spBv1.0/+/DDATA/#"], (), True),
+        (["decoded/g/#"], (), True),
+        (["spBv1.0/g/NDATA/#"], (), False),
+        (["spBv1.0/g/+/n"], (), False),
+        (["spBv1.0/g/+/n", "spBv1.0/g/+/n/oven"], (), False),
+        (["spBv1.0/#"], ("spBv1.0/g/+/n/oven",), False),
+        (["decoded/#"], ("decoded/g/other/#",), True),
+        (["decoded/#"], ("decoded/g/n/oven/recipe",), False),
+        (["decoded/g/n/oven/#"], (), False),
+        (["decoded/+/+/+/temperature"], (), False),
+    ],
+)
+def test_a_node_is_complete_only_if_all_its_data_is_collected(filters, denied, whole):
+    settings = Settings(decoded_enabled=True, decoded_prefix="decoded")
+    coverage = Coverage([Taken(one, denied, 10, 20) for one in filters], settings)
+    assert coverage.takes(of_node("g/n"))
+    assert list(coverage.untaken(of_node("g/n"), 0, 30)) == ([(0, 9), (21, 30)] if whole else [(0, 30)])
+
+
+def test_decoded_topics_collect_a_node_only_while_it_is_decoded():
+    settings, taken = Settings(decoded_enabled=True, decoded_nodes=("g/n", "h")), [Taken("uns/#")]
+    assert [Coverage(taken, settings).takes(of_node(node)) for node in ("g/n", "h/n", "g/m")] == [True, True, False]
+    formerly = Coverage(taken, Settings(), {DECODED_ID: [Taken("spBv1.0/g/#", (), 10, 20)]})
+    assert list(formerly.untaken(of_node("g/n"), 0, 30)) == [(0, 9), (21, 30)]
+
+
+@pytest.mark.parametrize(("device", "kind"), [("", "NDATA"), ("{2}", "DDATA")])
+def test_a_mapped_topic_is_collected_only_with_the_data_that_it_becomes(device, kind):
+    row = mapping_of({"name": "m", "topic": "line/+", "group": "g", "node": "n", "device": device})
+    settings = Settings(mapping=[row])
+    for taken in ("NDATA", "DDATA"):
+        assert Coverage([Taken(f"spBv1.0/g/{taken}/#")], settings).takes("line/a") == (taken == kind)
