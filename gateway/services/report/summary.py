@@ -269,8 +269,8 @@ class _Summary:
         return [gap._replace(messages=gap.messages - filled)] if filled < gap.messages else []
 
     def _may_be_from_source(self, id: int, source: str) -> bool:
-        """A service publishes under other topics than it reads, so its gaps can concern any source that it does not
-        read.
+        """A service publishes under other topics than it reads, so its gaps can concern any source that it may
+        publish and does not read.
         """
         name = self._query.source
         if not name or sources.selected_by(source, name):
@@ -278,6 +278,7 @@ class _Summary:
         services = [one for one in self._upstream if one.kind == SERVICE and id in (one.id, ALL)]
         return any(
             any(sources.concerns(source, topic) for topic in one.topics)
+            and any(sources.collects(output, name) for output in self._outputs(one))
             and not any(
                 sources.selected_by(topic, name) for topic in one.topics if not topic.startswith(sources.SPARKPLUG)
             )

@@ -112,6 +112,15 @@ def test_messages_that_are_dropped_while_they_are_mapped_are_either_mapped_or_a_
     assert (reader.view()["mapped"], gap["messages"]) == (2 * SLICE, 2 * SLICE)
 
 
+def test_a_gap_of_the_mappings_concerns_only_what_they_read_or_may_publish():
+    site = Site()
+    Reader(context_of(site), [mapping_of(ROW)], {})
+    site.put(count=10)
+    limit(site, "mapping", ["line/+"], 1)
+    concerned = {"line/t": True, "g/n": True, "spBv1.0/g/DDATA/n/t": True, "hall/press/#": False, "hall/a/b": False}
+    assert {name: bool(site.report(source=name)["gaps"]) for name in concerned} == concerned
+
+
 @pytest.mark.parametrize("max_bytes", [0, 300])
 def test_messages_that_are_mapped_late_count_in_the_hour_of_their_arrival(max_bytes):
     site = Site()
