@@ -47,6 +47,8 @@ def check(case: Case) -> Iterator[Finding]:
         yield from _duplicate_id(case, client)
         yield from _timeouts(case, client)
     for client_id, user in case.snapshot.revoked.items():
+        if client_id in case.snapshot.ignored:
+            continue
         reassign = shlex.join(["forebay", "sessions", "reassign", *_word(client_id), "USER"])
         yield Finding(
             "session_user_removed",

@@ -1,5 +1,6 @@
 """``forebay collector``: set up a collector and print its configuration."""
 
+import contextlib
 import enum
 import json
 import shlex
@@ -19,7 +20,8 @@ from gateway.cli.common.value_options import with_value_options
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
 from gateway.commission.collector_config import CA_COMMAND
 from gateway.core.base.stamp import OFF
-from gateway.manage.operations import collectors
+from gateway.manage.errors import NoBrokerError
+from gateway.manage.operations import collectors, sessions
 from gateway.settings.groups.collector import DELIVERY_KEYS, PRODUCTS, is_sparkplug
 from gateway.settings.groups.values import Given
 
@@ -176,6 +178,13 @@ def _ca_command(config: Path | None, data_dir: str | None) -> str:
 def remove(cli: Invocation, name: str) -> None:
     """Remove a collector's user and settings. Use forebay sessions remove to delete its session."""
     cli.say(f"{name}: removed", **cli.call(collectors.remove, name))
+    with contextlib.suppress(NoBrokerError):
+        for row in cli.call(sessions.list_):
+            if row["persistent"] and row.get("user") == name:
+                id = shlex.quote(row["client_id"])
+                print_error(f"session {id} stays, and counts against health and the report")
+                print_error(for_target(f"if nobody needs it: forebay sessions ignore {id}"))
+                print_error(for_target(f"to delete it and its queue: forebay sessions remove {id}"))
 
 
 @command(app, "list")

@@ -104,6 +104,17 @@ def test_removing_a_collector_deletes_its_session_only_if_unused(forebay: Foreba
     assert [row["client_id"] for row in run(forebay, broker, "sessions", "list") if row["persistent"]] == ["owed"]
 
 
+def test_a_removed_collector_names_the_step_that_restores_health(forebay: Forebay, broker: Broker) -> None:
+    add(forebay, broker, "other", "stays")
+    add(forebay, broker, "other", "old")
+    publish(broker, range(1))
+    removed = forebay("collector", "remove", "old", "-c", str(broker.data_dir.parent / "forebay.toml"))
+    assert "forebay sessions ignore old" in removed.err and "session stays" not in removed.err
+    assert run(forebay, broker, "status")["health"]["verdict"] == "failing"
+    run(forebay, broker, "sessions", "ignore", "old")
+    assert {one.get("subject") for one in run(forebay, broker, "status")["health"]["reasons"]} <= {"stays"}
+
+
 def test_inflight_window_is_set_per_collector(forebay: Forebay, broker: Broker) -> None:
     windows = {
         1000: add(forebay, broker, "telegraf", "batches", "--no-grow-window"),
