@@ -394,7 +394,11 @@ def check_declared(case: Case) -> Iterator[Finding]:
                 f"connect it as {rule.client_id}", COLLECTOR, rule.name, collector=rule.name, loses=(ALWAYS,),
             )  # fmt: skip
         for session in mine:
-            if rule.queue_qos0 and session.queues_qos0 is False and session.client_id == rule.client_id:
+            client = case.clients.get(session.client_id)
+            # A clean session, which a Sparkplug host must have, queues nothing under any user.
+            only_clean = not session.persistent and client is not None and client.user == rule.name
+            unapplied = rule.queue_qos0 and session.queues_qos0 is False and not only_clean
+            if unapplied and session.client_id == rule.client_id:
                 yield Finding(
                     "collector_wrong_user", ERROR, f"{session.client_id} does not log in as the user {rule.name}",
                     "the declaration applies only to that user, so QoS 0 is not queued and the session is not kept",
@@ -403,7 +407,6 @@ def check_declared(case: Case) -> Iterator[Finding]:
                 )  # fmt: skip
             held = [split_share(name)[1] for name in session.subscriptions]
             missing = [name for name in rule.topics if not _covered(split_share(name)[1], held)]
-            client = case.clients.get(session.client_id)
             refused = client is not None and any(code >= REFUSED for code in client.asked.values())
             wanted = _some(missing or list(rule.topics))
             fix = f"{case.product(session.client_id).word(TOPICS)}: add {wanted}"

@@ -199,3 +199,14 @@ def test_clean_failover_collector_that_matches_both_patterns_keeps_the_queue(for
                 wire.subscribe("line/#", qos=1)
             assert receive(wire, 3) == [first, first + 1, first + 2]
         publish(broker, range(first + 3, first + 6))
+
+
+def test_a_sparkplug_host_with_its_clean_session_is_healthy(forebay: Forebay, broker: Broker) -> None:
+    told = run(forebay, broker, "collector", "add", "ignition", "scada", "-t", "spBv1.0/#", "--host-id", "scada")
+    state = b'{"online": %s, "timestamp": 1}'
+    login = {"username": "scada", "password": told["password"], "clean": True}
+    will = mqtt.Will("spBv1.0/STATE/scada", state % b"false", 1, True)
+    with Wire.connect(broker.port, told["client_id"], 4, will=will, **login) as host:
+        host.subscribe("spBv1.0/#", qos=1)
+        host.publish("spBv1.0/STATE/scada", state % b"true", 1, retain=True)
+        assert run(forebay, broker, "status")["health"]["reasons"] == []
