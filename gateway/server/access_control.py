@@ -13,6 +13,7 @@ from gateway.net.listening import Contexts, Listeners
 from gateway.net.throttle import Failures, host_of
 from gateway.net.tls import TlsError
 from gateway.server.realms import UserFiles
+from gateway.settings.groups.input import USER_PREFIX
 from gateway.settings.table import Settings
 from gateway.status.process import Bans
 from gateway.util.log import Log
@@ -109,6 +110,7 @@ class AccessControl:
                     session is not None
                     and not client.policy.connects_out
                     and client.proof == PASSWORD
+                    and not session.user.startswith(USER_PREFIX)  # an input needs no password file
                     and self._admission.logins(client).verify is None
                 ):
                     router.disconnect(client, NOT_AUTHORIZED, self._turn.now(), "the password file was deleted")

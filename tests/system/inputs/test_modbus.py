@@ -52,6 +52,8 @@ def test_a_silent_unit_and_an_unreachable_one_cost_only_their_own_tags(plant, mo
     assert "no answer" in out and "does not answer the gateway" in out
     plant.until(plant.received, "values arrive")
     assert latest(plant) == {"a": 49, "b": "bad", "c": "bad"}
+    plant.run(f"input add other {modbus.address} --tag a=40050")
+    assert "disconnected client 'input:plc'" not in plant.broker.log(), "a reload must not interrupt an input"
     assert (
         "check the unit id" in plant.run(f"input test {modbus.address} --timeout 0.2 --unit-id 2 --tag a=40001", 1).err
     )
