@@ -206,7 +206,7 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
     tab_to("Settings")
     stranger.keyboard.press("Enter")
     stranger.get_by_role("heading", name="Settings").wait_for()
-    tab_to("log")
+    tab_to("log", 60)  # behind the tabs and the other groups of settings
     stranger.keyboard.press("Enter")
     tab_to("log.format")
     stranger.keyboard.press("ArrowDown")
