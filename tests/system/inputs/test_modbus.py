@@ -72,10 +72,11 @@ def test_a_slow_device_a_restart_and_a_hung_input_are_interruptions(plant, modbu
     modbus.delay(0)
     plant.reaches("connected")
     modbus.kill9()
-    plant.reaches("disconnected")
+    for name in ("plc", "other"):
+        plant.reaches("disconnected", name)
     assert plant.reasons() == ["input_offline"] * 2
     assert any(one["ongoing"] for one in plant.json("report --source input:plc")["interruptions"])
-    assert latest(plant) == {"polls": "bad", "a": "bad"}
+    plant.until(lambda: latest(plant) == {"polls": "bad", "a": "bad"}, "both inputs publish bad values")
     modbus.start()
     for name in ("plc", "other"):
         plant.reaches("connected", name)
