@@ -108,7 +108,8 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
 def test_collectors_show_state_and_backlog_and_link_to_their_queues(page: Any, site: Site) -> None:
     page.goto(f"{site.address}/destinations")
     page.locator("li", has_text="ignition").filter(has_text=re.compile(r"disconnected\s*\d+ queued")).first.wait_for()
-    away = page.locator("li", has_text="line/#").filter(has_text=re.compile(r"offline.*30 queued", re.DOTALL)).first
+    state = re.compile(r"(offline|missing data).*30 queued", re.DOTALL)  # if it was checked before it had subscribed
+    away = page.locator("li", has_text="line/#").filter(has_text=state).first
     away.get_by_role("link", name="away").click()
     page.get_by_role("heading", name="away").wait_for()
 

@@ -20,6 +20,8 @@ except ImportError:
 RUN = {
     "rate": 100.0,
     "cpu_us": 50.0,
+    "delay_ms": 1.0,
+    "drain": 1000.0,
     "written": 90.0,
     "day_gb": 0.1,
     "stored": 300.0,
