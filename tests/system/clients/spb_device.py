@@ -135,7 +135,9 @@ def by_hand(node: Node, port: int, interval_s: float, keep_alive_s: int, journal
             pid, made = pid % 65_535 + 1, now_ms()
             if journal is not None:
                 open_[pid] = (node.count, made)
-                journal.write_text(json.dumps({"count": node.count, "open": open_}))
+                draft = journal.with_suffix(".new")  # the device may be killed during the write
+                draft.write_text(json.dumps({"count": node.count, "open": open_}))
+                draft.replace(journal)
             if link is not None:
                 _send(link, _publish(node, node.count, made, pid, False))
         now = time.monotonic()
