@@ -20,7 +20,17 @@ from sparkplug._republish.device_names import is_definition, own_device, to_own,
 from sparkplug._republish.device_values import DeviceValues
 from sparkplug._republish.early_data import Early, EarlyData
 from sparkplug._republish.sequences import Sequence
-from sparkplug._republish.sources import Kind, Node, Output, QueuedPart, StoredBirth, Target, ToSource, shape
+from sparkplug._republish.sources import (
+    Kind,
+    Node,
+    Output,
+    QueuedPart,
+    StoredBirth,
+    StoredData,
+    Target,
+    ToSource,
+    shape,
+)
 from sparkplug.actions import Action, Command, Connect, Publish
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PayloadError
@@ -141,7 +151,9 @@ class Republisher:
 
     def settled(self) -> list[Hashable]:
         """Return the keys of the messages that became safe to acknowledge since the last call."""
-        return self._out.settled()
+        keys, stored = self._out.settled(), self._early.stored
+        self.births_changed |= any(key in stored for key in keys)
+        return [key for key in keys if not stored.pop(key, None)]
 
     def awaits_birth(self, key: Hashable) -> bool:
         """Tell whether a message waits for a later one, so that its acknowledgement must not delay those of others."""
@@ -245,12 +257,14 @@ class Republisher:
                 kept.append(StoredBirth(birth.topic, birth.data, current, alive))
         return kept
 
-    def restore(self, births: Iterable[StoredBirth], now: int) -> None:
-        """Load the births of a snapshot; call this first. Raises TopicError or PayloadError."""
+    def early_data(self) -> list[StoredData]:
+        """Return the data to persist with the snapshot: it is settled, but has had to wait for a birth."""
+        return list(self._early.stored.values())
+
+    def restore(self, births: Iterable[StoredBirth], now: int, early: Iterable[StoredData] = ()) -> None:
+        """Load a snapshot and its ``early_data``; call this first. Raises TopicError or PayloadError."""
         for kept in births:
-            topic = parse(kept.topic)
-            if not isinstance(topic, Topic):
-                raise TopicError(f"{kept.topic!r} is not the topic of a birth")
+            topic = _source_topic(kept.topic)
             self._birth(None, topic, kept.data, now, None, kept.current)
             target = self._target(self._nodes[topic.id], topic.device)
             if kept.current and target is not None and not kept.alive:
@@ -258,6 +272,10 @@ class Republisher:
                 self._nodes[topic.id].alive &= topic.device is not None
         for target in self._out.targets.values():
             target.doubt_since = None
+        for one in early:
+            topic = _source_topic(one.topic)
+            self._early.restore(one, topic, self._node(topic.id).sequences.restored(), now)
+            self._out.begin(one)
         self._publish_definitions(now)
         self._out.advance(now)
         self.births_changed = False
@@ -291,9 +309,15 @@ class Republisher:
                 )
                 if not (late or kept):
                     actions += self._take_early(self._early.born(topic), now)
+                elif not (kept or repeated):
+                    actions += self._late_birth(key, topic, sequence.sources[topic.device], now, received)
             case MessageType.NDATA | MessageType.DDATA:
                 if sequence.unseen and self._early.hold(Early(key, topic, data, received, sequence, now)):
                     self._out.postpone(key)
+                    for before, stored in self._early.store():
+                        self._out.begin(stored)
+                        self._out.done(before)
+                        self.births_changed = True
                     return []
                 actions = self._data(key, topic, data, now, late, received, sequence, in_order)
             case MessageType.NDEATH | MessageType.DDEATH:
@@ -389,7 +413,32 @@ class Republisher:
         if self._out.needs_rebirth(entry):
             entry.key = None  # the snapshot has it, and the births that it waits for may need its acknowledgement
         self._out.queue(entry)
+        if key is not None and metrics:
+            self._out.queue(QueuedPart(Kind.DATA, target, entry.key, list(metrics.values()), target.latest))
         return actions
+
+    def _late_birth(self, key: Hashable, topic: Topic, source: Source, now: int, received: int | None) -> list[Output]:
+        """Send the values of a late birth as history."""
+        metrics, actions = self._own(topic, source)
+        if not metrics:
+            return actions
+        target = self._target(self._nodes[topic.id], topic.device)
+        if target is None:
+            target, actions = self._first_heard(topic, source, False, now)
+        return actions + self._values(key, target, list(metrics.values()), now, True, received)
+
+    def _first_heard(self, topic: Topic, source: Source, alive: bool, now: int) -> tuple[Target, list[Output]]:
+        """Add the device for a source whose birth has not arrived as a live message."""
+        target = self._new_target(topic)
+        born, actions = self._own(topic, source)
+        nbirth = self._nodes[topic.id].epochs.then(None, None)
+        if nbirth is not None:  # it may be known only from its certificate
+            actions += self._define(topic.id, nbirth.metrics.values(), now)
+        target.latest, target.alive = DeviceValues(born.values(), self._budget), alive
+        self._out.queue(QueuedPart(Kind.BIRTH, target, None, []))
+        if alive:
+            actions += self._out.advance(now)
+        return target, actions
 
     def _own(self, topic: Topic, source: Source) -> tuple[dict[str, Metric], list[Output]]:
         """Convert a source birth's metrics, and report those that cannot be republished."""
@@ -474,15 +523,7 @@ class Republisher:
         actions: list[Output] = []
         node.alive = node.alive or not late
         if target is None:
-            target = self._new_target(topic)
-            born, actions = self._own(topic, source)
-            if (nbirth := node.epochs.then(None, None)) is not None:  # it may be known only from its certificate
-                actions += self._define(topic.id, nbirth.metrics.values(), now)
-            target.latest = DeviceValues(born.values(), self._budget)
-            target.alive = not late
-            self._out.queue(QueuedPart(Kind.BIRTH, target, None, []))
-            if target.alive:
-                actions += self._out.advance(now)
+            target, actions = self._first_heard(topic, source, not late, now)
         elif target.unheard and not late and not self._behind:
             target.alive, target.unheard = True, False
             self._out.queue(QueuedPart(Kind.BIRTH, target, None, []))
@@ -599,6 +640,13 @@ class Republisher:
         target = Target(own_device(topic.id, topic.device), topic.id, topic.device, DeviceValues((), self._budget))
         self._out.targets[target.name] = target
         return target
+
+
+def _source_topic(name: str) -> Topic:
+    topic = parse(name)
+    if not isinstance(topic, Topic):
+        raise TopicError(f"{name!r} is not the topic of a birth or of data")
+    return topic
 
 
 def _contradicts(birth: Source, metric: Metric, known: Metric) -> bool:

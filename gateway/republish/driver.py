@@ -90,8 +90,8 @@ class RepublishDriver:
         self._stopping = asyncio.Event()
         self._opened = self._in_session = False
         self._fault: Exception | None = None
-        self._waiting: deque[tuple[Hashable, Delivery]] = deque()  # to be acknowledged, in their order
-        self._done: set[Hashable] = set()
+        # A certificate can arrive twice: from the queue, and as a retained message.
+        self._waiting: dict[Hashable, list[Delivery]] = {}
         self._source = Client(
             source.host, source.port, client_id=source.client_id, clean=False, expiry_s=expiry_s,
             username=source.username, password=source.password, tls=source.tls, deliver=self._from_source,
@@ -131,7 +131,7 @@ class RepublishDriver:
         self._wake.set()
 
     def _remember(self) -> None:
-        save(self._state, SavedState(self._machine.node.bd_seq, self._machine.snapshot()))
+        save(self._state, SavedState(self._machine.node.bd_seq, self._machine.snapshot(), self._machine.early_data()))
         self._machine.births_changed = False
 
     # The sources
@@ -152,7 +152,6 @@ class RepublishDriver:
                     raise
             # what was not acknowledged comes again
             self._waiting.clear()
-            self._done.clear()
             self._do(self._machine.gateway_lost(utc_ms()))
             await self._source.reopen(self._retry_s)
             self._do(self._machine.ask_all(utc_ms()))
@@ -204,7 +203,7 @@ class RepublishDriver:
         key: Hashable = (topic, sha256(payload).digest()) if id is None else id
         self.totals.taken += 1
         if one.qos:
-            self._waiting.append((key, one))
+            self._waiting.setdefault(key, []).append(one)
         try:
             actions = self._machine.take(
                 key, topic, payload, utc_ms(), late=said.get("forebay-late") == "1",
@@ -212,6 +211,8 @@ class RepublishDriver:
                 qos=int(said.get("forebay-qos") in ("1", "2")),
             )  # fmt: skip
             self._do(actions)
+            if self._machine.awaits_birth(key):
+                one.postpone()  # or the inflight window would fill before that birth; only the gateway marks such data
             if one.retain:
                 self._do(self._machine.ask_certified(topic, utc_ms()))
             self._acknowledge()
@@ -220,27 +221,12 @@ class RepublishDriver:
             self.stop()
 
     def _acknowledge(self) -> None:
-        """Acknowledge messages in arrival order, as MQTT requires, after storing their births.
-
-        Data that waits for a birth is passed over, or the gateway's inflight window would fill before that birth.
-        Only the gateway marks such data, and it accepts any order.
-        """
+        """Acknowledge the settled messages, after storing their births. The client keeps the order of arrival."""
         if self._machine.births_changed:
             self._remember()
-        self._done.update(self._machine.settled())
-        passed = []
-        while self._waiting:
-            key, one = self._waiting[0]
-            if key in self._done:
-                self._done.discard(key)
+        for key in self._machine.settled():
+            for one in self._waiting.pop(key, ()):
                 one.ack()
-            elif self._machine.awaits_birth(key):
-                one.postpone()
-                passed.append((key, one))
-            else:
-                break
-            self._waiting.popleft()
-        self._waiting.extendleft(reversed(passed))
 
     def _do(self, actions: Iterable[Output]) -> None:
         for action in actions:

@@ -1,4 +1,4 @@
-"""The republisher's state file: its bdSeq, and the births needed to decode queued messages."""
+"""The republisher's state file: its bdSeq, the births needed to decode queued messages, and data that awaits one."""
 
 import json
 from base64 import b64decode, b64encode
@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.util.files import replace_durably
-from sparkplug._republish.sources import StoredBirth
+from sparkplug._republish.sources import StoredBirth, StoredData
 from sparkplug.sequence import SEQ_COUNT
 
 _VERSION: Final = 1
@@ -24,6 +24,7 @@ class SavedState:
 
     bd_seq: int = -1
     births: list[StoredBirth] = field(default_factory=list)
+    early: list[StoredData] = field(default_factory=list)
 
 
 def load(path: Path) -> SavedState:
@@ -44,9 +45,13 @@ def load(path: Path) -> SavedState:
             )
             for one in found["births"]
         ]
+        early = [
+            StoredData(str(one["topic"]), b64decode(one["data"], validate=True), int(one["received"]) or None)
+            for one in found.get("early", ())
+        ]
     except (ValueError, KeyError, TypeError):
         raise StateFileError(f"{path}: expected a state file of forebay sparkplug republish") from None
-    return SavedState(found["bd_seq"], births)
+    return SavedState(found["bd_seq"], births, early)
 
 
 def save(path: Path, what: SavedState) -> None:
@@ -55,7 +60,10 @@ def save(path: Path, what: SavedState) -> None:
         {"topic": one.topic, "birth": b64encode(one.data).decode(), "current": one.current, "alive": one.alive}
         for one in what.births
     ]
-    text = json.dumps({"version": _VERSION, "bd_seq": what.bd_seq, "births": births}, indent=1)
+    early = [
+        {"topic": one.topic, "data": b64encode(one.data).decode(), "received": one.received or 0} for one in what.early
+    ]
+    text = json.dumps({"version": _VERSION, "bd_seq": what.bd_seq, "births": births, "early": early}, indent=1)
     try:
         replace_durably(path, f"{text}\n".encode(), 0o600)
     except OSError as error:

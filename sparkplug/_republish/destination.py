@@ -112,7 +112,7 @@ class Destination:
         """Queue the data of the replay window again, ahead of the backlog."""
         while self._repeatable:
             entry = self._repeatable.pop()[1]
-            entry.target.queue.appendleft(QueuedPart(Kind.DATA, entry.target, None, entry.metrics))
+            entry.target.queue.appendleft(QueuedPart(Kind.DATA, entry.target, None, entry.metrics, entry.birth))
         self._window.clear()
 
     def counted(self, entry: QueuedPart) -> QueuedPart:
@@ -184,7 +184,7 @@ class Destination:
         for target in targets:
             while target.queue and not self.needs_rebirth(entry := target.queue[0]):
                 if entry.kind is Kind.DATA:
-                    if not may_send or not self._spend():
+                    if not (may_send and self._spend() if entry.untold() else self.node.phase is Phase.BORN):
                         break
                     target.queue.popleft()
                     for metric in entry.metrics:
@@ -248,8 +248,8 @@ class Destination:
         assert target.announced is not None
         known = target.announced.datatypes
         actions: list[Output] = [*self._add_lacking(entry, now), *node.device_back(target.name, now)]
-        metrics = []
-        for metric in entry.metrics:
+        metrics, untold = [], entry.untold()
+        for metric in untold:
             said = encodable(metric) if known.get(metric.name or "") == metric.datatype else None
             if said is None:
                 actions.append(
@@ -259,7 +259,7 @@ class Destination:
                 metrics.append(said)
         if metrics:
             actions += node.report(target.name, metrics, now)
-        self._out(entry, bool(metrics))
+        self._out(entry, bool(metrics) or not untold)
         return actions
 
     def _out(self, entry: QueuedPart, said: bool) -> None:

@@ -17,10 +17,10 @@ from sparkplug.sparkplug_b_pb2 import Payload as Pb
 @final
 class DeviceValues:
     """The last values of one device. ``datatypes`` and ``times`` are by name. ``outdated`` names the values that a
-    birth must mark as historical.
+    birth must mark as historical, and ``updated`` those that are no longer the first ones.
     """
 
-    __slots__ = ("_budget", "_values", "datatypes", "outdated", "times")
+    __slots__ = ("_budget", "_values", "datatypes", "outdated", "times", "updated")
 
     def __init__(self, metrics: Iterable[Metric], budget: Budget) -> None:
         """Start from the metrics of a birth. They must be encodable, and have distinct names and no aliases."""
@@ -28,6 +28,7 @@ class DeviceValues:
         self.datatypes: dict[str, int] = {}
         self.times: dict[str, int] = {}
         self.outdated: set[str] = set()
+        self.updated: set[str] = set()
         self._define(Pb(), metrics)
 
     def add(self, metrics: Iterable[Metric]) -> None:
@@ -45,6 +46,7 @@ class DeviceValues:
                 message.metrics.append(encoded)
                 indexes.append(self._values.birth.by_name[encoded.name])
                 self.outdated.discard(encoded.name)
+                self.updated.add(encoded.name)
         self._values.update(message, indexes)
 
     def metrics(self) -> dict[str, Metric]:

@@ -4,12 +4,14 @@ from collections.abc import Callable, Hashable
 from typing import Final, NamedTuple, final
 
 from sparkplug._republish.sequences import Sequence
+from sparkplug._republish.sources import StoredData
 from sparkplug.sequence import due
 from sparkplug.topic import Topic
 
 WAIT_MS: Final = 5000
 BYTES_MAX: Final = 4_194_304
 MESSAGES_MAX: Final = 1000
+UNACKNOWLEDGED_MAX: Final = 8  # well below the gateway's inflight window
 
 
 class Early(NamedTuple):
@@ -23,13 +25,14 @@ class Early(NamedTuple):
 
 @final
 class EarlyData:
-    """The waiting messages. They are not acknowledged meanwhile. Many of them can keep the birth from being delivered,
-    so a sequence that has waited in vain does not wait again.
+    """The waiting messages. A few stay unacknowledged. More could keep the birth from being delivered, so they are
+    ``stored`` until their values are confirmed. A sequence that has waited in vain does not wait again.
 
     A wait ends only if the birth could have arrived: the stream is ``WAIT_MS`` further, or has been idle for as long.
     """
 
     def __init__(self) -> None:
+        self.stored: dict[Hashable, StoredData] = {}
         self._messages: list[Early] = []
         self._bytes = 0
         self._received = 0  # the arrival time at the gateway of the last message
@@ -60,6 +63,23 @@ class EarlyData:
         self._messages.append(message)
         self._bytes += len(message.data)
         return True
+
+    def store(self) -> list[tuple[Hashable, StoredData]]:
+        """Store the unacknowledged messages if they are too many. Return the old and the new key of each."""
+        others = [at for at, one in enumerate(self._messages) if one.key not in self.stored]
+        moved = []
+        for at in others if len(others) >= UNACKNOWLEDGED_MAX else ():
+            one = self._messages[at]
+            stored = StoredData(str(one.topic), one.data, one.received)
+            self.stored[stored], self._messages[at] = stored, one._replace(key=stored)
+            moved.append((one.key, stored))
+        return moved
+
+    def restore(self, stored: StoredData, topic: Topic, sequence: Sequence, now: int) -> None:
+        self.stored[stored] = stored
+        self._messages.append(Early(stored, topic, stored.data, stored.received, sequence, now))
+        self._bytes += len(stored.data)
+        self._connected = False
 
     def born(self, birth: Topic) -> list[Early]:
         """Remove and return the messages that have waited for this birth."""

@@ -106,6 +106,12 @@ class Sequences:
             sequence.advance(seq, at)
         return sequence
 
+    def restored(self) -> Sequence:
+        """Return the sequence of the data that was waiting for a birth before a restart."""
+        if not self._others:
+            self._others.append(Sequence(True))
+        return self._others[0]
+
     def _begin(self, unseen: bool) -> Sequence:
         self._running = Sequence(unseen)
         self._others.append(self._running)

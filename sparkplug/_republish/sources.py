@@ -39,6 +39,16 @@ class StoredBirth:
     alive: bool
 
 
+@final
+@dataclass(frozen=True, slots=True, eq=False)
+class StoredData:
+    """A data message to persist, because it was acknowledged while it waited for a birth. It is its own key."""
+
+    topic: str
+    data: bytes
+    received: int | None
+
+
 class Kind(Enum):
     DATA = auto()
     BIRTH = auto()
@@ -94,15 +104,26 @@ class Target:
 
 @final
 class QueuedPart:
-    """The part of a source message that is to be published for one device."""
+    """The part of a source message that is to be published for one device. Data with ``birth`` has the values of
+    that birth, which are history once a later value has replaced them.
+    """
 
-    __slots__ = ("key", "kind", "metrics", "target")
+    __slots__ = ("birth", "key", "kind", "metrics", "target")
 
-    def __init__(self, kind: Kind, target: Target, key: Hashable | None, metrics: list[Metric]) -> None:
+    def __init__(
+        self, kind: Kind, target: Target, key: Hashable | None, metrics: list[Metric], birth: DeviceValues | None = None
+    ) -> None:
         self.kind = kind
         self.target = target
         self.key = key
         self.metrics = metrics
+        self.birth = birth
+
+    def untold(self) -> list[Metric]:
+        """Return the values that the device's own birth does not have."""
+        if self.birth is None or self.birth is not self.target.announced:
+            return self.metrics
+        return [metric for metric in self.metrics if metric.name in self.birth.updated]
 
 
 def shape(metrics: Iterable[Metric]) -> dict[str | None, tuple[int, PropertySet | None]]:

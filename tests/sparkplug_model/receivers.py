@@ -87,7 +87,7 @@ class Republished(Receiver):
     def __init__(self, world):
         super().__init__(world, "republish")
         self.machine, self.stored, self.names, self.connections = None, [], {}, 0
-        self.unacknowledged = []
+        self.unacknowledged, self.early = [], []
         self.taken = {}  # the values of the data messages, by topic
 
     def connect(self):
@@ -99,7 +99,7 @@ class Republished(Receiver):
             self.hear(self.machine.gateway_lost(self.world.utc()))
         if self.connections % 3 == 0:
             self.machine, utc = Republisher(NodeId("own", "node")), self.world.utc()
-            self.machine.restore(self.stored, utc)
+            self.machine.restore(self.stored, utc, self.early)
             self.machine.connect(utc)
             self.hear(self.machine.connected(utc))
         self.connections += 1
@@ -116,7 +116,8 @@ class Republished(Receiver):
             self.acknowledge()
 
     def acknowledge(self):
-        waits = self.machine.awaits_birth
+        self.machine.settled()
+        waits, self.early = self.machine.awaits_birth, self.machine.early_data()
         self.peer.acknowledge([packet for key, packet in self.unacknowledged if not waits(key)])
         self.unacknowledged = [(key, packet) for key, packet in self.unacknowledged if waits(key)]
 
@@ -124,8 +125,6 @@ class Republished(Receiver):
         for packet in packets:
             said = dict(re.findall(rb"forebay-(\w+)\0.(\d+)", packet.props, re.DOTALL))
             values = {metric.long_value for metric in Pb.FromString(packet.payload).metrics if metric.alias}
-            if b"BIRTH" in packet.topic:
-                self.got |= values  # it does not pass on those of late births
             self.taken.setdefault(packet.topic.decode(), set()).update(values)
             self.unacknowledged.append((key := said.get(b"id", packet.payload), packet))
             actions = self.machine.take(
@@ -144,6 +143,8 @@ class Republished(Receiver):
                 for metric in Pb.FromString(action.payload).metrics:
                     if metric.name:
                         self.names[metric.alias] = metric.name
+                        if self.world.truth.get(metric.long_value, ())[:3] == (source, metric.name, metric.timestamp):
+                            self.got.add(metric.long_value)
                     else:
                         name = self.names[metric.alias]
                         historical = metric.is_historical or metric.long_value in self.got

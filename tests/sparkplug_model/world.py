@@ -259,6 +259,7 @@ class World:
             all(edge.online for edge in self.edges)
             and all(node.live and not node.backlog for node in nodes)
             and not self.collector.republished.unacknowledged
+            and not self.collector.republished.early
             and not self.collector.republished.peer.link.inbox
             and not self.bridge._rebirths._doubts
             and not self.bridge._rebirths._rebirths.waiting

@@ -139,7 +139,7 @@ def republish(
             replay_window_ms=int(replay_window * 1000) if primary_host else 0, servers=len(destinations),
             pause_ms=PAUSE_MS,
         )  # fmt: skip
-        machine.restore(known.births, time.time_ns() // 1_000_000)
+        machine.restore(known.births, time.time_ns() // 1_000_000, known.early)
         run_client(_run(machine, local, destinations, filters, state, expiry_s, retry, duration, as_json))
     except StateFileError as error:
         raise UsageError(str(error)) from None

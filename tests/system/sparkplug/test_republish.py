@@ -158,14 +158,14 @@ async def test_data_that_waits_for_a_birth_does_not_fill_the_inflight_window(
         await until(lambda: subscribed(here), "the session at the sources")
         for messages in (
             [nbirth(), data(T0 + 1, 1, 11), ndeath()],
-            [data(T0 + 9, 7, 17), *other, nbirth(T0 + 10, bd_seq=1)],
+            [*(data(T0 + 9, seq, 10 + seq) for seq in range(7, 57)), *other, nbirth(T0 + 10, bd_seq=1)],
         ):
             node = Client("127.0.0.1", here.port, client_id="node")
             await node.open()
             for message in messages:
                 await node.publish(*message)
             await node.close()
-        await until(lambda: 17 in values and drained(here), "the early value")
+        await until(lambda: values >= set(range(17, 67)) and drained(here), "the early values")
     finally:
         republisher.send_signal(signal.SIGTERM)
         out, _ = republisher.communicate(timeout=60)

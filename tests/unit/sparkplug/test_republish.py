@@ -90,14 +90,15 @@ def test_data_received_before_connecting_is_sent_as_history_after_the_births() -
     rig = Rig(born=False)
     for message in (nbirth(), data(T0 + 1, 1, 11), data(T0 + 2, 2, 12)):
         assert rig.take(message) == []
-    assert rig.machine.settled() == [1]
+    assert rig.machine.settled() == []
     assert rig.connect() == [
         ("NBIRTH", {}, False),
         ("DBIRTH/g:e", {"speed": 12}, False),
+        ("DDATA/g:e", {"speed": 10}, True),
         ("DDATA/g:e", {"speed": 11}, True),
         ("DDATA/g:e", {"speed": 12}, True),
     ]
-    assert rig.settled() == [2, 3]
+    assert rig.settled() == [1, 2, 3]
 
 
 def test_history_keeps_its_timestamp_and_gets_its_seq_when_sent() -> None:
@@ -106,8 +107,8 @@ def test_history_keeps_its_timestamp_and_gets_its_seq_when_sent() -> None:
     rig.take(data(T0 + 1, 200, 11))
     rig.machine.connect(T0 + 50)
     sent = [decode(one.payload) for one in rig.machine.connected(T0 + 50) if isinstance(one, Publish)]
-    assert [one.seq for one in sent] == [0, 1, 2]
-    assert (sent[2].timestamp, sent[2].metrics[0].timestamp, sent[2].metrics[0].name) == (T0 + 50, T0 + 1, None)
+    assert [one.seq for one in sent] == [0, 1, 2, 3]
+    assert (sent[3].timestamp, sent[3].metrics[0].timestamp, sent[3].metrics[0].name) == (T0 + 50, T0 + 1, None)
 
 
 def test_backlog_is_throttled_and_live_values_bypass_it() -> None:
@@ -222,8 +223,9 @@ def test_redelivered_message_is_processed_once() -> None:
     one = data(T0 + 1, 1, 11)
     assert rig.machine.take("k", *one, T0) == rig.machine.take("k", *one, T0) == []
     rig.settled()
-    assert len(rig.connect()) == 3
-    assert rig.settled() == ["k"]
+    assert len(rig.connect()) == 4
+    rig.machine.confirmed(rig.machine.sent)
+    assert rig.machine.settled() == [1, "k"]
     assert rig.machine.take("k", *one, T0) == []
     assert rig.settled() == ["k"]
 
@@ -263,7 +265,7 @@ def test_nothing_is_sent_before_the_primary_host_is_online() -> None:
     assert rig.connect() == []
     assert rig.take(data(T0 + 1, 1, 11)) == []
     said = rig.said(rig.machine.message("spBv1.0/STATE/h", encode_state(State(True, T0)), T0))
-    assert [name for name, _, _ in said] == ["NBIRTH", "DBIRTH/g:e", "DDATA/g:e"]
+    assert [name for name, _, _ in said] == ["NBIRTH", "DBIRTH/g:e", "DDATA/g:e", "DDATA/g:e"]
     rig.machine.message("spBv1.0/STATE/h", encode_state(State(False, T0 + 1)), T0)
     assert rig.machine.node.phase is Phase.LEAVING
 
@@ -448,7 +450,7 @@ def test_backlog_pauses_after_the_first_births_of_each_session() -> None:
     for _ in range(2):
         assert [one[0] for one in rig.connect()] == ["NBIRTH", "DBIRTH/g:e"]
         assert rig.tick(499) == []
-        assert rig.tick(1) == [("DDATA/g:e", {"speed": 11}, True)]
+        assert rig.tick(1) == [("DDATA/g:e", {"speed": value}, True) for value in (10, 11)]
         rig.machine.disconnected(rig.now)
 
 
@@ -660,3 +662,50 @@ def test_a_backlog_after_the_loss_of_the_gateway_needs_one_birth() -> None:
     assert rig.said(rig.machine.gateway_lost(rig.now)) == [("DDEATH/g:e", {}, False)]
     said = [one for seq in range(1, 6) for one in rig.take(data(T0 + seq, seq, seq), age=60_000) + rig.tick()]
     assert [kind for kind, _, _ in said + rig.tick(1000)] == ["DBIRTH/g:e", *["DDATA/g:e"] * 5, "DDEATH/g:e"]
+
+
+def test_values_of_a_session_without_data_outlast_an_outage() -> None:
+    rig = Rig(born=False)
+    rig.take(nbirth())
+    rig.take(ndeath())
+    assert rig.connect()[1:] == [("DBIRTH/g:e", {"speed": 10}, False), ("DDEATH/g:e", {}, False)]
+
+
+@pytest.mark.parametrize("confirmed", [False, True])
+def test_replaced_values_of_a_birth_are_repeated_like_data(confirmed: bool) -> None:
+    rig = Rig(replay_window_ms=60_000)
+    rig.take(nbirth())
+    rig.take(data(T0 + 1, 1, 11))
+    if confirmed:
+        rig.settled()
+    rig.machine.disconnected(rig.now)
+    said = rig.connect()
+    if confirmed:
+        request = encode(Payload(T0, [Metric(REBIRTH, datatype=DataType.Boolean, value=True)]))
+        said = rig.said(rig.machine.message("spBv1.0/G/NCMD/E", request, T0))
+    assert said[2:] == [("DDATA/g:e", {"speed": value}, True) for value in (10, 11)]
+
+
+def test_values_of_a_late_birth_are_history() -> None:
+    rig = Rig()
+    rig.take(nbirth(T0 + 10, bd_seq=1))
+    assert rig.take(nbirth(), late=True) == [("DDATA/g:e", {"speed": 10}, True)]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_much_early_data_is_stored_so_that_its_birth_can_follow(restarts: bool) -> None:
+    rig = Rig()
+    for message in (nbirth(), data(T0 + 1, 1, 11), ndeath()):
+        rig.take(message)
+    for seq in range(7, 47):
+        rig.machine.births_changed = False
+        rig.machine.take(100 + seq, *data(T0 + seq, seq, 100 + seq), T0, late=True, received=T0, qos=1)
+    assert rig.machine.births_changed and len(rig.settled()) == 43
+    if restarts:
+        before, rig = rig.machine, Rig(born=False)
+        rig.machine.restore(before.snapshot(), T0, before.early_data())
+        rig.connect()
+    said = rig.take(nbirth(T0 + 50, bd_seq=1))
+    assert [values["speed"] for _, values, past in said if past] == list(range(107, 147))
+    assert len(rig.machine.early_data()) == 40
+    assert (len(rig.settled()), rig.machine.early_data(), rig.machine.refused) == (1, [], 0)

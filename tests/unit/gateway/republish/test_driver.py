@@ -218,3 +218,19 @@ async def test_commands_are_forwarded_to_the_source_node(servers: tuple[Mosquitt
         (said,) = decode(await sources.until("NCMD")).metrics
         assert (said.alias, said.value) == (1, 5)
         assert runner.totals.commands == 1
+
+
+async def test_a_message_that_arrives_twice_does_not_stop_the_acknowledgements(
+    servers: tuple[Mosquitto, Mosquitto], tmp_path: Path
+) -> None:
+    here, there = servers
+    async with listening(there.port) as ears, running(here.port, there.port, tmp_path / "state"):
+        await ears.until("NBIRTH")
+        await publish(here.port, nbirth())
+        await ears.until("DBIRTH/g:e")
+        link = Client("127.0.0.1", here.port)
+        await link.open()
+        messages = [data(T0 + seq, seq, seq) for seq in range(1, 200) for _ in range(2)]
+        await asyncio.gather(*(link.publish(*one) for one in messages))
+        await link.close()
+        await ears.until("DDATA/g:e", 199)

@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from gateway.republish.state_file import SavedState, StateFileError, load, save
-from sparkplug._republish.sources import StoredBirth
+from sparkplug._republish.sources import StoredBirth, StoredData
 
 STATE = SavedState(
     255, [StoredBirth("spBv1.0/g/NBIRTH/ä", b"\x00\xff", True, False), StoredBirth("t", b"", False, True)]
@@ -19,6 +19,12 @@ def test_state_survives_save_and_load_in_a_file_only_its_owner_can_read(tmp_path
     assert load(path) == STATE
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert [one.name for one in tmp_path.iterdir()] == ["state.json"]
+
+
+def test_data_that_waits_for_a_birth_survives(tmp_path: Path) -> None:
+    early = [("spBv1.0/g/NDATA/e", b"\xff", 5), ("spBv1.0/g/NDATA/e", b"", None)]
+    save(tmp_path / "state", SavedState(early=[StoredData(*one) for one in early]))
+    assert [(one.topic, one.data, one.received) for one in load(tmp_path / "state").early] == early
 
 
 @pytest.mark.parametrize(
