@@ -54,12 +54,14 @@ class HostPort:
         c = self.client()
         return c is not None and self._target(c, topic) is not None
 
-    def send(self, topic: str, payload: bytes, now: int) -> None:
-        """Send at QoS 0, if the host receives the topic. The caller must respect congestion and the packet size."""
+    def send(self, topic: str, payload: bytes, now: int) -> bool:
+        """Send at QoS 0; return False if the host does not receive the topic. The caller must respect congestion and
+        the packet size.
+        """
         c = self.client()
         t = None if c is None else self._target(c, topic)
         if c is None or t is None or c.session is None:
-            return
+            return False
         if write(
             self._core,
             c,
@@ -69,6 +71,7 @@ class HostPort:
         ):
             c.session.matched += 1
             c.session.settled += 1
+        return True
 
     def publish_state(self, topic: str, payload: bytes, now: int) -> None:
         """Publish a host's STATE to everyone but the host itself."""

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from gateway.doctor.finding import GATEWAY, NOTE, WARNING, Finding
+from gateway.doctor.finding import ERROR, GATEWAY, NOTE, WARNING, Finding
 from gateway.status.sparkplug import ReplayRow
 
 HERE: Final = "this gateway"
@@ -58,6 +58,13 @@ def _delivery(row: ReplayRow, name: str, table: str) -> Iterator[Finding]:
         key = f"{table}.primary_host" if row["uplink"] else f"{table}.id"
         fix = "restore the link to that broker" if unreachable else f"start the host, or correct {key}"
         yield Finding("replay_waiting", WARNING, f"{name} gets no Sparkplug data: {why}", waits, fix, GATEWAY, HERE)
+    elif row["error"] and not row["uplink"]:
+        yield Finding(
+            "replay_error", ERROR, f"{name} does not get all Sparkplug data: {row['error']}",
+            "the data of nodes that are declared for it waits on disk; that of others may be lost",
+            f"its subscriptions and ACL rules, or declare only the topics that it needs for the collector "
+            f"{row['primary_host']}", GATEWAY, HERE,
+        )  # fmt: skip
     elif row["error"]:
         yield Finding(
             "replay_error", WARNING, f"{name} does not get all Sparkplug data: {row['error']}", waits,

@@ -21,7 +21,7 @@ from gateway.status.sparkplug import DestinationFields, ReplayRow
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.node_replay import BIRTH_WAIT_MS, NodeReplay
 from sparkplug._replay.stream_replay import Replay
-from sparkplug.topic import Topic
+from sparkplug.topic import NodeId, Topic
 
 TICK_MS: Final = 250
 STEP_BYTES: Final = 1_048_576  # most history to send between two reads of the live cursor
@@ -57,6 +57,9 @@ class Destination(Protocol):
     @property
     def available(self) -> bool:
         """Whether the host can receive messages."""
+
+    def reaches(self, node: NodeReplay) -> bool:
+        """Tell whether the host gets a node's session, as far as is known."""
 
     def room(self) -> int:
         """Return how many bytes of history may be sent now."""
@@ -169,7 +172,7 @@ class Pump(Worker):
             "history": "live_first" if self.options.live_first else "in_order",
             "nodes": len(nodes),
             "nodes_alive": sum(node.cache.alive for node in nodes),
-            "nodes_live": sum(node.live for node in nodes),
+            "nodes_live": sum(map(self._is_live, nodes)),
             "nodes_behind": len(behind),
             "backlog": min(sum(node.backlog for node in behind), queued),
             "seconds_left": self._forecast.seconds_left() if sending else None,
@@ -186,6 +189,14 @@ class Pump(Worker):
             "refused": self._dead_lettered,
             "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
         }
+
+    def _is_live(self, node: NodeReplay) -> bool:
+        return node.live and self.destination is not None and self.destination.reaches(node)
+
+    def may_have_missed(self, node: NodeId, cause: str, since: int = 0) -> None:
+        """Record a gap of a node until now. By default, it begins with the oldest message that was sent."""
+        if self.context.recorder is not None:
+            self.context.recorder.may_have_missed(self.stream.client_id, str(node), cause, since or self._oldest_sent)
 
     def _selected(self) -> list[Node]:
         return [node for node in self.context.turn.router.bridge.nodes() if _selects(self.options.nodes, node)]
@@ -325,8 +336,7 @@ class Pump(Worker):
             f"it may have missed up to {node.unrepeated} messages, which are not repeated"
         )
         self.context.log.noise(f"unrepeated {self.stream.name}", text, "warning")
-        if self.context.recorder is not None:
-            self.context.recorder.may_have_missed(self.stream.client_id, str(node.id), UNREPEATED, self._oldest_sent)
+        self.may_have_missed(node.id, UNREPEATED)
         self._unrepeated += node.unrepeated
         node.unrepeated = 0
 

@@ -11,6 +11,7 @@ from gateway.services.replay.pump import Options, Pump
 from gateway.services.replay.upstream import Upstream
 from gateway.services.uplink.state_machine import PAUSED
 from gateway.settings.groups.bridge import state_topics
+from gateway.settings.groups.collector import host_topics
 from gateway.settings.groups.replay import AUTO, LIVE_FIRST
 from gateway.settings.table import Settings
 from gateway.status.sparkplug import ReplayRow
@@ -61,6 +62,7 @@ class Replays(Service):
             if not isinstance(direct, Direct):
                 direct = pump.destination = Direct(pump, "", False)
             direct.host_id, direct.stand_in = settings.primary_host_id, settings.primary_host_stand_in
+            direct.topics = host_topics(settings.collector, direct.host_id)
             wanted.add(pump.stream.name)
         for name in self._pumps.keys() - wanted:
             self._retired[name] = self._pumps.pop(name)

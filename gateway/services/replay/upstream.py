@@ -75,6 +75,9 @@ class Upstream:
             self._watch.close()
             self._watch = None
 
+    def reaches(self, node: NodeReplay) -> bool:
+        return True
+
     def room(self) -> int:
         unconfirmed = sum(session.history_bytes for session in self._sessions.values())
         self._limited |= unconfirmed >= self._window // 2

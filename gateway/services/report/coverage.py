@@ -6,9 +6,10 @@ from typing import Final, Generic, TypeVar, final
 from gateway.core.base.acl import covers
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.base.topics import overlap
-from gateway.core.base.uplink_config import DECODED_ID, MAPPING_ID
+from gateway.core.base.uplink_config import DECODED_ID, HOST_STREAM_ID, MAPPING_ID
 from gateway.services.report import sources
 from gateway.services.report.state import NEVER, Taken
+from gateway.settings.groups.collector import host_topics
 from gateway.settings.groups.mapping import LEVEL
 from gateway.settings.table import Settings
 
@@ -113,6 +114,29 @@ class Coverage:
     def _spans(self, filter: str, whole: bool) -> Iterator[Span]:
         yield from self._direct.spans(filter, whole)
         yield from _common(self._decoded.spans(filter, whole), list(self._decoder.spans(filter, whole)))
+
+
+def as_declared(name: str, taken: Iterable[Taken], settings: Settings) -> Iterable[Taken]:
+    """Limit what a session takes. A direct host's replay queues all nodes, but owes it only the declared topics."""
+    topics = host_topics(settings.collector, settings.primary_host_id) if name == HOST_STREAM_ID else ()
+    if not topics:
+        return taken
+    return [
+        own._replace(filter=both) for own in taken for topic in topics if (both := _intersection(own.filter, topic))
+    ]
+
+
+def _intersection(one: str, other: str) -> str:
+    """Return the filter of the topics that both match, or ""."""
+    if not overlap(one, other):
+        return ""
+    ours, theirs = one.split("/"), other.split("/")
+    levels: list[str] = []
+    for at, (a, b) in enumerate(zip(ours, theirs, strict=False)):
+        if "#" in (a, b):
+            return "/".join([*levels, *(theirs if a == "#" else ours)[at:]])
+        levels.append(b if a == "+" else a)
+    return "/".join(levels)
 
 
 def _configured(settings: Settings) -> dict[str, list[Taken]]:

@@ -11,7 +11,7 @@ from gateway.core.base.acl import covers
 from gateway.core.base.decoded_topics import sources_of
 from gateway.core.model.traffic import wider
 from gateway.services.report import sources
-from gateway.services.report.coverage import Coverage, FilterIndex
+from gateway.services.report.coverage import Coverage, FilterIndex, as_declared
 from gateway.services.report.destinations import RESUBSCRIBE_MS
 from gateway.services.report.state import NEVER, SERVICE, Destination, Taken, stored_destinations
 from gateway.services.report.traffic import Row, Run
@@ -133,7 +133,8 @@ def _coverage(report: Report, stored: Mapping[str, bytes], settings: Settings) -
     read: dict[str, list[Taken]] = {}
     for one in stored_destinations(stored).values():
         if one.name in reported:
-            taken += (own for own in _taken_by(one) if own.first <= report["to"] and own.last >= report["from"])
+            owed = as_declared(one.name, _taken_by(one), settings)
+            taken += (own for own in owed if own.first <= report["to"] and own.last >= report["from"])
         elif one.kind == SERVICE:
             read[one.name] = list(_taken_by(one))
     return Coverage(taken, settings, read)

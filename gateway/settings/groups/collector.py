@@ -67,6 +67,12 @@ def is_sparkplug(topic: str) -> bool:
     return topic.startswith("spBv1.0/")
 
 
+def host_topics(rules: Iterable[CollectorRule], host_id: str) -> tuple[str, ...]:
+    """Return the Sparkplug topics that are declared for the directly connected primary host."""
+    own = [rule for rule in rules if rule.name == host_id or rule.product == "ignition"]
+    return tuple(filter(is_sparkplug, (topic for rule in own for topic in rule.topics)))
+
+
 def default_delivery(product: str, topics: Iterable[str], is_host: bool = False) -> frozenset[str]:
     """Return the ``DELIVERY_KEYS`` of a new declaration. A Sparkplug host application needs a clean session."""
     needs_clean = is_host or (product == "ignition" and any(map(is_sparkplug, topics)))

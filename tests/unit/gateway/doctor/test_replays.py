@@ -17,6 +17,10 @@ def test_finding_names_why_a_replay_is_waiting() -> None:
     assert "node g/n: not authorized" in found(error="node g/n: not authorized")["replay_error"]
 
 
+def test_a_direct_host_that_lacks_a_node_is_an_error() -> None:
+    assert [one.severity for one in check([status_row(uplink=None, error="it does not subscribe")])] == ["error"]
+
+
 def test_replay_dead_letters_and_replay_settings_that_lose_data_are_reported() -> None:
     assert list(found(primary_host=None, stand_in=False)) == ["replay_no_host"]
     assert list(found(stand_in=False, dead_letters=2)) == ["replay_dead_letters", "replay_no_stand_in"]

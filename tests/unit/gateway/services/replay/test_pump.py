@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.services.base import Context
-from gateway.services.replay.direct import RETRY_MS, Direct
+from gateway.services.replay.direct import GAP_MS, RETRY_MS, SUBSCRIBE_MS, Direct
 from gateway.services.replay.pump import Options, Pump
 from sparkplug._cache.last_values import NodeCache
 from sparkplug.topic import NodeId
@@ -141,3 +141,36 @@ async def test_values_from_before_a_quick_restart_are_history(rig: Rig) -> None:
     rig.pump.start()
     await rig.until(lambda: set(rig.source.made) <= host.got)
     assert host.live_data == []
+
+
+@pytest.mark.parametrize(("declared", "fate"), [((), "gap"), (("spBv1.0/#",), "waits"), (("spBv1.0/h/#",), "skipped")])
+async def test_a_node_that_the_direct_host_does_not_subscribe_to(rig: Rig, declared, fate) -> None:
+    rig.pump.configure(Options(True, 60_000))
+    Source("m", connect(rig.broker, "m", clean=True, expiry=0).publish, lambda: T0).births()
+    host = Mock(congested=False, unsent=0, max_packet=0, keep_alive_ms=0, **{"out.size": 0})
+    port = Mock(**{"client.return_value": host, "take_requests.return_value": [], "store_fails.return_value": False})
+    port.states.return_value = [("spBv1.0/STATE/h", b'{"online": true, "timestamp": 1}')]
+    subscribed, got = {"m"}, []
+    port.receives = lambda topic: topic.split("/")[3] in subscribed
+    port.send = lambda topic, *_: port.receives(topic) and not got.append(topic)
+    direct = rig.pump.destination = Direct(rig.pump, "h", False)
+    direct._port, direct.paused, direct.topics = port, False, declared
+    gaps = rig.pump.may_have_missed = Mock()
+    rig.source.data()
+    await rig.until(lambda: got)
+    rig.broker.advance(SUBSCRIBE_MS + 1)
+    node = rig.pump.replay.nodes[NodeId("g", "n")]
+    direct.serve(node, True)
+    direct.tick()
+    assert not gaps.called
+    rig.broker.advance(GAP_MS)
+    direct.tick()
+    row = rig.pump.view()
+    assert (row["nodes_live"], row["nodes_alive"], node.connected) == (1, 2, fate != "waits")
+    assert ("subscribe to node g/n," in (row["error"] or ""), gaps.called) == (fate != "skipped", fate == "gap")
+    if fate == "waits":
+        subscribed.add("n")
+        await rig.until(lambda: "spBv1.0/g/DDATA/n/plc" in got)
+        assert not rig.pump.view()["error"]
+        subscribed.remove("n")
+        await rig.until(lambda: not node.connected and node.backlog)

@@ -7,15 +7,17 @@ import pytest
 
 from gateway.core.base.acl import READ, WRITE, Acl, Rule
 from gateway.core.base.topics import overlap
-from gateway.core.base.uplink_config import DECODED_ID
+from gateway.core.base.uplink_config import DECODED_ID, HOST_STREAM_ID
 from gateway.core.model import traffic as tallies
 from gateway.core.model.outcomes import HOUR_MS
+from gateway.services.nodes.filters import node_filters
 from gateway.services.report import traffic
-from gateway.services.report.coverage import Coverage, FilterIndex
+from gateway.services.report.coverage import Coverage, FilterIndex, as_declared
 from gateway.services.report.destinations import FORMER_MAX
 from gateway.services.report.sources import of_node
 from gateway.services.report.state import NEVER, Taken, stored_destinations
 from gateway.services.report.traffic_summary import seen_in, with_sources
+from gateway.settings.groups.collector import CollectorRule
 from gateway.settings.groups.mapping import mapping_of
 from gateway.settings.groups.source import SourceRules
 from gateway.settings.table import Settings
@@ -253,3 +255,12 @@ def test_a_mapped_topic_is_collected_only_with_the_data_that_it_becomes(device, 
     settings = Settings(mapping=[row])
     for taken in ("NDATA", "DDATA"):
         assert Coverage([Taken(f"spBv1.0/g/{taken}/#")], settings).takes("line/a") == (taken == kind)
+
+
+@pytest.mark.parametrize(
+    ("topics", "nodes"), [((), "nm"), (("spBv1.0/#",), "nm"), (("spBv1.0/g/+/n/#",), "n"), (("spBv1.0/h/#",), "")]
+)
+def test_a_direct_host_collects_only_the_nodes_that_are_declared_for_it(topics, nodes):
+    settings = Settings(primary_host_id="scada", collector=[CollectorRule("scada", "*", "other", topics)])
+    coverage = Coverage(as_declared(HOST_STREAM_ID, map(Taken, node_filters(())), settings), settings)
+    assert [node for node in "nm" if not list(coverage.untaken(of_node(f"g/{node}"), 0, 30))] == list(nodes)
