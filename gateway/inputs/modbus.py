@@ -10,12 +10,14 @@ from typing import Final, final
 from pymodbus.client import AsyncModbusTcpClient
 from pymodbus.exceptions import ModbusException
 
-from gateway.inputs.model import BAD, GOOD, InputError, Sample, Sink, sample, shortest_single, unreachable
+from gateway.core.values.model import BAD, GOOD
+from gateway.inputs.model import InputError, Sample, Sink, sample, shortest_single, unreachable
 from gateway.settings.groups.input import InputRow
 from gateway.settings.modbus_tags import BITS, COIL, DISCRETE, HOLDING, INPUT, REGISTERS_MAX, Point
 from gateway.status.inputs import Cover, Node
 from gateway.status.report import MISSED_POLLS
-from gateway.system.clock import boottime_ms, wall_ms
+from gateway.system.clock import boottime_ms
+from gateway.util.times import utc_ms
 
 HOLE_MAX: Final = 8  # unused entries that a merged request may include
 BITS_MAX: Final = 2000  # in one request
@@ -112,7 +114,7 @@ class Modbus:
     async def run(self, sink: Sink, on_progress: Callable[[], None]) -> None:
         interval, due = self._row.interval, boottime_ms()
         while True:
-            began = wall_ms()
+            began = utc_ms()
             try:
                 samples = await self.read()
             except InputError as error:  # otherwise a historian would go on showing the last values
@@ -122,7 +124,7 @@ class Modbus:
             on_progress()
             skipped = (boottime_ms() - due) // interval - 1  # a poll may begin up to one interval late
             if skipped > 0:
-                await sink.missed(MISSED_POLLS, began, wall_ms())
+                await sink.missed(MISSED_POLLS, began, utc_ms())
             due += interval * (1 + max(skipped, 0))
             await asyncio.sleep((due - boottime_ms()) / 1000)
 
@@ -203,7 +205,7 @@ class Modbus:
         words: list[int] = [*answer.bits[:count]] if first.table in BITS else [*answer.registers]
         if len(words) != count:
             raise _ReadError("the answer has the wrong length", True)
-        now = wall_ms()
+        now = utc_ms()
         return [
             sample(one.name, value_of(one, words[one.start - first.start :][: one.length]), now, GOOD, one.unit)
             for one in block
@@ -215,5 +217,5 @@ def _halves(block: Block) -> list[Block]:
 
 
 def _bad(points: Iterable[Point], error: str) -> Iterator[Sample]:
-    now = wall_ms()
+    now = utc_ms()
     return (Sample(point.name, None, now, BAD, point.unit, error) for point in points)

@@ -5,13 +5,10 @@ import os
 import socket
 import struct
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
+from gateway.core.values.model import BAD
 from gateway.status.inputs import Cover, Node
-
-GOOD: Final = 192
-UNCERTAIN: Final = 64
-BAD: Final = 0
 
 
 class InputError(Exception):

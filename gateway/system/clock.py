@@ -13,6 +13,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, final
 
+from gateway.util.times import utc_ms
+
 PLAUSIBLE_GAP_MS: Final = 10 * 365 * 86_400_000  # a longer gap is a broken clock, synchronised or not
 
 KEY_BOOT_ID: Final = "clock.boot_id"
@@ -48,11 +50,7 @@ def utc_now() -> str:
 
 
 def read_clocks() -> Reading:
-    return Reading(boot_id(), boottime_ms(), wall_ms(), ntp_synchronised())
-
-
-def wall_ms() -> int:
-    return time.time_ns() // 1_000_000
+    return Reading(boot_id(), boottime_ms(), utc_ms(), ntp_synchronised())
 
 
 def boottime_ms() -> int:

@@ -15,6 +15,7 @@ from gateway.cli.common.terminal import confirm, json_text, print_error, shown, 
 from gateway.cli.common.transfer import require_new
 from gateway.cli.common.uploads import uploaded
 from gateway.cli.inputs.options import FILES, ConnectionOptions, ReadOptions
+from gateway.core.values.model import BAD, GOOD, UNCERTAIN
 from gateway.manage.errors import RefusedError, UsageError
 from gateway.manage.operations import inputs
 from gateway.settings.groups.input import OPCUA
@@ -25,7 +26,7 @@ from gateway.util.units import span
 app = typer.Typer(help="Read PLCs over OPC UA and Modbus TCP.", no_args_is_help=True)
 
 VALUES_SHOWN: Final = 10  # after a change
-_QUALITIES: Final = {192: "good", 64: "uncertain", 0: "bad"}
+_QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
 NameArgument = Annotated[str, typer.Argument(help="Name of the input.", show_default=False)]
 PlcArgument = Annotated[str, typer.Argument(help="Name of an input, or the address of a PLC.", show_default=False)]
 Keys = dict[str, Any]

@@ -12,7 +12,8 @@ from typing import Final, final
 
 from asyncua import ua
 
-from gateway.inputs.model import BAD, InputError, Sample, Sink
+from gateway.core.values.model import BAD
+from gateway.inputs.model import InputError, Sample, Sink
 from gateway.inputs.opcua import history, saved
 from gateway.inputs.opcua.connection import Connection, input_errors
 from gateway.inputs.opcua.items import Items
@@ -21,7 +22,8 @@ from gateway.settings.groups.input import InputRow
 from gateway.settings.tag_table import Tag
 from gateway.status.inputs import FOLDER, Cover, Node
 from gateway.status.report import INPUT_GAP
-from gateway.system.clock import boottime_ms, wall_ms
+from gateway.system.clock import boottime_ms
+from gateway.util.times import utc_ms
 
 KEEP_ALIVE_MS: Final = 2000
 UPKEEP_MS: Final = 60_000  # between two saves of the progress, and two attempts at refused tags
@@ -45,7 +47,7 @@ class OpcUa:
         self._row, self._data_dir = row, data_dir
         self._path = data_dir / FOLDER / f"{row.name}.json" if resumes else None
         found = saved.Saved() if self._path is None else saved.load(self._path)
-        found = found or saved.Saved(complete_to=wall_ms() - row.buffer)  # a damaged file: the downtime is unknown
+        found = found or saved.Saved(complete_to=utc_ms() - row.buffer)  # a damaged file: the downtime is unknown
         peer = f"{row.address} {row.security} {row.user} {row.user_certificate}"
         self._saved = (
             found
@@ -94,7 +96,7 @@ class OpcUa:
 
     async def read(self) -> list[Sample]:
         with input_errors():
-            return await self._nodes.read_tags(self._row.tags, wall_ms())
+            return await self._nodes.read_tags(self._row.tags, utc_ms())
 
     def repeat(self) -> None:
         self._due = {tag.name for tag in self._row.tags}
@@ -116,8 +118,8 @@ class OpcUa:
                 raise
 
     async def _server_now(self) -> int:
-        now = await self._nodes.server_time() or wall_ms()
-        self._clock_offset = wall_ms() - now
+        now = await self._nodes.server_time() or utc_ms()
+        self._clock_offset = utc_ms() - now
         return now
 
     async def _subscribe(self) -> None:
@@ -169,7 +171,7 @@ class OpcUa:
     async def _create_items(self) -> None:
         await self._items.create(self._nodes)
         refused = self._items.refused
-        new = [Sample(tag.name, None, wall_ms(), BAD, tag.unit) for tag in refused if tag.name not in self.failures]
+        new = [Sample(tag.name, None, utc_ms(), BAD, tag.unit) for tag in refused if tag.name not in self.failures]
         self.failures |= {tag.name: why for tag, why in refused.items()}
         self._due -= {tag.name for tag in refused}
         await self._sink.publish(new)
@@ -189,8 +191,8 @@ class OpcUa:
             if result.SubscriptionId != state.subscription:  # left by a crash before it was saved
                 await session.delete_subscriptions([result.SubscriptionId])
                 continue
-            now = ms_of(response.ResponseHeader.Timestamp) or wall_ms()
-            self._clock_offset = wall_ms() - now
+            now = ms_of(response.ResponseHeader.Timestamp) or utc_ms()
+            self._clock_offset = utc_ms() - now
             message, available = result.NotificationMessage, result.AvailableSequenceNumbers or []
             stored = await self._recover(message.SequenceNumber, available, now)
             if message.NotificationData:

@@ -5,7 +5,8 @@ from typing import Final
 
 from asyncua import ua
 
-from gateway.inputs.model import BAD, Sink
+from gateway.core.values.model import BAD
+from gateway.inputs.model import Sink
 from gateway.inputs.opcua.nodes import Nodes, datetime_of, ms_of, sample_of
 from gateway.settings.tag_table import Tag
 

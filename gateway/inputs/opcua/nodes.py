@@ -11,7 +11,8 @@ from typing import Final, TypeVar, final
 from asyncua import ua
 from asyncua.client.ua_session import UaSession
 
-from gateway.inputs.model import BAD, GOOD, UNCERTAIN, InputError, Sample, sample, shortest_single
+from gateway.core.values.model import BAD, GOOD, UNCERTAIN
+from gateway.inputs.model import InputError, Sample, sample, shortest_single
 from gateway.settings.tag_table import TAGS_MAX, Tag
 from gateway.status.inputs import Node
 

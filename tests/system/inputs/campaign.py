@@ -5,7 +5,7 @@ import random
 import signal
 import time
 
-from gateway.system.clock import wall_ms
+from gateway.util.times import utc_ms
 from tests.system.relay import Relay
 
 FAULTS = ("kill input", "kill gateway", "stop gateway", "cut link", "silent link", "kill server")
@@ -18,7 +18,7 @@ class Campaign:
         self.server_down = []
         plant.run(f"input add plc opc.tcp://127.0.0.1:{self.relay.port} --folder Line --timeout 2 {options}")
         plant.reaches("connected")
-        self.begin = wall_ms()
+        self.begin = utc_ms()
         plant.gets_newer_than(self.begin)
 
     def draw(self, seed, rounds, faults=FAULTS):
@@ -29,8 +29,8 @@ class Campaign:
 
     def strike(self, faults, seconds):
         """Cause faults together, end them after a time, and wait until values flow again."""
-        print(wall_ms(), faults, seconds)
-        plant, began = self.plant, wall_ms()
+        print(utc_ms(), faults, seconds)
+        plant, began = self.plant, utc_ms()
         pid = plant.status()["pid"]
         for fault in sorted(faults, key=FAULTS.index):
             match fault:
@@ -51,9 +51,9 @@ class Campaign:
         for process in (plant.broker, self.server):
             if not process.running():
                 process.start()
-        plant.gets_newer_than(wall_ms())
+        plant.gets_newer_than(utc_ms())
         if "kill server" in faults:
-            self.server_down.append((began, wall_ms()))
+            self.server_down.append((began, utc_ms()))
 
     def finish(self, count):
         """Check every value. Return the times of the steps of which some are missing, and the report's gaps."""

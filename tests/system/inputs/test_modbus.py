@@ -5,7 +5,7 @@ import os
 import re
 import signal
 
-from gateway.system.clock import wall_ms
+from gateway.util.times import utc_ms
 
 NUMBERS = {
     "int16": (0, -1234), "uint16": (1, 65000), "int32": (2, -123456789), "uint32": (4, 4000000000),
@@ -83,7 +83,7 @@ def test_a_slow_device_a_restart_and_a_hung_input_are_interruptions(plant, modbu
     assert plant.reasons() == []
     assert "connection" in causes()
     os.kill(plant.status("other")["pid"], signal.SIGSTOP)
-    plant.gets_newer_than(wall_ms() + 500)
+    plant.gets_newer_than(utc_ms() + 500)
     plant.run("input remove other")
     assert [row["name"] for row in plant.json("input list")] == ["plc"]
     assert plant.run("report --source input:plc --until 2s").code == 0

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 
 from gateway.manage.control import ControlConnection
-from gateway.system.clock import wall_ms
+from gateway.util.times import utc_ms
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.plc import SINCE
@@ -49,7 +49,7 @@ def test_from_the_first_connection_to_removal(plant, node_opcua):
     plant.until(lambda: "Float" in plant.run("queue peek later").out, "a later collector gets the constant values")
 
     plant.run("input set plc --tag 'Counter=ns=1;s=v0,unit=mm' --tag 'Typo=ns=1;s=w0' --remove-tag Text")
-    plant.gets_newer_than(wall_ms())
+    plant.gets_newer_than(utc_ms())
     assert next(one for one in plant.values if one["name"] == "Counter") | {"value": 0, "timestamp": 0} == {
         "name": "Counter", "value": 0, "timestamp": 0, "quality": 192, "unit": "mm",
     }  # fmt: skip
@@ -93,7 +93,7 @@ def test_an_input_publishes_only_on_its_topic_whatever_the_acl(plant, modbus):
     plant.run("user add someone --role device --password-file -", stdin="a-long-password\n")
     plant.run("acl allow read # --user *")
     plant.run(f"input add plc {modbus.address} --tag a=40001")
-    plant.gets_newer_than(wall_ms())
+    plant.gets_newer_than(utc_ms())
     with ControlConnection(plant.folder / "data/control.sock") as control:
         wire = Wire(control.become_mqtt(), 5)
         wire.send(mqtt.connect("same-user", 5, True, 60, None, (), "input:plc", None))

@@ -11,7 +11,7 @@ from gateway.inputs.opcua.device import OpcUa
 from gateway.inputs.opcua.items import Items
 from gateway.inputs.opcua.nodes import datetime_of
 from gateway.inputs.opcua.saved import Saved
-from gateway.system.clock import wall_ms
+from gateway.util.times import utc_ms
 from tests.support.process.harness import free_port
 from tests.unit.gateway.inputs.running import Running, row_of
 
@@ -30,7 +30,7 @@ class Plc:
         await self.server.start()
 
     async def set(self, name, value, status=ua.StatusCodes.Good):
-        data = ua.DataValue(value, ua.StatusCode(status), SourceTimestamp=datetime_of(wall_ms() - 2 * HOUR))
+        data = ua.DataValue(value, ua.StatusCode(status), SourceTimestamp=datetime_of(utc_ms() - 2 * HOUR))
         await self.server.write_attribute_value(ua.NodeId(name, 1), data)
 
     async def boot_anew(self, first_token):
@@ -41,7 +41,7 @@ class Plc:
         service._sub_id_counter, InternalSession._auth_counter = 77, first_token
         inner._external_sessions.clear()
         start = self.server.get_node(ua.ObjectIds.Server_ServerStatus_StartTime)
-        await start.write_value(datetime_of(wall_ms()))
+        await start.write_value(datetime_of(utc_ms()))
 
     def read(self, name, **tags):
         table = "name,address\n" + "".join(f"{tag},ns=1;s={node}\n" for tag, node in tags.items())
