@@ -75,8 +75,10 @@ def point_of(tag: Tag, unit_id: int, word_order: str, first_address: int | None)
     return Point(own_id, table, start, length, tag.name, format, bit, order == LOW_FIRST, scale, offset, tag.unit)
 
 
-def check_offsets(points: Sequence[Point]) -> None:
-    """Refuse a manual's column "Offset" that holds the address, since it would be added to each value."""
+def check_columns(points: Sequence[Point]) -> None:
+    """Refuse the columns of a manual that mean something else there, and would give wrong values here."""
+    if (units := {one.unit for one in points} - {"1"}) and all(map(str.isdigit, units)):
+        raise TagError("the column unit has only numbers: call it unit_id if it has the Modbus unit ids")
     if len({one.start for one in points}) > 1 and {one.offset - one.start for one in points} in ({-1}, {0}, {1}):
         raise TagError("the column offset repeats the addresses, but would be added to the values: remove it")
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from gateway.settings.entry import RowError, group, setting
 from gateway.settings.groups.source import SourceRule
 from gateway.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, quoted
-from gateway.settings.modbus_tags import HIGH_FIRST, LOW_FIRST, Point, check_offsets, point_of
+from gateway.settings.modbus_tags import HIGH_FIRST, LOW_FIRST, Point, check_columns, point_of
 from gateway.settings.row_kinds import Rows, Unset, keys_of, parse_table, row_key, show_table
 from gateway.settings.tag_table import Tag, TagError, read_table, write_table
 from gateway.settings.uplink_kinds import Password, Text
@@ -181,7 +181,7 @@ class Inputs(Rows[InputRow]):
         if row.password and not row.user:
             raise RowError(f"{at}.user", "", "the user whose password is given")
         try:
-            check_offsets(row.points()) if row.address.scheme == MODBUS else _check_nodes(row.tags)
+            check_columns(row.points()) if row.address.scheme == MODBUS else _check_nodes(row.tags)
         except TagError as error:
             raise _unusable(f"{at}.tags", error) from None
         return dataclasses.replace(row, topic=row.topic or _default_topic(row))
