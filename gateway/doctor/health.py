@@ -24,6 +24,7 @@ NEXT_STEPS: Final = {
     alarm.CERTIFICATE: "renew or replace the file",
     alarm.INPUT: "check the PLC and its network; forebay input test {subject} tries it again",
     alarm.INPUT_TAGS: "forebay input test {subject} shows each tag; correct them with forebay input set",
+    alarm.INPUT_CLOCK: "set the clock and the time zone of the PLC, or the gateway's clock if that is wrong",
     alarm.SILENT: "check the device and its connection; if it is gone: forebay source remove {subject}",
     alarm.UNCOLLECTED: "add its topics to a collector or uplink; if it is gone: forebay source remove {subject}",
     alarm.UNTAKEN: "compare forebay source list --suggest with the topics of forebay collector list",

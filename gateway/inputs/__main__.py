@@ -15,7 +15,7 @@ from gateway.services.inputs.job import Job
 
 
 async def _run(job: Job) -> None:
-    loop, runner = asyncio.get_running_loop(), Runner(job.row, job.data_dir)
+    loop, runner = asyncio.get_running_loop(), Runner(job.row, job.data_dir, job.since)
     assert job.control_socket is not None
     task = asyncio.create_task(runner.run(job.control_socket))
 

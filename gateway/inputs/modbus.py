@@ -79,6 +79,7 @@ def value_of(point: Point, words: list[int]) -> object:
 @final
 class Modbus:
     cover: Cover | None = None
+    clock_offset = 0
 
     def __init__(self, row: InputRow) -> None:
         self.failures: dict[str, str] = {}
@@ -114,7 +115,6 @@ class Modbus:
     async def run(self, sink: Sink, on_progress: Callable[[], None]) -> None:
         interval, due = self._row.interval, boottime_ms()
         while True:
-            began = utc_ms()
             try:
                 samples = await self.read()
             except InputError as error:  # otherwise a historian would go on showing the last values
@@ -124,7 +124,7 @@ class Modbus:
             on_progress()
             skipped = (boottime_ms() - due) // interval - 1  # a poll may begin up to one interval late
             if skipped > 0:
-                await sink.missed(MISSED_POLLS, began, utc_ms())
+                await sink.missed(MISSED_POLLS, utc_ms() - (boottime_ms() - due), utc_ms())
             due += interval * (1 + max(skipped, 0))
             await asyncio.sleep((due - boottime_ms()) / 1000)
 

@@ -59,6 +59,7 @@ class Device(Protocol):
 
     failures: dict[str, str]  # why the PLC refuses a tag, by its name
     cover: Cover | None
+    clock_offset: int  # the gateway's time minus the PLC's, in ms, if its values carry that
 
     async def connect(self) -> None: ...
 

@@ -20,7 +20,7 @@ RETRY_S, RETRY_S_MAX = 0.5, 10.0
 _TEXT_CHARS_MAX: Final = 600  # keeps a report within the control socket's limit
 
 
-def device_of(row: InputRow, data_dir: Path, resumes: bool) -> Device:
+def device_of(row: InputRow, data_dir: Path, resumes: bool, since: int = 0) -> Device:
     """Import only the library that the input needs."""
     if row.address.scheme == MODBUS:
         from gateway.inputs.modbus import Modbus
@@ -28,7 +28,7 @@ def device_of(row: InputRow, data_dir: Path, resumes: bool) -> Device:
         return Modbus(row)
     from gateway.inputs.opcua.device import OpcUa
 
-    return OpcUa(row, data_dir, resumes)
+    return OpcUa(row, data_dir, resumes, since)
 
 
 def _failure(error: InputError) -> Probe:
@@ -71,10 +71,10 @@ async def probe(row: InputRow, data_dir: Path, node: str | None, recursive: bool
 
 @final
 class Runner:
-    def __init__(self, row: InputRow, data_dir: Path) -> None:
+    def __init__(self, row: InputRow, data_dir: Path, since: int) -> None:
         self.is_removed = False
         self._row, self._data_dir = row, data_dir
-        self._device = device_of(row, data_dir, True)
+        self._device = device_of(row, data_dir, True, since)
         self._link = BrokerLink(row)
         self._state = STARTING
         self._error: InputError | None = None
@@ -136,6 +136,7 @@ class Runner:
         return {
             "state": state, "error": error[:_TEXT_CHARS_MAX] if error else None, "values": self._link.values,
             "failed_tags": len(failures), "cover": self._device.cover,
+            "clock_ahead_s": round(-self._device.clock_offset / 1000),
             "failures": [f"{name}: {why}"[:_TEXT_CHARS_MAX] for name, why in islice(failures.items(), FAILED_SHOWN)],
         }  # fmt: skip
 

@@ -29,6 +29,7 @@ class Progress(TypedDict):
     failed_tags: int  # that the PLC refuses
     failures: list[str]  # the first of them, with the reasons
     cover: Cover | None
+    clock_ahead_s: int  # the PLC's time minus the gateway's
 
 
 class InputStatus(Progress):

@@ -37,7 +37,11 @@ OFFLINE: Final = "offline"
 SILENCE: Final = "silence"
 NO_DESTINATION: Final = "no_destination"
 INPUT_GAP: Final = "input_gap"
+INPUT_OFFLINE: Final = "input_offline"
+SERVER_RESTART: Final = "server_restart"
 MISSED_POLLS: Final = "missed_polls"
+FAILING_TAGS: Final = "failing_tags"
+INPUT_GAPS: Final = (INPUT_GAP, SERVER_RESTART)  # which an input records
 
 _DESCRIPTIONS: Final = {
     SEQ_GAP: "the node's sequence numbers show that messages did not reach the gateway",
@@ -55,6 +59,9 @@ _DESCRIPTIONS: Final = {
     SILENCE: "the declared source sent nothing for longer than it may",
     NO_DESTINATION: "no destination collected the declared source",
     INPUT_GAP: "the OPC UA server has not kept all values that the input missed",
+    INPUT_OFFLINE: "the input is offline, and has yet to learn which values the OPC UA server has kept",
+    SERVER_RESTART: "the OPC UA server was switched off or restarted",
+    FAILING_TAGS: "the input could not read some of its tags",
     MISSED_POLLS: "the Modbus device was polled less often than it should be",
 }
 

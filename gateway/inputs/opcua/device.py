@@ -6,9 +6,10 @@ in the server. Whatever the server has not kept is read from its history, or els
 
 import asyncio
 import math
+import secrets
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NoReturn, final
 
 from asyncua import ua
 
@@ -21,33 +22,44 @@ from gateway.inputs.opcua.nodes import STRUCTURE, Nodes, ms_of, sample_of
 from gateway.settings.groups.input import InputRow
 from gateway.settings.tag_table import Tag
 from gateway.status.inputs import FOLDER, Cover, Node
-from gateway.status.report import INPUT_GAP
+from gateway.status.report import INPUT_GAP, SERVER_RESTART
 from gateway.system.clock import boottime_ms
+from gateway.util.backoff import backoff
 from gateway.util.times import utc_ms
 
 KEEP_ALIVE_MS: Final = 2000
-UPKEEP_MS: Final = 60_000  # between two saves of the progress, and two attempts at refused tags
+INTERVAL_MS_MAX: Final = 5000  # between two Publish requests, which keep the session alive; PLCs grant it about 30 s
+SAVE_MS: Final = 60_000  # between two saves of the progress
+RETRY_S, RETRY_S_MAX = 2.0, 60.0  # between two attempts at refused tags
+BOOT_MS: Final = 120_000  # from a server's start until the input reads it
+DRIFT_MS: Final = 100  # of the server's clock, between two responses
+STALLS_MAX: Final = 3  # connections in a row in which a subscription delivers nothing, until it is replaced
 PER_NOTIFICATION: Final = 10_000
 PROBE_SESSION_MS: Final = 30_000
 _OVERFLOW: Final = 0x480  # in a status code: older values were discarded from the item's queue
 _GONE: Final = (ua.StatusCodes.BadNoSubscription, ua.StatusCodes.BadSubscriptionIdInvalid)
-_UNREADABLE: Final = (  # unlike a sensor's failure, these say nothing about the machine
-    "BadNodeIdUnknown", "BadNotReadable", "BadUserAccessDenied", "BadConfigurationError", "BadNoCommunication",
-    "BadCommunicationError", "BadNotConnected", "BadOutOfService", STRUCTURE,
-)  # fmt: skip
+_UNSUPPORTED: Final = (ua.uaerrors.BadServiceUnsupported, ua.uaerrors.BadNotImplemented)
+_UNAVAILABLE: Final = (ua.uaerrors.BadMessageNotAvailable, *_UNSUPPORTED)
+_DELETED: Final = ("BadNodeIdUnknown", "BadNodeIdInvalid", "BadObjectDeleted")
+_OF_THE_MACHINE: Final = ("BadSensorFailure", "BadOutOfRange", "BadWaitingForInitialData")  # such a tag can be read
 
 
 @final
 class OpcUa:
-    """Unless it ``resumes``, it uses a session of its own and saves nothing."""
+    """Unless it ``resumes``, it uses a session of its own and saves nothing.
 
-    def __init__(self, row: InputRow, data_dir: Path, resumes: bool) -> None:
+    ``since`` is when it has last worked by the gateway's records, or 0. That counts if nothing is saved.
+    """
+
+    def __init__(self, row: InputRow, data_dir: Path, resumes: bool, since: int = 0) -> None:
         self.failures: dict[str, str] = {}
         self.cover: Cover | None = None
+        self.clock_offset = 0
         self._row, self._data_dir = row, data_dir
         self._path = data_dir / FOLDER / f"{row.name}.json" if resumes else None
         found = saved.Saved() if self._path is None else saved.load(self._path)
         found = found or saved.Saved(complete_to=utc_ms() - row.buffer)  # a damaged file: the downtime is unknown
+        found.complete_to = found.complete_to or since
         peer = f"{row.address} {row.security} {row.user} {row.user_certificate}"
         self._saved = (
             found
@@ -60,8 +72,8 @@ class OpcUa:
         self._sink: Sink
         self._is_resumed = False  # the session
         self._next = 0  # the expected sequence number; 0 = unknown
+        self._stalls = 0
         self._silence_s = 0.0  # the longest time that a Publish request may take
-        self._clock_offset = 0
         # The tags whose current value is due. A resumed subscription reports only changes.
         self._due = {tag.name for tag in row.tags} if self._saved.subscription else set()
 
@@ -110,7 +122,6 @@ class OpcUa:
         with input_errors():
             try:
                 await self._subscribe()
-                on_progress()
                 await self._follow(on_progress)
             except ua.UaStatusCodeError as error:
                 if error.code in _GONE:
@@ -119,13 +130,16 @@ class OpcUa:
 
     async def _server_now(self) -> int:
         now = await self._nodes.server_time() or utc_ms()
-        self._clock_offset = utc_ms() - now
+        self.clock_offset = utc_ms() - now
         return now
 
     async def _subscribe(self) -> None:
         state, row, session = self._saved, self._row, self._nodes.session
-        interval, keep_alive = row.interval, math.ceil(KEEP_ALIVE_MS / row.interval)
+        interval = min(row.interval, INTERVAL_MS_MAX)
+        keep_alive = math.ceil(KEEP_ALIVE_MS / interval)
         lifetime = max(math.ceil(row.buffer / interval), 3 * keep_alive)
+        if self._stalls >= STALLS_MAX:
+            await self._abandon("the subscription delivers nothing, and is replaced")
         if state.subscription and not self._is_resumed and not await self._transfer():
             state.subscription = 0
         granted: ua.CreateSubscriptionResult | ua.ModifySubscriptionResult
@@ -133,16 +147,14 @@ class OpcUa:
             wanted = ua.CreateSubscriptionParameters(interval, lifetime, keep_alive, PER_NOTIFICATION, True)
             granted = await session.create_subscription(wanted, lambda _: None)
             state.items, self._next = {}, 1
+            state.first_handle = state.handles = secrets.randbelow(2**31)
             state.subscription, state.is_new = granted.SubscriptionId, True
         else:
             same = ua.ModifySubscriptionParameters(state.subscription, interval, lifetime, keep_alive, PER_NOTIFICATION)
             try:
                 granted = await session.update_subscription(same)
-            except (ua.uaerrors.BadServiceUnsupported, ua.uaerrors.BadNotImplemented):
-                assert self._connection is not None
-                await self._connection.close_session()
-                state.token, state.subscription = "", 0
-                raise InputError("the server cannot resume its subscription") from None
+            except _UNSUPPORTED:
+                await self._abandon("the server cannot resume its subscription")
         self._items = Items(row, state, self._save)
         await self._create_items()
         now = await self._server_now()
@@ -153,16 +165,23 @@ class OpcUa:
         self.cover = {"seconds": min(queue_ms // 1000, lifetime_s), "queue": queue, "lifetime_s": lifetime_s}
         if state.is_new or not state.retransmits or queue == 1:  # a queue of one does not flag an overflow
             if state.complete_to:
-                set_back = max(self._clock_offset - state.clock_offset, 0)  # the server's clock, as after a power cut
+                set_back = max(self.clock_offset - state.clock_offset, 0)  # the server's clock, as after a power cut
                 state.complete_to, state.clock_offset = state.complete_to - set_back, state.clock_offset + set_back
                 await self._fill(self._monitored(), now)
             state.is_new = False
             self._complete(now)
             self._save()
 
+    async def _abandon(self, why: str) -> NoReturn:
+        assert self._connection is not None
+        await self._connection.close_session()
+        self._saved.token, self._saved.subscription, self._stalls = "", 0, 0
+        raise InputError(why)
+
     async def _transfer(self) -> bool:
+        """Ask for the current values too, since their handles show whose subscription it is."""
         try:
-            request = ua.TransferSubscriptionsParameters([self._saved.subscription], False)
+            request = ua.TransferSubscriptionsParameters([self._saved.subscription], True)
             results = await self._nodes.session.transfer_subscriptions(request)
         except ua.UaStatusCodeError:
             return False
@@ -182,7 +201,8 @@ class OpcUa:
     async def _follow(self, on_progress: Callable[[], None]) -> None:
         state, session = self._saved, self._nodes.session
         stored: list[int] = []  # sequence numbers
-        upkeep = boottime_ms()
+        save_at = retry_at = retries = 0
+        self._stalls += 1
         while True:
             acks = [ua.SubscriptionAcknowledgement(state.subscription, number) for number in stored]
             async with asyncio.timeout(self._silence_s):
@@ -192,7 +212,8 @@ class OpcUa:
                 await session.delete_subscriptions([result.SubscriptionId])
                 continue
             now = ms_of(response.ResponseHeader.Timestamp) or utc_ms()
-            self._clock_offset = utc_ms() - now
+            late = utc_ms() - now - self.clock_offset  # a delayed response must not pass for a step of a clock
+            self.clock_offset += late if late > 1000 * self._silence_s else min(late, DRIFT_MS)
             message, available = result.NotificationMessage, result.AvailableSequenceNumbers or []
             stored = await self._recover(message.SequenceNumber, available, now)
             if message.NotificationData:
@@ -202,6 +223,7 @@ class OpcUa:
                     state.retransmits = not state.retransmits
                     self._save()
             self._next = message.SequenceNumber + bool(message.NotificationData)
+            self._stalls = 0
             on_progress()
             if self.cover and self.cover["queue"] == 1 and boottime_ms() - received > 2 * self._row.interval:
                 await self._fill(self._monitored(), await self._server_now())
@@ -209,14 +231,17 @@ class OpcUa:
                 self._complete(ms_of(message.PublishTime) or now)
                 if self._due and (due := [tag for tag in self._monitored() if tag.name in self._due]):
                     await self._publish(await self._nodes.read_tags(due, now))
-                if received >= upkeep:
-                    upkeep = received + UPKEEP_MS
+                if received >= retry_at:
+                    retries = retries + 1 if self.failures else 0
+                    retry_at = received + int(1000 * backoff(RETRY_S, RETRY_S_MAX, retries))
                     await self._create_items()
-                    await self._items.delete_unwanted(self._nodes)
+                    await self._items.delete(self._nodes)
+                if received >= save_at:
+                    save_at = received + SAVE_MS
                     self._save()
 
     def _complete(self, time: int) -> None:
-        self._saved.complete_to, self._saved.clock_offset = time, self._clock_offset
+        self._saved.complete_to, self._saved.clock_offset = time, self.clock_offset
 
     async def _recover(self, number: int, available: Sequence[int], now: int) -> list[int]:
         """Store the notifications before ``number`` that did not reach the broker. Return those to acknowledge."""
@@ -226,7 +251,7 @@ class OpcUa:
         for one in wanted:
             try:
                 await self._store(await self._nodes.session.republish(self._saved.subscription, one))
-            except ua.uaerrors.BadMessageNotAvailable:
+            except _UNAVAILABLE:
                 is_whole = False
         if not is_whole:
             await self._fill(self._monitored(), now)
@@ -241,6 +266,8 @@ class OpcUa:
                 self._saved.subscription = 0
                 raise InputError(f"the server has ended the subscription: {data.Status.name}")
             for item in getattr(data, "MonitoredItems", None) or ():
+                if not self._saved.first_handle <= item.ClientHandle < self._saved.handles:
+                    await self._abandon("the server has restarted, and given the subscription's id to another client")
                 value = item.Value
                 for tag in tags.get(item.ClientHandle, ()):
                     samples.append(one := sample_of(tag, value, time))
@@ -249,11 +276,14 @@ class OpcUa:
         if overflowed:
             await self._fill(list(overflowed), max(overflowed.values()))
         await self._publish(samples)
+        # An item stays dead if its node is deleted and made again, as when a program is loaded.
+        if dead := {one.name for one in samples if one.error in _DELETED and one.name in self.failures}:
+            await self._items.delete(self._nodes, {tag.address for tag in self._row.tags if tag.name in dead})
 
     async def _publish(self, samples: Sequence[Sample]) -> None:
         for one in samples:
             self._due.discard(one.name)
-            if one.error in _UNREADABLE:
+            if one.error == STRUCTURE or (one.error.startswith("Bad") and one.error not in _OF_THE_MACHINE):
                 self.failures[one.name] = one.error
             elif self.failures:
                 self.failures.pop(one.name, None)
@@ -265,4 +295,5 @@ class OpcUa:
         first = min(state.complete_to, last) - max(self._row.interval, self._row.sampling or 0)  # not sampled by then
         missing_to = await history.fill(self._nodes, self._sink, tags, first, last)
         if missing_to is not None:
-            await self._sink.missed(INPUT_GAP, first + state.clock_offset, missing_to + self._clock_offset)
+            cause = SERVER_RESTART if first < state.started > missing_to - BOOT_MS else INPUT_GAP
+            await self._sink.missed(cause, first + state.clock_offset, missing_to + self.clock_offset)

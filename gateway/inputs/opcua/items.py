@@ -1,7 +1,7 @@
 """Keep the monitored items of a subscription in line with the input's tags."""
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final, final
 
 from asyncua import ua
@@ -51,6 +51,8 @@ class Items:
             self._handles |= {key: handle for handle, key in enumerate(new, saved.handles)}
             saved.handles += len(new)
             self._save()  # first, so that no handle can get two meanings after a crash
+        if missing:
+            await nodes.load_namespaces()  # a new program can add or move one
         for some in chunks(missing):
             wanted = [self._request(nodes.node_id(self._wanted[key]), self._handles[key]) for key in some]
             request = ua.CreateMonitoredItemsParameters(saved.subscription, ua.TimestampsToReturn.Both, wanted)
@@ -73,9 +75,10 @@ class Items:
             ),
         )  # fmt: skip
 
-    async def delete_unwanted(self, nodes: Nodes) -> None:
+    async def delete(self, nodes: Nodes, dead: Collection[str] = ()) -> None:
+        """Delete the items that are no longer wanted, and those of the ``dead`` addresses."""
         saved = self._saved
-        for some in chunks([key for key in saved.items if key not in self._wanted]):
+        for some in chunks([key for key in saved.items if key not in self._wanted or self._wanted[key] in dead]):
             ids = [saved.items[key][ID] for key in some]
             await nodes.session.delete_monitored_items(ua.DeleteMonitoredItemsParameters(saved.subscription, ids))
             saved.items = {key: item for key, item in saved.items.items() if key not in some}

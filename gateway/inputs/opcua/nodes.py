@@ -140,6 +140,10 @@ class Nodes:
                     todo.append((child.NodeId, f"{found[-1]['name']}/", depth + 1))
             if len(found) > 2 * TAGS_MAX:
                 raise InputError(f"{start or 'Objects'} has more than {2 * TAGS_MAX} nodes: choose a smaller folder")
+        parents = {node["name"].rpartition("/")[0] for node in found if node["is_variable"]}
+        nested = [node for node in found if node["is_variable"] and node["name"] in parents]
+        for node, one in zip(nested, await self.read_tags([Tag("", n["address"]) for n in nested], 0), strict=True):
+            node["is_variable"] = one.error != STRUCTURE  # a structure is the folder of its members
         return found
 
     async def _find(self, start: str) -> ua.NodeId:

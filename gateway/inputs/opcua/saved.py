@@ -23,7 +23,8 @@ class Saved:
     is_new: bool = False  # the time before the subscription is not accounted for yet
     retransmits: bool = False  # the server keeps a notification until it is acknowledged
     items: dict[str, list[int]] = dataclasses.field(default_factory=dict)  # handle, id, queue size and sampling in ms
-    handles: int = 0  # used so far
+    first_handle: int = 0  # random, so that another client's values cannot pass for those of these items
+    handles: int = 0  # the next one
     complete_to: int = 0  # every earlier value was published, or is in a recorded gap
     clock_offset: int = 0  # the gateway's time minus the server's, at that moment
 

@@ -40,10 +40,12 @@ UNCOLLECTED: Final = "source_uncollected"
 UNTAKEN: Final = "nothing_collected"
 INPUT: Final = "input_offline"
 INPUT_TAGS: Final = "input_tags_failing"
+INPUT_CLOCK: Final = "input_clock"
 
 RECOVERED: Final = {
     INPUT: "the input {subject} is no longer offline",
     INPUT_TAGS: "the input {subject} has no more failing tags",
+    INPUT_CLOCK: "the clocks of the input {subject} and the gateway no longer differ",
     SILENT: "the source {subject} is no longer silent",
     UNCOLLECTED: "the source {subject} no longer lacks a destination",
     UNTAKEN: "messages no longer arrive without any destination",
@@ -73,6 +75,7 @@ QUIET_MS: Final = {
     INPUT_TAGS: 10_000,
 }  # these come in bursts
 _RANGE: Final = re.compile(r"; the gaps are between (\S+Z) and (\S+Z) ")
+CLOCK_S_MAX: Final = 300  # between a PLC's clock and the gateway's
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
 
 
@@ -225,14 +228,17 @@ class Conditions:
     def _inputs(self, status: Status, after_s: int) -> Iterator[tuple[Key, str]]:
         """Yield the input alarms. Only a connection ends one; a restart does not."""
         for row in status["inputs"]:
-            offline, tags = Key(INPUT, row["name"]), Key(INPUT_TAGS, row["name"])
+            offline, tags, clock = (Key(alarm, row["name"]) for alarm in (INPUT, INPUT_TAGS, INPUT_CLOCK))
             if row["state"] != CONNECTED:
                 if after_s and (row["down_s"] >= after_s or offline in self.active):
                     yield offline, _down(row)
-                if tags in self.active:
-                    yield tags, self.active[tags]
-            elif row["failed_tags"]:
+                yield from ((key, self.active[key]) for key in (tags, clock) if key in self.active)
+                continue
+            if row["failed_tags"]:
                 yield tags, f"the input {row['name']} cannot read {failed_tags_text(row)}"
+            if abs(ahead_s := row["clock_ahead_s"]) > CLOCK_S_MAX * (RECOVERY_SHARE if clock in self.active else 1):
+                by = f"{span(1000 * abs(ahead_s))} {'ahead of' if ahead_s > 0 else 'behind'}"
+                yield clock, f"the times of the input {row['name']} are from a clock that is {by} the gateway's"
 
     def _uplinks(self, status: Status, settings: AlarmSettings) -> Iterator[tuple[Key, str]]:
         """Yield the uplink alarms. Only progress ends the offline alarm; a pause or a restart does not."""

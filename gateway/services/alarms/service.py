@@ -135,7 +135,7 @@ class Alarms(Service):
         delivery = tuple(self._delivery_alarms.items())
         status = self.context.broker_status()
         watch = self._sources
-        sources = () if watch is None else tuple(watch.check(settings, sessions, now, status["inputs"]).items())
+        sources = () if watch is None else tuple(watch.check(settings, sessions, now).items())
         dropped = recorder and recorder.take_dropped_range()
         seen = Observed(status, collectors, dropped, delivery, sources)
         for key, active, text in self._conditions.update(seen, settings, now):

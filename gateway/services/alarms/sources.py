@@ -14,8 +14,7 @@ from gateway.services.report.state import DEAD_LETTERS, SERVICE, Taken, kind_of
 from gateway.services.report.traffic_summary import members
 from gateway.settings.groups.source import SourceRule
 from gateway.settings.table import Settings
-from gateway.status.inputs import INPUT_DOWN, InputStatus
-from gateway.status.report import CONNECTION, NO_DESTINATION, SILENCE
+from gateway.status.report import NO_DESTINATION, SILENCE
 from gateway.util.safe_csv import utc_text
 from gateway.util.units import span
 
@@ -49,6 +48,8 @@ class SourceWatch:
 
     def configure(self, settings: Settings, now: int) -> None:
         self._rules, self._taken = settings.expected_sources, None
+        if not settings.input:  # their service may not be loaded
+            self._recorder.set_inputs({}, [])
         filters = {rule.filter for rule in self._rules}
         if filters != self._live.by_filter.keys():
             self._listen()
@@ -81,9 +82,7 @@ class SourceWatch:
         """Tell whether a silence has begun or ended since the last check."""
         return {rule.name for rule in self._silent_rules(now)} != self._silent
 
-    def check(
-        self, settings: Settings, sessions: Iterable[Session], now: int, inputs: Iterable[InputStatus] = ()
-    ) -> dict[Key, str]:
+    def check(self, settings: Settings, sessions: Iterable[Session], now: int) -> dict[Key, str]:
         """Return the alarms that are true, and pass those of declared sources to the report as interruptions."""
         offset_ms, silent = self._recorder.offset_ms(), self._silent_rules(now)
         recent = [name for name, _ in self._recent(now)]
@@ -95,8 +94,7 @@ class SourceWatch:
         self._uncollected = {rule.filter: self._uncollected.get(rule.filter, now) for rule in lacking}
         lapses = {(rule.filter, SILENCE): self._heard[rule.filter] + offset_ms for rule in silent}
         lapses |= {(filter, NO_DESTINATION): since + offset_ms for filter, since in self._uncollected.items()}
-        lapses |= {(row["topic"], CONNECTION): row["down_since"] or 0 for row in inputs if row["state"] in INPUT_DOWN}
-        self._recorder.set_lapses(lapses)
+        self._recorder.set_lapses(lapses, (SILENCE, NO_DESTINATION))
         found = {
             Key(
                 SILENT, rule.name

@@ -25,6 +25,7 @@ class Job(NamedTuple):
     control_socket: Path | None = None
     node: str | None = None
     recursive: bool = False
+    since: int = 0  # UTC ms at which the input has last worked, if it has
 
 
 def missing_library(row: InputRow) -> str:

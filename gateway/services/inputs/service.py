@@ -6,21 +6,22 @@ import pickle
 import signal
 from typing import Final, final
 
-from gateway.core.base.topics import matches, split_share
+from gateway.core.base.topics import matches
 from gateway.net.control import CommandError
 from gateway.services.base import Context, Request, Service
 from gateway.services.inputs.job import COMMAND, Job, missing_library
-from gateway.settings.groups.input import InputRow
+from gateway.settings.groups.input import OPCUA, InputRow
 from gateway.settings.table import Settings
-from gateway.status.inputs import CONNECTED, DISCONNECTED, FOLDER, STARTING, InputStatus, Progress
-from gateway.status.report import CONNECTION, INPUT_GAP, MISSED_POLLS
+from gateway.status.inputs import CONNECTED, DISCONNECTED, FOLDER, INPUT_DOWN, STARTING, InputStatus, Progress
+from gateway.status.report import CONNECTION, FAILING_TAGS, INPUT_GAPS, INPUT_OFFLINE, MISSED_POLLS
 from gateway.system.child_process import ChildProcess
 
 CHECK_S: Final = 1.0
-DESTINATIONS_MS: Final = 3000  # between two searches for new destinations
+SAVE_MS: Final = 10_000  # that an input waits for its gap to be on disk; then the recorder's witness has it
 SILENT_MS, HUNG_MS = 15_000, 60_000  # without a report, until an input counts as disconnected, and is killed
 _STARTING: Final[Progress] = {
     "state": STARTING, "error": None, "values": 0, "failed_tags": 0, "failures": [], "cover": None,
+    "clock_ahead_s": 0,
 }  # fmt: skip
 
 
@@ -47,7 +48,8 @@ class Inputs(Service):
         self._task: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
         self._stopped = False
-        self._taken, self._taken_at = self._durable_filters(), context.turn.now()
+        if context.recorder is not None:
+            context.recorder.on_subscribed = self._on_subscribed
 
     def configure(self, settings: Settings) -> None:
         self._settings = settings
@@ -72,7 +74,7 @@ class Inputs(Service):
             try:
                 await self._apply({} if is_last else {row.name: row for row in self._settings.input})
                 self._check()
-                self._find_new_destinations()
+                self._record_lapses()
             except Exception as error:  # one fault must not end all inputs
                 self.context.log.defect("inputs", error)
             if is_last:
@@ -98,8 +100,11 @@ class Inputs(Service):
                 self._inputs[name] = self._start(row, old)
 
     def _start(self, row: InputRow, old: _Input | None) -> _Input:
-        job = pickle.dumps(Job(row, self._settings.data_dir, self._settings.control_socket))
+        lapses = () if self.context.recorder is None else self.context.recorder.lapses()
+        since = next((since for topic, cause, since in lapses if (topic, cause) == (row.topic, INPUT_OFFLINE)), 0)
+        job = pickle.dumps(Job(row, self._settings.data_dir, self._settings.control_socket, since=since))
         new = _Input(row, ChildProcess(f"input {row.name}", COMMAND, self.context.log, job), self.context.turn.now())
+        new.has_worked = bool(since)
         if old is not None:
             new.working, new.has_worked, new.gaps = old.working, old.has_worked, old.gaps
         if problem := missing_library(row):
@@ -123,37 +128,39 @@ class Inputs(Service):
             elif state not in (DISCONNECTED, STARTING) and now - one.heard > SILENT_MS:
                 self._take(one, one.progress | {"state": DISCONNECTED, "error": "its process does not respond"})
 
-    def _durable_filters(self) -> set[tuple[int, str]]:
-        sessions = (s for s in self.context.turn.router.all_sessions() if s.durable)
-        return {(s.sid, filter) for s in sessions for filter in (*s.subscriptions, *s.policy.declared_filters())}
-
-    def _find_new_destinations(self) -> None:
-        now = self.context.turn.now()
-        if not self._inputs or now - self._taken_at < DESTINATIONS_MS:
-            return
-        before, self._taken, self._taken_at = self._taken, self._durable_filters(), now
-        new = {split_share(filter)[1] for _, filter in self._taken - before}
+    def _on_subscribed(self, filter: str) -> None:
         for one in self._inputs.values():
-            one.has_new_destination |= any(matches(filter, one.row.topic) for filter in new)
+            one.has_new_destination |= matches(filter, one.row.topic)
 
     def _take(self, one: _Input, progress: Progress) -> None:
         log, before, now = self.context.log, one.progress, self.context.turn.now()
         if progress["state"] == CONNECTED:
             if before["state"] != CONNECTED:
                 log.info(f"input {one.row.name}: connected to {one.row.address}")
-                if one.has_worked:
-                    self._record(one, CONNECTION, self._utc(one.working), self._utc(now))
             one.working, one.has_worked = now, True
         elif progress["error"] and progress["error"] != before["error"]:
             log.noise(f"input {one.row.name}", f"input {one.row.name}: {progress['error']}", "warning")
         one.progress = progress
 
+    def _record_lapses(self) -> None:
+        """Until an OPC UA input has resumed, its downtime may be a gap."""
+        lapses: dict[tuple[str, str], int] = {}
+        resuming: list[str] = []
+        for one in self._inputs.values():
+            topic, state, since = one.row.topic, one.progress["state"], self._utc(one.working)
+            resumes = one.has_worked and one.row.address.scheme == OPCUA
+            resuming += [topic] * resumes
+            holds = {
+                CONNECTION: state in INPUT_DOWN or (state == STARTING and one.has_worked),
+                INPUT_OFFLINE: state != CONNECTED and resumes,
+                FAILING_TAGS: state == CONNECTED and one.progress["failed_tags"] > 0,
+            }
+            lapses |= {(topic, cause): since for cause in holds if holds[cause]}
+        if self.context.recorder is not None:
+            self.context.recorder.set_inputs(lapses, resuming)
+
     def _utc(self, monotonic: int) -> int:
         return self.context.utc() - (self.context.turn.now() - monotonic)
-
-    def _record(self, one: _Input, cause: str, first: int, last: int) -> None:
-        if self.context.recorder is not None:
-            self.context.recorder.source_missed(one.row.topic, cause, first, last)
 
     def status(self) -> list[InputStatus]:
         return list(map(self._status_of, self._settings.input))
@@ -179,23 +186,28 @@ class Inputs(Service):
             raise CommandError("no such input")
         one.heard = self.context.turn.now()
         if "progress" in request:
+            state = one.progress["state"]
             self._take(one, request["progress"])
+            if one.progress["state"] != state:
+                self._record_lapses()
         if "missed" not in request:
             is_new, one.has_new_destination = one.has_new_destination, False
             return is_new
         cause, first, last = request["missed"]
-        if cause not in (INPUT_GAP, MISSED_POLLS) or type(first) is not int or type(last) is not int:
+        if cause not in (*INPUT_GAPS, MISSED_POLLS) or type(first) is not int or type(last) is not int:
             raise CommandError("expected a cause and two times")
-        self._record(one, cause, max(min(first, last), 0), max(last, 0))
-        if cause != INPUT_GAP:
+        if self.context.recorder is not None:
+            self.context.recorder.source_missed(one.row.topic, cause, max(min(first, last), 0), max(last, 0))
+        if cause == MISSED_POLLS:
             return True
         one.gaps += 1
         return asyncio.create_task(self._saved())
 
     async def _saved(self) -> bool:
         if (recorder := self.context.recorder) is not None:
-            commit = recorder.commit()
-            self.context.turn.touch()
-            while not recorder.is_saved(commit):  # noqa: ASYNC110
+            turn = self.context.turn
+            commit, deadline = recorder.commit(), turn.now() + SAVE_MS
+            turn.touch()
+            while not recorder.is_saved(commit) and turn.now() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
         return True

@@ -38,6 +38,7 @@ class Destinations:
         add_gap: Callable[[Key, int, int], None],
         backdate: Callable[[str, int], int],
         ignored: set[str],
+        on_subscribed: Callable[[str], None],
     ) -> None:
         self.forgotten = 0  # the highest id of a deleted destination that was not ignored
         self.active: dict[int, int] = {}  # by id: when a message was last counted
@@ -52,6 +53,7 @@ class Destinations:
         self._port = port
         self._add_gap = add_gap
         self._backdate = backdate
+        self._on_subscribed = on_subscribed
         self._checked: dict[int, int] = {}  # by sid: the hash of the session when it was last compared
         self._ended = {one.name: one for one in stored.values() if one.end}
         self._rows = {one.id: pack(one) for one in stored.values()}
@@ -104,7 +106,8 @@ class Destinations:
         one.local = (one.local or not one.qos) and sid not in self._readers
         one.qos = max(one.qos, found.qos + 1)
         (self._port.state.ignored.add if one.is_ignored(self._ignored) else self._port.state.ignored.discard)(sid)
-        _follow_subscriptions(one, found, now)
+        for filter in _follow_subscriptions(one, found, now):
+            self._on_subscribed(filter)
         self._add_topics(one, list(found.filters))
         current = _restrictions(found)
         reconfigured = bool(current.keys() - one.restrictions.keys() - one.missing.keys())
@@ -332,8 +335,11 @@ class Destinations:
             self._rows[one.id] = self.changes[one.key] = data
 
 
-def _follow_subscriptions(one: Destination, found: Subscriber, now: int) -> None:
-    """Note when each subscription begins and ends. An earlier release has only recorded all that there ever were."""
+def _follow_subscriptions(one: Destination, found: Subscriber, now: int) -> list[str]:
+    """Note when each subscription begins and ends, and return the new filters.
+
+    An earlier release has only recorded all that there ever were.
+    """
     present = dict.fromkeys(part for filter in found.filters for part in permitted(found.rights, filter))
     if len(present) > TAKEN_MAX:
         present = {(sources.common(filter for filter, _ in present), ()): None}
@@ -347,6 +353,7 @@ def _follow_subscriptions(one: Destination, found: Subscriber, now: int) -> None
     taken += [Taken(filter, denied, 0 if now == one.start else now) for filter, denied in present]
     former = sorted((own for own in taken if own.last), key=lambda own: own.last)
     one.taken = former[-FORMER_MAX:] + [own for own in taken if not own.last]
+    return [filter for filter, _ in present]
 
 
 def _restrictions(found: Subscriber) -> dict[str, str]:

@@ -6,7 +6,7 @@ once a minute.
 
 import base64
 import functools
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Final, TypedDict, TypeVar, final
 
@@ -56,7 +56,7 @@ from gateway.services.report.state import (
 from gateway.services.report.traffic import TrafficRecords
 from gateway.services.report.witness import Marks, Witness, stored_mark
 from gateway.status.drop_reasons import DROP_REASONS
-from gateway.status.report import CONNECTION, INPUT_GAP, NO_RECORDS, OFFLINE, SEQ_GAP
+from gateway.status.report import CONNECTION, FAILING_TAGS, INPUT_GAPS, INPUT_OFFLINE, NO_RECORDS, OFFLINE, SEQ_GAP
 
 T = TypeVar("T")
 
@@ -69,6 +69,7 @@ QUEUES_MAX: Final = 200  # that the state describes one by one
 STEP_MIN_MS: Final = 500  # smaller steps of the clock add up first
 CHECKS_PER_TICK: Final = 200
 DOWNTIMES_MAX: Final = 20  # that wait for a correction of the clock
+_OF_INPUTS: Final = (CONNECTION, FAILING_TAGS, INPUT_OFFLINE)  # the causes of their lapses
 
 
 def _guarded(method: Callable[["Recorder"], T]) -> Callable[["Recorder"], T | None]:
@@ -113,6 +114,7 @@ class Recorder:
         self.replays: dict[str, ReplayProgress] = {}
         self.on_node_loss: Callable[[str, int, int, str, int], None] = lambda node, first, last, cause, messages: None
         self.on_step: Callable[[Step], None] = lambda step: None
+        self.on_subscribed: Callable[[str], None] = lambda filter: None  # a destination has begun to take a filter
         self._missed_step = Step(0, 0, 0, (0, 0))  # while the broker was down; it applies to what the bridge loads
         self._port, self._outcomes, self._now = port, port.state, now
         self._state = state = found or State()
@@ -125,7 +127,7 @@ class Recorder:
         self._marks = Marks(port, stored_mark(stored), write_witness)
         self._destinations = Destinations(
             port, stored_destinations(stored), state.next_destination, self._add_gap, self._oldest_unpublished,
-            self._closures.ignored,
+            self._closures.ignored, lambda filter: self.on_subscribed(filter),
         )  # fmt: skip
         self._unconfirmed = Unconfirmed()
         self._unchecked: list[int] = []
@@ -156,6 +158,8 @@ class Recorder:
             if witness is not None:
                 witness = witness._replace(alive=step.time(witness.alive), saved=step.time(witness.saved))
         self._marks.resume(witness, alive)
+        offline = {topic for topic, cause, _ in state.lapses if cause == INPUT_OFFLINE}
+        state.lapses += [(topic, INPUT_OFFLINE, min(alive, utc)) for topic in state.resuming if topic not in offline]
         self._settle_downtimes(DOWNTIMES_MAX if same_boot else 0)
         if not new:
             replaced = bool(era and state.era) and era.split()[-1] != state.era.split()[-1]
@@ -316,12 +320,22 @@ class Recorder:
         """Return the open interruptions of declared sources: filter, cause and start."""
         return self._state.lapses
 
-    def set_lapses(self, starts: Mapping[tuple[str, str], int]) -> None:
-        """Open these interruptions, given by filter and cause, and end the others."""
-        known = {(source, cause): since for source, cause, since in self._state.lapses}
-        for source, cause in known.keys() - starts.keys():
-            self._pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), known[source, cause], self._utc())
-        self._state.lapses = [(*key, known.get(key, since)) for key, since in starts.items()]
+    def set_lapses(self, starts: Mapping[tuple[str, str], int], causes: Container[str]) -> None:
+        """Open these interruptions, given by filter and cause, and end the others that have one of the ``causes``."""
+        lapses = dict(starts)
+        for source, cause, since in self._state.lapses:
+            if (source, cause) in starts or cause not in causes:
+                lapses[source, cause] = since
+            elif cause != INPUT_OFFLINE:  # the input has recorded what is really missing
+                self._pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, self._utc())
+        self._state.lapses = [(*key, since) for key, since in lapses.items()]
+
+    def set_inputs(self, lapses: Mapping[tuple[str, str], int], resuming: list[str]) -> None:
+        """Set the lapses of all inputs. After a restart, each of the ``resuming`` topics begins with one."""
+        self.set_lapses(lapses, _OF_INPUTS)
+        if resuming != self._state.resuming:
+            self._state.resuming = resuming
+            self.save()
 
     def sequence_gap(self, node: str, first: int, last: int, missing: int) -> None:
         first, last = self._missed_step.time(first), self._missed_step.time(last)
@@ -330,7 +344,7 @@ class Recorder:
 
     def source_missed(self, topic: str, cause: str, first: int, last: int) -> None:
         """Record an input's gap or interruption."""
-        self._pending.add((ALL if cause == INPUT_GAP else INTERRUPTIONS, topic, cause, UNCERTAIN), first, last)
+        self._pending.add((ALL if cause in INPUT_GAPS else INTERRUPTIONS, topic, cause, UNCERTAIN), first, last)
 
     def may_have_missed(self, client_id: str, node: str, cause: str, since: int) -> None:
         """Record that a destination may lack messages from ``since`` to now, of one node or, with "", of any source."""

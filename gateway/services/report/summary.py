@@ -54,11 +54,13 @@ from gateway.status.report import (
     CRASH,
     GATEWAY_DOWN,
     INCOMPLETE,
+    INPUT_OFFLINE,
     NO_RECORDS,
     NO_SESSION,
     PENDING,
     RESTORE,
     SENT,
+    SERVER_RESTART,
     UNKNOWN,
     VERDICTS,
     DestinationRow,
@@ -73,6 +75,7 @@ NO_END: Final = NEVER
 RESTART_MS: Final = 900_000  # the longest downtime that is only an interruption
 # After these, not even the lifetimes of the destinations are known.
 _UNRECORDED: Final = (NO_RECORDS, RESTORE, DAMAGED)
+_NOTHING_TO_DO: Final = (GATEWAY_DOWN, SERVER_RESTART, INPUT_OFFLINE)  # or an alarm says what; health ignores these
 _QUEUED: Final = 4  # the index after the stored totals
 _DECLARED_ID: Final = 2**53  # above those of all stored destinations
 
@@ -232,6 +235,9 @@ class _Summary:
         for one in self.destinations.values():
             for source, (cause, since) in one.missing.items():
                 found.add((one.id, source, cause, UNCERTAIN), since, self._now)
+        for source, cause, since in self._state.lapses:
+            if cause == INPUT_OFFLINE:
+                found.add((ALL, source, cause, UNCERTAIN), min(since, self._now), self._now)
         return found
 
     # Gaps
@@ -323,7 +329,7 @@ class _Summary:
         offline = [(source, cause, since) for source, (cause, since) in self._state.offline.items()]
         offline += [(sources.common(topics), CONNECTION, since) for topics, since in self._state.cut_off.values()]
         for source, cause, since in (*offline, *self._state.lapses):
-            if self._touches(since, self._now) and self._from_source(INTERRUPTIONS, source):
+            if cause != INPUT_OFFLINE and self._touches(since, self._now) and self._from_source(INTERRUPTIONS, source):
                 yield Gap(INTERRUPTIONS, source, cause, UNCERTAIN, since, max(since, self._now), 0, 0)
 
     # The report
@@ -463,7 +469,7 @@ class _Summary:
 
     def _gap_row(self, gap: Gap, counts: bool) -> GapRow:
         owner, acknowledged = self.destinations.get(gap.id), self.acknowledged.acknowledgement(gap)
-        is_open = counts and acknowledged is None and gap.cause != GATEWAY_DOWN  # which leaves nothing to do
+        is_open = counts and acknowledged is None and gap.cause not in _NOTHING_TO_DO
         self.open += [gap] * is_open
         first = gap.first or (min(self._mark.first, gap.last) if self._query.clip else 0)
         return {

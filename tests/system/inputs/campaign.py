@@ -68,8 +68,10 @@ class Campaign:
                 got.setdefault(one["timestamp"], set()).add(one["name"])
         missing = [at for at in steps if at > self.begin and len(got.get(at, ())) < count]
         report = plant.json("report --source input:plc")
-        gaps = [(gap["from"], gap["to"]) for gap in report["gaps"] if gap["cause"] == "input_gap"]
+        gaps, causes = [(gap["from"], gap["to"]) for gap in report["gaps"]], {gap["cause"] for gap in report["gaps"]}
         print(f"{count * len(steps)} values, {len(plant.values)} received, {len(missing)} steps missing, gaps {gaps}")
         assert [at for at in missing if not any(first <= at <= last for first, last in gaps)] == []
-        assert not gaps or (report["verdict"] == "unknown" and "gap" in plant.reasons())
+        assert causes <= {"input_gap", "server_restart"} and (self.server_down or "server_restart" not in causes)
+        assert not gaps or report["verdict"] == "unknown"
+        assert ("gap" in plant.reasons()) == ("input_gap" in causes)
         return missing, gaps

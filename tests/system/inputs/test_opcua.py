@@ -2,7 +2,9 @@
 
 import csv
 import io
+import os
 import shutil
+import signal
 import subprocess
 
 from gateway.manage.control import ControlConnection
@@ -44,6 +46,7 @@ def test_from_the_first_connection_to_removal(plant, node_opcua):
     assert "600 s of downtime" in plant.run("input show plc").out
     listed = list(csv.DictReader(io.StringIO(plant.run("input browse plc Line --csv").out)))
     assert listed[0] == {"name": "v0", "address": "ns=1;s=v0"}
+    assert plant.run("input browse plc Block --recursive --csv").out == "name,address\nLimits/High,ns=1;s=High\n"
     assert plant.reasons() == []
     plant.run("collector add telegraf later -t inputs/#")
     plant.until(lambda: "Float" in plant.run("queue peek later").out, "a later collector gets the constant values")
@@ -65,6 +68,32 @@ def test_from_the_first_connection_to_removal(plant, node_opcua):
     assert max(map(int, server.lines("sessions"))) == 1
     assert {name.removesuffix("Request") for name in server.lines("requests")} <= READING
     assert "s3cret" not in plant.broker.log()
+
+
+def test_a_new_program_a_night_and_a_new_gateway(plant, node_opcua):
+    def claims():
+        report = plant.json("report --since 1h")
+        return report["verdict"], {gap["cause"] for gap in report["gaps"]}, plant.reasons()
+
+    server = node_opcua()
+    plant.run(f"input add plc {server.address} --folder Line --trust {server.fingerprint()}")
+    plant.gets_newer_than(utc_ms())
+    os.kill(server.pid, signal.SIGUSR2)
+    plant.until(lambda: any(not one["quality"] for one in plant.received()), "the nodes are deleted")
+    plant.gets_newer_than(utc_ms())
+    plant.until(lambda: claims() == ("complete", set(), []), "all tags are read again")
+    plant.run("backup old.backup")
+
+    server.kill9()
+    plant.until(lambda: claims() == ("unknown", {"input_offline"}, ["input_offline"]), "the report is not complete")
+    server.start()
+    plant.until(lambda: claims() == ("unknown", {"server_restart"}, []), "health is ok in the morning")
+
+    plant.broker.sigterm()
+    shutil.rmtree(plant.folder / "data/inputs")
+    plant.run("restore old.backup --replace")
+    plant.broker.start()
+    plant.until(lambda: claims()[1] == {"restore", "server_restart"}, "the restored input accounts for its downtime")
 
 
 def test_logins_by_certificate_and_without_encryption(plant, node_opcua):

@@ -57,7 +57,17 @@ async function main() {
   constant("List", "Int16", { value: [1, -2], arrayType: ua.VariantArrayType.Array });
   constant("Doubtful", "Double", { value: 1.5 }, ua.StatusCodes.UncertainSensorNotAccurate);
   constant("Broken", "Double", { value: 7 }, ua.StatusCodes.BadSensorFailure);
-  const counters = Array.from({ length: plan.count }, (_, at) => add(line, `v${at}`, "Double"));
+  const block = names.addFolder(space.rootFolder.objects, { browseName: "Block" });
+  const limits = add(block, "Limits", "Range");
+  limits.setValueFromSource({ dataType: "ExtensionObject", value: new ua.Range({ low: 1, high: 2 }) });
+  add(limits, "High", "Double").setValueFromSource({ dataType: "Double", value: 2 });
+  const counter = (_, at) => add(line, `v${at}`, "Double");
+  let counters = Array.from({ length: plan.count }, counter);
+  process.on("SIGUSR2", () => {
+    // as when a program is loaded into a running PLC
+    for (const one of counters) space.deleteNode(one);
+    counters = counters.map(counter);
+  });
   for (const one of plan.history ? counters : []) space.installHistoricalDataNode(one, { maxOnlineValues: 100000 });
   const step = () => {
     if (fs.existsSync(`${plan.folder}/hold`)) return;

@@ -14,11 +14,11 @@ class Running:
     """Connects a device, and is its sink."""
 
     def __init__(self, device):
-        self.device, self.samples, self.lapses = device, [], []
+        self.device, self.samples, self.lapses, self.answers = device, [], [], []
 
     async def __aenter__(self):
         await self.device.connect()
-        self.task = asyncio.create_task(self.device.run(self, lambda: None))
+        self.task = asyncio.create_task(self.device.run(self, lambda: self.answers.append(None)))
         return self
 
     async def __aexit__(self, *error):

@@ -142,9 +142,18 @@ def test_the_recovery_names_the_range_of_all_drops_also_across_a_restart() -> No
     assert "between 2026-01-01T00:09:00.000Z and" in text
 
 
+INPUT = {"name": "plc", "state": "connected", "down_s": 0, "error": None, "failed_tags": 0, "clock_ahead_s": 0}
+
+
+def test_a_wrong_clock_of_a_plc_is_an_alarm_until_it_is_set():
+    changes = {"clock_ahead_s": 200}, {"clock_ahead_s": -7200}, {"state": "starting"}, {"clock_ahead_s": 290}, {}
+    steps, key = [seen(inputs=[INPUT | one]) for one in changes], Key("input_clock", "plc")
+    assert run(Conditions({}, {}, 0), *steps) == [(1, key, True), (4, key, False)]
+
+
 def test_an_input_is_offline_after_the_delay_and_until_it_connects():
     def plc(state, down_s=0):
-        return seen(inputs=[{"name": "plc", "state": state, "down_s": down_s, "error": None, "failed_tags": 0}])
+        return seen(inputs=[INPUT | {"state": state, "down_s": down_s}])
 
     steps = plc("disconnected", 60), plc("disconnected", 3600), plc("starting"), plc("connected")
     key = Key("input_offline", "plc")

@@ -118,3 +118,19 @@ def test_a_restart_does_not_restart_a_long_silence():
     site.restart(1000)
     assert site.alarms(1_800_000) == set()
     assert site.alarms(1_860_000) == {("source_silent", "press")}
+
+
+def test_the_downtime_of_a_resuming_input_is_unknown_until_it_is_back_or_removed():
+    site = Site()
+    site.collector()
+    site.recorder.set_inputs({}, ["line/plc"])
+    site.stop()
+    stopped = site.utc
+    site.restart(60_000)
+    found = site.report()
+    assert found["verdict"] == "unknown"
+    assert [(gap["cause"], gap["from"], gap["open"]) for gap in found["gaps"]] == [
+        ("input_offline", stopped - 1000, False)
+    ]
+    SourceWatch(site.recorder, Settings(), site.b.now).configure(Settings(), site.b.now)
+    assert site.report()["verdict"] == "complete"
