@@ -113,6 +113,8 @@ def add(
     """
     path, settings = gateway.settings_file, gateway.settings
     _validate(settings, product, name, topics, client_id)
+    _require_free(settings, name, client_id or name, "--client-id " if client_id else "")
+    _require_free(settings, name, failover_client_id, "--failover-client-id ")
     _check_payload(payload)
     stamp = _stamp(product, dict(zip(KEYS, (timestamp, timestamp_field, timestamp_format), strict=True)))
     options = _options(value_options or values)
@@ -182,6 +184,7 @@ def set_(
     """
     path, settings = gateway.settings_file, gateway.settings
     rule = _named(settings, name)
+    _require_free(settings, name, failover_client_id or "", "--failover-client-id ")
     keys: dict[str, object] = {
         "failover_client_id": failover_client_id,
         **dict(zip(DELIVERY_KEYS, (queue_qos0, keep_queue, grow_window), strict=True)),
@@ -264,7 +267,10 @@ def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     path, settings = gateway.settings_file, gateway.settings
     rule, was_host = _named(settings, name), _is_host(settings, name)
     text = planned(path, {"primary_host.id": None, "primary_host.stand_in": None}) if was_host else read(path)
-    save_or_warn(gateway, without_rows(path, text, is_ours(name, rule.client_id)))
+    ours = is_ours(name, rule.client_id)
+    if any(other.client_id == rule.client_id for other in settings.collector if other.name != name):
+        del ours["min_session_expiry"]
+    save_or_warn(gateway, without_rows(path, text, ours))
     passwords = Passwords(settings.passwords)
     if name in Access(settings.access_file).admins:  # it may be the only one
         gateway.warn(f"the user {name} is an admin and stays; forebay user remove deletes it")
@@ -307,6 +313,16 @@ def _validate(settings: Settings, product: str, name: str, topics: list[str], cl
     if product == "factry" and not client_id:
         raise UsageError("a Factry collector derives its client id from its UUID: expected --client-id '*UUID*'")
     _check_topics(topics)
+
+
+def _require_free(settings: Settings, name: str, client_id: str, option: str) -> None:
+    """Refuse a client id that cannot have a session of its own. A session is stored under the pattern at first."""
+    at = option + client_id
+    if client_id.startswith("$"):
+        raise UsageError(f"{at}: client ids that begin with $ are the gateway's own")
+    for other in settings.collector:
+        if client_id and other.name != name and client_id in (other.client_id, other.failover_client_id):
+            raise UsageError(f"{at}: the collector {other.name} has this client id, and two cannot share a queue")
 
 
 def _check_topics(topics: list[str]) -> None:

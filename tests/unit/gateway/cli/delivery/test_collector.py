@@ -24,6 +24,16 @@ def file(tmp_path: Path) -> Path:
     return made
 
 
+def test_collectors_do_not_share_a_client_id_and_removal_keeps_the_others_rows(forebay: Forebay, file: Path) -> None:
+    assert forebay("collector", "add", "other", "one", "-t", "a/#", "-c", str(file)).code == 0
+    before = file.read_text()
+    refused = forebay("collector", "add", "other", "two", "--client-id", "one", "-t", "b/#", "-c", str(file))
+    assert refused.code and "the collector one has this client id" in refused.err and file.read_text() == before
+    file.write_text(before + '[[collector]]\nname = "two"\nclient_id = "one"\n')
+    assert forebay("collector", "remove", "two", "-c", str(file)).code == 0
+    assert tomllib.loads(file.read_text()) == tomllib.loads(before)
+
+
 def test_collector_is_added_listed_and_removed(forebay: Forebay, tmp_path: Path, file: Path) -> None:
     code, out, err = forebay("collector", "add", "telegraf", "line1", "-t", "line/1/#", "-c", str(file))
     assert code == 0 and err.startswith("forebay: without --values") and err.count("\n") == 1
