@@ -4,6 +4,7 @@ import re
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
+from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.services.alarms import conditions as alarm
 from gateway.settings.groups.input import USER_PREFIX
 from gateway.settings.table import TABLE
@@ -102,6 +103,10 @@ def _reason(reason: Reason, is_admin: bool) -> Values:
     subject = reason.get("subject", "")
     if reason["code"] == alarm.SILENT and subject.startswith(USER_PREFIX):
         step, subject = STEPS[alarm.INPUT], subject.removeprefix(USER_PREFIX)
+    elif reason["code"] == alarm.BUFFER and subject.startswith(SESSION_PREFIX):
+        step, subject = step._replace(href="/uplinks/edit?name={}"), subject.removeprefix(SESSION_PREFIX)
+    elif reason["code"] == alarm.BUFFER and subject != "the store":
+        step = step._replace(href="/settings#set.application_log.max_bytes")
     text = step.text or reason["next_step"]
     if reason["code"] == "gap" and "sessions ignore" in reason["next_step"]:
         text = "If nobody needs that subscriber, end its session under Destinations. Then acknowledge the gap."

@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from gateway.services.alarms.conditions import BUFFER
 from gateway.services.report.traffic import row_of
 from gateway.util.times import utc_ms
 from gateway.web.navigation import TABS
@@ -135,6 +136,19 @@ def test_next_step_links_to_its_form_and_names_no_command(code, next_step, is_ad
     (shown,) = advice.verdict({"verdict": "attention", "reasons": [reason]}, is_admin)["reasons"]
     assert shown["href"] == href
     assert "forebay" not in shown["step"]
+
+
+@pytest.mark.parametrize(
+    ("subject", "href"),
+    [
+        ("the store", "/settings/storage"),
+        ("$uplink/central", "/uplinks/edit?name=central"),
+        ("historian", "/settings#set.application_log.max_bytes"),
+    ],
+)
+def test_full_buffer_links_to_its_own_limit(subject, href):
+    reason = {"level": "attention", "code": BUFFER, "text": "x", "next_step": "", "subject": subject}
+    assert advice.verdict({"verdict": "attention", "reasons": [reason]}, False)["reasons"][0]["href"] == href
 
 
 def test_rate_needs_a_recent_sample_and_ignores_a_counter_that_started_over():
