@@ -87,7 +87,11 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
         engineer.submit("Create the admin", {"Setup code": gateway.code, **admin}, "First steps")
 
         engineer.go("Add a device")
-        engineer.submit("Add the device", {"Name": "press"}, "shown only once")
+        engineer.fill({"Name": "press"})
+        page.get_by_role("button", name="Add the device").evaluate(
+            "one => { one.click(); setTimeout(() => one.click()); }"
+        )
+        engineer.sees("shown only once")
         device = dict(line.split(maxsplit=1) for line in page.locator("pre").inner_text().splitlines())
         tls = ssl.create_default_context(cafile=engineer.download("Download ca.crt"))
         press = Wire.connect(
@@ -181,6 +185,7 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
             engineer.submit("Resend", {"Destination": "historian"}, "messages are queued again")
             assert re.search(r"\b210 messages are queued again", page.locator("main").inner_text())
             assert receive(local, 210) == list(range(1, 211))
+            page.reload()
             local.expect_nothing()
             remote.expect_nothing()
         press.close()

@@ -5,9 +5,9 @@ from typing import Final
 
 from gateway.auth.policy import ADMIN
 from gateway.core.base.acl import APPLICATION, DEVICE, OPERATOR, SPARKPLUG_HOST
-from gateway.manage.operations import sessions, users
+from gateway.manage.operations import collectors, users
 from gateway.manage.operations.users import AddedUser
-from gateway.util.units import count
+from gateway.web.forms import removal
 from gateway.web.forms.fields import CHOICE, SECRET, SWITCH, Field, FieldError, filled
 from gateway.web.forms.form import Content, Form, Job, Note, Printed, Table, link, row_named
 from gateway.web.render import Values
@@ -60,13 +60,11 @@ def _changes(job: Job) -> Values:
 
 async def _loses(job: Job) -> Content:
     await _user(job)
-    own = [row for row in await job.peek(sessions.list_) or [] if row.get("user") == job.name]
     notes = [Note(f"{job.name} can then no longer log in.")]
-    if connected := sum(row["connected"] for row in own):
-        notes.append(Note(f"Clients that are disconnected at once: {connected}.", bad=True))
-    if queued := sum(row["queue_messages"] for row in own):
-        notes.append(Note(f"The {count(queued)} messages that are queued for it stay, until you end its sessions."))
-    return Content(notes)
+    if any(row["name"] == job.name for row in await job.run(collectors.list_)):
+        instead = link("Remove the collector instead", "/collectors/remove", name=job.name)
+        notes.append(Note("This is a collector's account. Nothing is queued for it afterwards.", True, instead))
+    return await removal.asked(job, *notes)
 
 
 async def _accounts(job: Job) -> Content:
@@ -120,9 +118,12 @@ REMOVE_USER: Final = Form(
     back="/users",
     operation=users.remove,
     load=_loses,
+    fields=(removal.END,),
+    arguments=removal.arguments,
     destroys=True,
     button="Remove the account",
     done="The account {name} is removed.",
+    result=removal.finished,
 )
 USERS: Final = Form(
     path="/users",

@@ -5,13 +5,12 @@ from typing import Final
 
 from gateway.commission.collector_config import CA_COMMAND
 from gateway.core.base.stamp import NO_STAMP
-from gateway.manage.operations import collectors, sessions
+from gateway.manage.operations import collectors
 from gateway.manage.operations.collectors import PASSWORD, AddedCollector
 from gateway.settings.groups.collector import DELIVERY_KEYS
-from gateway.util.units import count
-from gateway.web.forms import payloads, wording
+from gateway.web.forms import payloads, removal, wording
 from gateway.web.forms.fields import CHOICE, LINES, NUMBER, ON, SWITCH, Field, filled, folded
-from gateway.web.forms.form import Content, Form, Job, Link, Note, Printed, Table, link, row_named
+from gateway.web.forms.form import Content, Form, Job, Note, Printed, Table, link, row_named
 from gateway.web.render import Values
 
 _PRODUCTS: Final = (
@@ -93,25 +92,9 @@ async def _collector(job: Job) -> Content:
     return Content(values=values, links=[link("Show its settings", "/collectors/show", name=job.name)])
 
 
-async def _queues(job: Job) -> list[Values]:
-    return [row for row in await job.peek(sessions.list_) or [] if row["persistent"] and row.get("user") == job.name]
-
-
 async def _loses(job: Job) -> Content:
     row_named(await job.run(collectors.list_), job.name, "collector")
-    notes = [Note("Its account and its settings are deleted, and it is disconnected.", bad=True)]
-    if queued := sum(row["queue_messages"] + row["inflight"] for row in await _queues(job)):
-        notes.append(Note(f"It has not collected {count(queued)} messages. They stay until you end its session."))
-    return Content(notes)
-
-
-async def _left(job: Job, _: object) -> Content:
-    ids = [row["client_id"] for row in await _queues(job)]
-    return Content([Note(f"Its session {id} still takes disk space.", link=_end(id)) for id in ids])
-
-
-def _end(client_id: str) -> Link:
-    return link("End the session", "/session/end", client_id, id=client_id)
+    return await removal.asked(job, Note("Its account and its settings are deleted.", bad=True))
 
 
 async def _declared(job: Job) -> Content:
@@ -156,10 +139,12 @@ REMOVE: Final = Form(
     back="/destinations",
     operation=collectors.remove,
     load=_loses,
+    fields=(removal.END,),
+    arguments=removal.arguments,
     destroys=True,
     button="Remove the collector",
     done="Collector {name} is removed.",
-    result=_left,
+    result=removal.finished,
 )
 COLLECTORS: Final = dataclasses.replace(
     ADD, path="/collectors", load=_declared, preview=None, fields=tuple(one for one in ADD.fields if one.is_saved)

@@ -32,10 +32,10 @@ def _lines(text: str) -> list[str]:
     return [line.strip() for line in text.splitlines() if line.strip()]
 
 
-def _moment(text: str) -> int:
+def _moment(text: str, fold: int = 0) -> int:
     try:
         moment = datetime.fromisoformat(text)
-        return max(0, round(moment.replace(tzinfo=moment.tzinfo or zone()).timestamp() * 1000))
+        return max(0, round(moment.replace(tzinfo=moment.tzinfo or zone(), fold=fold).timestamp() * 1000))
     except (ValueError, OverflowError, OSError):
         raise ValueError("a date and a time") from None
 
@@ -56,6 +56,7 @@ TABLE: Final = Kind("table")  # CSV text, which can be loaded from a file
 CHOICE: Final = Kind("select")
 SWITCH: Final = Kind("checkbox", lambda text: text == ON, lambda value: ON if value else "", False)
 TIME: Final = Kind("datetime-local", _moment, _local)
+END_TIME: Final = TIME._replace(read=lambda text: _moment(text, 1))  # the later one, in the hour that repeats in autumn
 
 
 @final

@@ -124,6 +124,7 @@ class Form:
     lead: str = ""
     fields: tuple[Field, ...] = ()
     load: Callable[[Job], Awaitable[Content]] = _nothing
+    check: Callable[[Job], Awaitable[object]] = _nothing  # before the operation
     arguments: Callable[[Job], Values] = named
     result: Callable[[Job, Any], Awaitable[Content]] = _nothing
     preview: Callable[[Job], Awaitable[Content]] | None = None

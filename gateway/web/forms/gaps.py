@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.manage.operations import report, resend
 from gateway.services.report.state import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.status.report import GapRow, describe
@@ -9,7 +10,7 @@ from gateway.status.resend import Resend
 from gateway.util.units import count
 from gateway.web.callers import HttpError
 from gateway.web.forms import storage
-from gateway.web.forms.fields import CHOICE, SWITCH, TIME, Field
+from gateway.web.forms.fields import CHOICE, END_TIME, SWITCH, TIME, Field
 from gateway.web.forms.form import Content, Form, Job, Note, Table, link
 from gateway.web.render import Values
 from gateway.web.views.times import clock_of
@@ -53,7 +54,12 @@ async def _destinations(job: Job) -> Content:
     return Content(
         notes,
         values={"since": job.query.get("since") or "1h", "until": job.query.get("until") or None, "kept": not notes},
-        options={"to": (("", "Choose one"), *((name, name) for name in dict.fromkeys(names)))},
+        options={
+            "to": (
+                ("", "Choose one"),
+                *((name, name.replace(SESSION_PREFIX, "uplink ")) for name in dict.fromkeys(names)),
+            )
+        },
     )
 
 
@@ -103,7 +109,7 @@ FORMS: Final = (
         fields=(
             Field("to", "Destination", CHOICE, required=True),
             Field("since", "From", TIME, required=True),
-            Field("until", "Until", TIME, "Empty for now."),
+            Field("until", "Until", END_TIME, "Empty for now."),
             Field(
                 "force", "Also send to a device", SWITCH, "It may take the copies as new commands.", section="Devices"
             ),

@@ -1,5 +1,6 @@
 """Show a form, check what was typed, and run its operation."""
 
+import dataclasses
 import hashlib
 import json
 from collections.abc import Mapping
@@ -13,7 +14,8 @@ from gateway.web.access import Visitor
 from gateway.web.callers import HttpError, with_host
 from gateway.web.forms import fields, wording
 from gateway.web.forms.fields import SECRET, SWITCH, Field, FieldError
-from gateway.web.forms.form import ROWS_MAX, Content, Form, Job, Note
+from gateway.web.forms.form import ROWS_MAX, Content, Form, Job, Note, Printed
+from gateway.web.forms.typed_passwords import TypedPasswords
 from gateway.web.page_state import PageState
 from gateway.web.pages import Page, PageHandlers
 from gateway.web.views.times import zone_at
@@ -37,6 +39,7 @@ class View(NamedTuple):
     fault: Fault | None = None
     preview: Content | None = None
     done: str = ""
+    changed: bool = False  # a reload must not send the form again
 
 
 @final
@@ -44,15 +47,14 @@ class FormPages:
     def __init__(self, state: PageState, pages: PageHandlers) -> None:
         self._state = state
         self._pages = pages
+        self._passwords = TypedPasswords()
 
     def page(self, form: Form) -> Page:
         async def handle(request: Request, visitor: Visitor, posted: dict[str, str]) -> Response:
             caller = with_host(self._state.callers.of_visitor(request, visitor), request)
             subject = {"name": posted["name"]} if "name" in posted else {}
             job = Job(self._state.runner, caller, subject | dict(request.query_params))
-            view = await _answer(form, job, posted if request.method == "POST" else None)
-            if request.method == "POST" and view.texts is None:
-                self._state.forget()
+            view = await self._view(form, job, visitor.session, posted if request.method == "POST" else None)
             warnings = [Note(wording.reworded(line, form.fields)) for line in dict.fromkeys(job.warnings)]
             frame = self._pages.frame(
                 visitor, form.title.format(name=job.name), form.back, form=form, view=view, warnings=warnings,
@@ -62,6 +64,19 @@ class FormPages:
             return HTMLResponse(self._state.pages.page("form", frame), view.status)
 
         return handle
+
+    async def _view(self, form: Form, job: Job, session: str, posted: Texts | None) -> View:
+        """Answer a request. A password field of the page gets a placeholder for what was typed."""
+        sent = {one.name: posted.get(one.name, "") for one in form.fields if one.kind is SECRET} if posted else {}
+        typed = {name: self._passwords.reveal(session, text) for name, text in sent.items()}
+        plain = posted and {**posted, **{name: text or "" for name, text in typed.items()}}
+        view = await _answer(form, job, plain, [name for name, text in typed.items() if text is None])
+        if view.texts is None:
+            for text in sent.values():
+                self._passwords.forget(session, text)
+            return view
+        hidden = {name: self._passwords.hide(session, text) for name, text in sent.items() if typed[name]}
+        return view._replace(texts={**view.texts, **hidden})
 
     def actions(self, forms: Mapping[str, Form]) -> Page:
         """Return a handler that passes a POST to the form that its field ``action`` names."""
@@ -74,7 +89,7 @@ class FormPages:
         return handle
 
 
-async def _answer(form: Form, job: Job, posted: Texts | None) -> View:
+async def _answer(form: Form, job: Job, posted: Texts | None, unknown_passwords: list[str]) -> View:
     if not job.caller.has(form.operation.role):
         fault = Fault(f"This needs a login with the {form.operation.role} role.")
         return View(Content(), status=403, fault=fault)
@@ -87,18 +102,23 @@ async def _answer(form: Form, job: Job, posted: Texts | None) -> View:
     if posted is None or not form.button:
         return View(job.start, shown if form.button else None, was)
     texts = {field.name: _posted_text(field, posted, shown[field.name]) for field in form.fields}
+    edited = [field for field in form.fields if _digest(texts[field.name]) != was[field.name]]
+    overtaken: list[Field] = []
+    if form.edits or form.destroys:  # the page may be older than somebody else's change
+        texts = shown | {field.name: texts[field.name] for field in edited}
+        was = _was({}, shown) | {field.name: was[field.name] for field in edited}
+        overtaken = [one for one in edited if _digest(shown[one.name]) not in (was[one.name], _digest(texts[one.name]))]
     view = View(job.start, texts, was)
     try:
+        for name in unknown_passwords:
+            raise FieldError(name, "type it again")
         job.given = fields.read(form.fields, texts)
-        edited = (
-            field.name for field in form.fields if field.is_saved and _digest(texts[field.name]) != was[field.name]
-        )
-        job.changed = {name: job.given[name] for name in edited}
+        job.changed = {field.name: job.given[field.name] for field in edited if field.is_saved}
         if form.preview is not None and "preview" in posted:
             job.step = posted["preview"]
             preview = await form.preview(job)
             return view._replace(preview=preview, texts=texts | preview.values)
-        return await _submit(form, job, texts)
+        return _conflict(view, overtaken[0], shown) if overtaken else await _submit(form, job, texts)
     except FieldError as error:
         return view._replace(status=422, fault=_fault(next(f for f in form.fields if f.name == error.name), str(error)))
     except HttpError as error:
@@ -111,13 +131,25 @@ async def _submit(form: Form, job: Job, texts: Texts) -> View:
             raise FieldError(field.name, "this must be filled in")
     if form.edits and not job.changed:
         return View(Content(), done="Nothing was changed.")
+    await form.check(job)
     job.warnings.clear()  # those of loading were shown with the form
     result = await job.run(form.operation, **form.arguments(job))
-    done = form.done.format(name=job.name)
     try:
-        return View(await form.result(job, result), done=done)
+        content = await form.result(job, result)
     except HttpError as error:  # the change was made, so the form must not be offered again
-        return View(Content([Note(wording.reworded(str(error), form.fields), bad=True)]), done=done)
+        content = Content([Note(wording.reworded(str(error), form.fields), bad=True)])
+    return View(content, done=form.done.format(name=job.name), changed=form.operation.audited)
+
+
+def _conflict(view: View, field: Field, shown: Texts) -> View:
+    """Show the other person's text of a field that both have edited. The next attempt replaces it."""
+    present = Printed(f"{field.label}, as saved now", f"{field.name}.txt", shown[field.name] or "(empty)")
+    return view._replace(
+        content=dataclasses.replace(view.content, printed=present),
+        was={**(view.was or {}), field.name: _digest(shown[field.name])},
+        status=409,
+        fault=_fault(field, "this was changed after you opened the page. Compare the two; saving again keeps yours."),
+    )
 
 
 def _first_text(form: Form, field: Field, job: Job) -> str:
@@ -129,7 +161,7 @@ def _first_text(form: Form, field: Field, job: Job) -> str:
     return field.text(job.query[field.name]) if from_link else field.preset
 
 
-def _was(posted: Texts, shown: Texts) -> Texts:
+def _was(posted: Texts, shown: Texts) -> dict[str, str]:
     """Identify the texts that the visitor saw, so that an old page does not undo what somebody has changed since."""
     try:
         was: Any = json.loads(posted.get(WAS, ""))

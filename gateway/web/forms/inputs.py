@@ -11,6 +11,7 @@ from gateway.settings.groups.input import NONE, SIGN
 from gateway.settings.modbus_tags import LOW_FIRST
 from gateway.settings.tag_table import Tag, TagError, checked, read_table, write_table
 from gateway.status.inputs import Node, Probe
+from gateway.web.forms import wording
 from gateway.web.forms.fields import CHOICE, NUMBER, SECRET, SWITCH, TABLE, Field, FieldError, folded
 from gateway.web.forms.form import Cell, Content, Form, Job, Link, Note, Printed, Table, link
 from gateway.web.forms.payloads import SHOWN_CHARS_MAX
@@ -108,7 +109,7 @@ async def _ask(job: Job) -> Content:
 
 def _failed(probe: Probe, step: dict[str, str]) -> Content:
     if "untrusted" not in probe:
-        return Content([Note(probe["error"] or "", bad=True)])
+        return Content([Note(wording.reworded(probe["error"] or "", _FIELDS), bad=True)])
     text = (
         f"The server's certificate has the SHA-256 fingerprint {probe['untrusted']}. Compare it with that on the PLC."
     )

@@ -1,5 +1,6 @@
 """All forms, and their routes."""
 
+import dataclasses
 from typing import Final
 
 from starlette.routing import Route
@@ -14,9 +15,9 @@ FORMS: Final = tuple(
     for module in (accounts, inputs, sources, collectors, uplinks, mappings, dead_letters, gaps, storage)
     for form in module.FORMS
 )
-ACTIONS: Final = {  # pages that pass a POST to one of several forms
-    "/users": {"add": accounts.USERS, "remove": accounts.REMOVE_USER},
-    "/collectors": {"add": collectors.COLLECTORS, "remove": collectors.REMOVE},
+ACTIONS: Final = {  # pages that pass a POST to one of several forms; their removals keep the sessions
+    "/users": {"add": accounts.USERS, "remove": dataclasses.replace(accounts.REMOVE_USER, fields=())},
+    "/collectors": {"add": collectors.COLLECTORS, "remove": dataclasses.replace(collectors.REMOVE, fields=())},
     "/uplinks": uplinks.ACTIONS,
 }
 

@@ -1,15 +1,19 @@
 """The form for the disk quota, and for the messages that are kept for a resend."""
 
+import contextlib
 import tomllib
-from typing import Final
+from typing import Final, cast
 
-from gateway.manage.operations import config
+from gateway.manage.operations import broker, config
 from gateway.manage.settings_edit import Saved
-from gateway.web.forms.fields import CHOICE, SWITCH, Field
+from gateway.settings.table import TABLE
+from gateway.util.units import size
+from gateway.web.forms.fields import CHOICE, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job, Note
 from gateway.web.render import Values
 
 KEEP: Final = "application_log.keep_bytes"
+KEEP_AGE: Final = "application_log.keep_age"
 PATH: Final = "/settings/storage"
 DISCARD: Final = Field("discard", "Delete the messages that no longer fit", SWITCH, is_saved=False)
 _SETTINGS: Final = (
@@ -22,7 +26,7 @@ _SETTINGS: Final = (
         KEEP, "Keep delivered messages",
         hint="Such as 500MiB, or 0. Only kept messages can be resent. Every message is then written, which adds wear.",
     ),
-    Field("application_log.keep_age", "Keep them at most", hint="Such as 7d, or unlimited."),
+    Field(KEEP_AGE, "Keep them at most", hint="Such as 7d, or unlimited."),
 )  # fmt: skip
 
 
@@ -34,6 +38,20 @@ async def running(job: Job) -> Values:
 
 async def _load(job: Job) -> Content:
     return Content(values=await running(job))
+
+
+async def _require_consent(job: Job) -> None:
+    """Refuse a limit that deletes kept messages, which may be the only copy of what a destination has missed."""
+    kept = 0 if job.given[DISCARD.name] else (await job.run(broker.status))["store"]["kept_bytes"]
+    for name in (name for name in (KEEP, KEEP_AGE) if name in job.changed and kept):
+        entry = TABLE[name]
+        with contextlib.suppress(ValueError):  # the operation says what it expects
+            old, new = (
+                cast(int, entry.kind.parse(one or entry.default)) for one in (job.start.values[name], job.changed[name])
+            )
+            if new < kept if name == KEEP else 0 < new < (old or new + 1):
+                text = f'{size(kept)} is kept for a resend, and this may delete from it; "{DISCARD.label}" allows it'
+                raise FieldError(name, text)
 
 
 def _changes(job: Job) -> Values:
@@ -55,6 +73,7 @@ FORMS: Final = (
         edits=True,
         load=_load,
         fields=(*_SETTINGS, DISCARD),
+        check=_require_consent,
         arguments=_changes,
         button="Save the changes",
         done="The storage settings are changed.",

@@ -12,8 +12,22 @@
     });
   }
 
+  // A reload would resend a period again, or replace the password that was just shown.
+  const after = document.querySelector("[data-after]");
+  if (after) history.replaceState(null, "", after.dataset.after);
+
   const form = document.getElementById("job");
   if (!form) return;
+
+  // A second click would discard the answer to the first, which may hold a password.
+  let isSent = false;
+  addEventListener("pageshow", () => (isSent = false));
+  form.addEventListener("input", () => (isSent = false));
+  form.addEventListener("submit", (event) => {
+    if (event.submitter?.name === "preview") return;
+    if (isSent) event.preventDefault();
+    isSent = true;
+  });
 
   const fit = () => {
     for (const field of form.querySelectorAll("[data-when]")) {

@@ -9,11 +9,12 @@ import pytest
 
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import Access
+from gateway.manage.control import ask
 from gateway.web.forms.routes import FORMS
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.plc import NodeOpcua
 from tests.support.process.harness import Broker, free_port
-from tests.support.process.status_page import broker_with_page, wait_for
+from tests.support.process.status_page import broker_with_page, status_of, wait_for
 from tests.support.process.web_user import WebUser
 
 PASSWORD = "correct horse"
@@ -170,6 +171,37 @@ def test_old_page_does_not_undo_a_newer_change(site):
     assert (site.row("mapping")["max_metrics"], site.row("mapping")["group"]) == (50, "H")
 
 
+def test_old_page_does_not_undo_another_key_of_the_same_table(site):
+    path = "/collectors/edit?name=rich"
+    old = site.admin.get(path)
+    done(site.admin.submit(path, {"values.name_field": "tag"}))
+    done(site.admin.submit(path, {"values.value_field": "v"}, old))
+    assert {"name_field": "tag", "value_field": "v"}.items() <= site.row("collector")["values"].items()
+
+
+def test_field_that_two_pages_have_edited_is_replaced_only_at_the_second_attempt(site):
+    path = "/inputs/edit?name=rich"
+    old = site.admin.get(path)
+    done(site.admin.submit(path, {"tags": "name,address\ntheirs,40002", "timeout": "3s"}))
+    page = site.admin.submit(path, {"tags": "name,address\nmine,40003"}, old)
+    assert (page.status, page.invalid) == (409, "tags")
+    assert "theirs" in page.printed and "mine" in page.fields["tags"] and "theirs" in site.row("input")["tags"]
+    done(site.admin.submit(path, page=page))
+    assert "mine" in site.row("input")["tags"] and site.row("input")["timeout"] == "3s"
+
+
+def test_typed_password_survives_an_error_without_being_in_the_page(site):
+    page = site.admin.submit("/devices/add", {"name": "a:b", "password": "not for the page"})
+    page = site.admin.submit("", {"name": "c:d"}, page)
+    assert page.invalid == "name" and "not for the page" not in page.html
+    placeholder = page.fields["password"]
+    assert site.operator.submit("/uplinks/add", UPLINK | {"password": placeholder}).invalid == "password"
+    edited = site.admin.submit("", {"name": "lathe", "password": f"{placeholder}!"}, page)
+    assert (edited.invalid, edited.fields["password"]) == ("password", "")
+    done(site.admin.submit("", {"name": "lathe"}, page))
+    Wire.connect(site.broker.port, "lathe", username="lathe", password="not for the page").close()
+
+
 def test_password_and_role_change_separately(site):
     page = done(site.admin.submit("/devices/add", {"name": "press"}))
     password = re.search(r"password +(\S+)", page.printed)[1]
@@ -194,6 +226,9 @@ MAPPING = {"name": "new", "topic": "x/+", "group": "G", "node": "N"}
         ("/devices/add", {"name": "a:b"}, "name"),
         ("/collectors/add", COLLECTOR | {"name": "rich"}, "name"),
         ("/collectors/add", COLLECTOR | {"topics": "x/#\nx/#/y"}, "topics"),
+        ("/collectors/add", COLLECTOR | {"name": "$uplink/rich"}, "name"),
+        ("/collectors/add", COLLECTOR | {"client_id": "rich"}, "client_id"),
+        ("/collectors/add", COLLECTOR | {"failover_client_id": "rich"}, "failover_client_id"),
         ("/collectors/add", COLLECTOR | {"topics": ""}, "topics"),
         ("/collectors/add", COLLECTOR | {"payloads": "property"}, "payloads"),
         ("/collectors/add", COLLECTOR | {"values.time_zone": "Mars"}, "values.time_zone"),
@@ -236,7 +271,8 @@ def test_error_names_the_label_and_keeps_what_was_typed(site, path, typed, field
         if field
         else any(f'"{one}"' in page.fault for one in labels.values())
     )
-    assert {name: page.fields[name].replace("\r", "") for name in typed} == typed
+    shown = {name: text for name, text in typed.items() if name != "password"}
+    assert {name: page.fields[name].replace("\r", "") for name in shown} == shown
     assert site.state() == before
 
 
@@ -312,6 +348,22 @@ def test_forms_say_what_they_destroy_and_need_consent(site):
     assert "3 queued messages were deleted" in site.operator.submit("/uplinks/remove?name=far", {"discard": "on"}).text
 
 
+def test_removal_of_a_collector_ends_an_empty_session_and_asks_about_a_backlog(site):
+    for name in ("idle", "late", "full"):
+        done(site.admin.submit("/collectors/add", {"name": name, "topics": f"{name}/#"}))
+    old = site.admin.get("/collectors/remove?name=late")
+    with site.device() as wire:
+        for name in ("late", "full"):
+            wire.publish_done(f"{name}/x", b"1")
+    assert "a collector's account" in site.admin.get("/users/remove?name=idle").text
+    done(site.admin.submit("/collectors/remove?name=idle"))
+    assert "not collected 1 queued" in site.admin.get("/collectors/remove?name=late").text
+    assert "still takes disk space" in done(site.admin.submit("", page=old)).text
+    assert "1 queued messages were deleted" in site.admin.submit("/users/remove?name=full", {"end_sessions": "on"}).text
+    ids = {row["client_id"] for row in ask(site.broker.data_dir / "control.sock", {"cmd": "sessions"})}
+    assert ids & {"idle", "late", "full"} == {"late"}
+
+
 def test_settings_page_asks_before_a_limit_deletes_messages(site):
     done(site.admin.submit("/collectors/add", {"name": "slow", "topics": "slow/#"}))
     with site.device() as wire:
@@ -324,6 +376,22 @@ def test_settings_page_asks_before_a_limit_deletes_messages(site):
     assert refused.fields["set.application_log.max_bytes"] == '"64KiB"'
     assert site.operator.submit("", {"discard": "on"}, review).status == 200
     assert site.state()["application_log"]["max_bytes"] == "64KiB"
+
+
+def test_storage_form_asks_before_it_deletes_kept_messages(site):
+    path, keep = "/settings/storage", "application_log.keep_bytes"
+    done(site.admin.submit(path, {keep: "10MiB"}))
+    done(site.admin.submit("/collectors/add", {"name": "kept", "topics": "kept/#"}))
+    with site.device() as wire:
+        for _ in range(8):  # more than a segment, since other queues may need the first
+            wire.publish_done("kept/x", b"1" * 400_000)
+    done(site.admin.submit("/collectors/remove?name=kept", {"end_sessions": "on"}))
+    wait_for(lambda: status_of(site.broker)["store"]["kept_bytes"], "nothing is kept")
+    done(site.admin.submit(path, {keep: "5MiB"}))
+    for name, text in ((keep, ""), (keep, "0"), ("application_log.keep_age", "1s")):
+        assert "is kept for a resend" in site.admin.submit(path, {name: text}).fault
+    assert site.admin.submit(path, {keep: "lots"}).invalid == keep
+    done(site.admin.submit(path, {keep: "0", "discard": "on"}))
 
 
 def test_dead_letters_are_inspected_requeued_and_deleted(site):

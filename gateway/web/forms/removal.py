@@ -1,0 +1,51 @@
+"""What becomes of the sessions of a collector or an account that is removed."""
+
+from typing import Final
+
+from gateway.manage.operations import sessions
+from gateway.util.units import count
+from gateway.web.forms.fields import SWITCH, Field
+from gateway.web.forms.form import Content, Job, Note, link
+from gateway.web.render import Values
+
+END: Final = Field(
+    "end_sessions", "End its sessions, and delete what is queued in them", SWITCH,
+    "A session that stays gets no new messages, and counts against health until you end it.",
+)  # fmt: skip
+
+
+async def _sessions(job: Job) -> list[Values] | None:
+    rows = await job.peek(sessions.list_)
+    return None if rows is None else [row for row in rows if row.get("user") == job.name]
+
+
+async def asked(job: Job, *notes: Note) -> Content:
+    """Add to the notes what its sessions hold. ``END`` is preset if no message waits in them."""
+    own = await _sessions(job)
+    if own is None:
+        return Content([*notes, Note("The broker does not answer, so its queued messages are unknown.", bad=True)])
+    more = []
+    if connected := sum(row["connected"] for row in own):
+        more.append(Note(f"Clients that are disconnected at once: {connected}.", bad=True))
+    if queued := sum(row["queue_messages"] + (0 if row["connected"] else row["inflight"]) for row in own):
+        more.append(Note(f"It has not collected {count(queued)} queued messages.", bad=True))
+    return Content([*notes, *more], values={END.name: not queued})
+
+
+def arguments(job: Job) -> Values:
+    return {"name": job.name}
+
+
+async def finished(job: Job, _: object) -> Content:
+    """End its sessions, or else offer to."""
+    notes = []
+    for row in [row for row in await _sessions(job) or [] if row["persistent"]]:
+        id = row["client_id"]
+        if not job.given.get(END.name):
+            end = link("End the session", "/session/end", id, id=id)
+            notes.append(Note(f"Its session {id} still takes disk space.", link=end))
+            continue
+        await job.run(sessions.remove, client_id=id)
+        if queued := row["queue_messages"] + row["inflight"]:
+            notes.append(Note(f"{count(queued)} queued messages were deleted. The report shows them as a gap."))
+    return Content(notes)
