@@ -112,7 +112,8 @@ class BrokerLink:
         if not samples:
             return
         payload = payload_of(samples)
-        if len(payload) <= self._bytes_max and len(samples) <= VALUES_MAX:
+        values = payload.count(b",") - 3 * len(samples)  # about; each element of an array is one
+        if len(payload) <= self._bytes_max and (values <= VALUES_MAX or len(samples) == 1):
             await self._send(payload)
             self.values += len(samples)
         elif len(samples) == 1:

@@ -11,7 +11,7 @@ from pymodbus.client import AsyncModbusTcpClient
 from pymodbus.exceptions import ModbusException
 
 from gateway.core.values.model import BAD, GOOD
-from gateway.inputs.model import InputError, Sample, Sink, sample, shortest_single, unreachable
+from gateway.inputs.model import InputError, Sample, Sink, sample, shortest_single, text_of, unreachable
 from gateway.settings.groups.input import InputRow
 from gateway.settings.modbus_tags import BITS, COIL, DISCRETE, HOLDING, INPUT, REGISTERS_MAX, Point
 from gateway.status.inputs import Cover, Node
@@ -65,11 +65,7 @@ def value_of(point: Point, words: list[int]) -> object:
     data = struct.pack(f">{len(words)}H", *(reversed(words) if point.low_first and not is_text else words))
     (value,) = struct.unpack_from(">" + point.format, data)
     if is_text:
-        text = value.partition(b"\0")[0].rstrip()
-        try:
-            return text.decode()
-        except UnicodeDecodeError:
-            return text.decode("latin-1")
+        return text_of(value.partition(b"\0")[0].rstrip())
     value = shortest_single(value) if point.format == "f" else value
     if point.scale == 1 and not point.offset:
         return value

@@ -37,6 +37,14 @@ def sample(name: str, value: object, time: int, quality: int, unit: str) -> Samp
     return Sample(name, value, time, quality, unit)
 
 
+def text_of(data: bytes) -> str:
+    """Decode a PLC's text, which is often not in UTF-8."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return data.decode("latin-1")
+
+
 def shortest_single(value: float) -> float:
     """Return the shortest decimal that gives the same 32-bit float: 21.3 in place of 21.299999237060547."""
     for digits in (6, 7, 8):

@@ -12,7 +12,7 @@ from asyncua import ua
 from asyncua.client.ua_session import UaSession
 
 from gateway.core.values.model import BAD, GOOD, UNCERTAIN
-from gateway.inputs.model import InputError, Sample, sample, shortest_single
+from gateway.inputs.model import InputError, Sample, sample, shortest_single, text_of
 from gateway.settings.tag_table import TAGS_MAX, Tag
 from gateway.status.inputs import Node
 
@@ -55,8 +55,10 @@ def _plain(value: object, is_single: bool) -> object:
     """Return a JSON value. Raises TypeError for a structure."""
     if isinstance(value, float):
         return shortest_single(value) if is_single else value
-    if value is None or isinstance(value, int | str):
+    if value is None or isinstance(value, int):
         return value
+    if isinstance(value, str):
+        return text_of(value.encode(errors="surrogateescape"))
     if isinstance(value, list):
         items = (_plain(item, is_single) for item in value)
         return [None if isinstance(item, float) and not math.isfinite(item) else item for item in items]
@@ -65,7 +67,7 @@ def _plain(value: object, is_single: bool) -> object:
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     if isinstance(value, ua.LocalizedText):
-        return value.Text
+        return _plain(value.Text, False)
     if isinstance(value, ua.NodeId | ua.QualifiedName):
         return value.to_string()
     if isinstance(value, ua.StatusCode):

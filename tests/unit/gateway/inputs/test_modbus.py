@@ -6,8 +6,11 @@ import struct
 
 import pytest
 
+from gateway.inputs import modbus
 from gateway.inputs.modbus import Modbus
 from gateway.inputs.model import InputError
+from gateway.system.clock import boottime_ms
+from gateway.util.times import utc_ms
 from tests.unit.gateway.inputs.running import Running, row_of
 
 
@@ -53,6 +56,14 @@ async def test_a_device_may_close_the_connection_between_requests(device, tags):
         device.server.close()
         with pytest.raises(InputError, match="refused"):
             await run.until(lambda: False)
+
+
+async def test_missed_polls_include_a_time_in_which_the_process_stood_still(device, monkeypatch):
+    async with Running(device.reader("a,holding:1")) as run:
+        await run.until(lambda: run.samples)
+        monkeypatch.setattr(modbus, "boottime_ms", lambda: boottime_ms() + 60_000)
+        monkeypatch.setattr(modbus, "utc_ms", lambda: utc_ms() + 60_000)
+        await run.until(lambda: any(last - first > 59_000 for _, first, last in run.lapses))
 
 
 async def test_an_ignored_address_in_the_only_request_costs_only_its_own_tag(device):

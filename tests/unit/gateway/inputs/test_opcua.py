@@ -12,8 +12,9 @@ from gateway.inputs.model import InputError
 from gateway.inputs.opcua import device
 from gateway.inputs.opcua.device import OpcUa
 from gateway.inputs.opcua.items import Items
-from gateway.inputs.opcua.nodes import datetime_of
+from gateway.inputs.opcua.nodes import datetime_of, sample_of
 from gateway.inputs.opcua.saved import Saved
+from gateway.settings.tag_table import Tag
 from gateway.util.times import utc_ms
 from tests.support.process.harness import free_port
 from tests.unit.gateway.inputs.running import Running, row_of
@@ -157,6 +158,12 @@ async def test_a_gap_keeps_its_times_when_the_servers_clock_is_set_back(plc):
 async def test_the_cover_is_that_of_the_queue_that_fills_first():
     saved = Saved(items={"0 9 i=1": [0, 1, 10, 5000], "0 9 i=2": [1, 2, 20, 100]})
     assert Items(row_of("one", "opc.tcp://plc", ""), saved, lambda: None).granted() == (10, 2000)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
+async def test_a_text_need_not_be_in_utf_8(encoding):
+    received = "Größe".encode(encoding).decode(errors="surrogateescape")  # as asyncua decodes it
+    assert sample_of(Tag("a", "i=1"), ua.DataValue(received), 0).value == "Größe"
 
 
 async def test_a_constant_value_is_published_under_its_new_name(plc):
