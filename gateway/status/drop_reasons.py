@@ -50,7 +50,10 @@ DROP_REASONS: Final = {
     NO_RULE: DropReason("no longer matched by an uplink rule", fix="the rules of the uplink"),
     LOOP: DropReason("routing loop, or too many hops", alarm=False, fix="the rules of the uplink"),
     DELAYED: DropReason("a malformed $delayed/ topic, or too many delayed messages", fix="delayed.max_messages"),
-    RETENTION: DropReason("its queue exceeded its own size or age limit", fix="application_log.max_age"),
+    RETENTION: DropReason(
+        "its queue exceeded its own size or age limit",
+        fix="max_bytes and max_age of the uplink, or else application_log.max_bytes and max_age",
+    ),
     BACKPRESSURE: DropReason(
         "discarded unacknowledged while the publisher was paused", alarm=False, fix="store.max_bytes"
     ),

@@ -8,9 +8,9 @@ from gateway.core.base.stamp import NO_STAMP
 from gateway.manage.operations import collectors
 from gateway.manage.operations.collectors import PASSWORD, AddedCollector
 from gateway.settings.groups.collector import DELIVERY_KEYS
-from gateway.web.forms import payloads, removal, wording
+from gateway.web.forms import coverage, payloads, removal, wording
 from gateway.web.forms.fields import CHOICE, LINES, NUMBER, ON, SWITCH, Field, filled, folded
-from gateway.web.forms.form import Content, Form, Job, Note, Printed, Table, link, row_named
+from gateway.web.forms.form import Content, Form, Job, Link, Note, Printed, Table, link, row_named
 from gateway.web.render import Values
 
 _PRODUCTS: Final = (
@@ -18,6 +18,7 @@ _PRODUCTS: Final = (
     ("redpanda", "Redpanda Connect"), ("other", "Another MQTT client"),
 )  # fmt: skip
 _ENDINGS: Final = {"telegraf": "conf", "redpanda": "yaml"}
+_SWITCHES: Final = (*DELIVERY_KEYS, "no_tls")
 _TOPICS: Final = Field(
     "topics", "Topic filters", LINES, "One per line, such as line4/# or spBv1.0/#", required=True, aka=("topic",)
 )
@@ -52,36 +53,36 @@ def _address(job: Job) -> Values:
 
 def _new(job: Job) -> Values:
     turned_off = {key: False for key in DELIVERY_KEYS if not job.given[key]}  # else the operation decides
-    others = {
-        key: value for key, value in filled(job.given).items() if key not in (*DELIVERY_KEYS, "payloads", "no_tls")
-    }
+    others = {key: value for key, value in payloads.others(filled(job.given)).items() if key not in _SWITCHES}
     return others | turned_off | _format(job) | _address(job)
 
 
 def _changes(job: Job) -> Values:
     cleared: Values = {"failover_client_id": "", "drain_rate": 0, "max_inflight": 0, "timestamp_field": NO_STAMP.field}
-    own = {key: value for key, value in job.changed.items() if "." not in key and key != "payloads"}
-    own = {key: cleared.get(key) if value is None else value for key, value in own.items()}
+    own = {key: cleared.get(key) if value is None else value for key, value in payloads.others(job.changed).items()}
     return {"name": job.name} | own | (_format(job) if job.touched("payloads", "values") else {})
 
 
-def _printed(product: str, name: str, lines: list[str], note: str) -> Content:
-    printed = Printed("Enter this on the collector", f"{name}.{_ENDINGS.get(product, 'txt')}", wording.printed(lines))
-    links = [link("Download ca.crt", "/ca.crt")] if any(CA_COMMAND in line for line in lines) else []
-    return Content([Note(note)], printed=printed, links=links)
+def _printed(job: Job, product: str, lines: list[str], notes: list[Note], *links: Link) -> Content:
+    file = f"{job.name}.{_ENDINGS.get(product, 'txt')}"
+    ca = [link("Download ca.crt", "/ca.crt")] if any(CA_COMMAND in line for line in lines) else []
+    printed = Printed("Enter this on the collector", file, wording.printed(lines))
+    return Content(notes, printed=printed, links=[*ca, *links])
 
 
 async def _added(job: Job, added: AddedCollector) -> Content:
-    note = "Its messages are queued from now on. The password is shown only once."
-    return _printed(job.given["product"], job.name, added["set"], note)
+    note = Note("Its messages are queued from now on. The password is shown only once.")
+    return _printed(job, job.given["product"], added["set"], [note, *await coverage.unmatched(job, "topics")])
 
 
-async def _settings(job: Job, _: object = None) -> Content:
+async def _settings(job: Job, *notes: Note) -> Content:
     row = await job.run(collectors.show, name=job.name)
-    content = _printed(row["product"], job.name, row["set"], f"Replace {PASSWORD} with its password.")
-    return dataclasses.replace(
-        content, links=[*content.links, link("Give it a new password", "/users/edit", name=job.name)]
-    )
+    renew = link("Give it a new password", "/users/edit", name=job.name)
+    return _printed(job, row["product"], row["set"], [*notes, Note(f"Replace {PASSWORD} with its password.")], renew)
+
+
+async def _changed(job: Job, _: object) -> Content:
+    return await _settings(job, *await coverage.unmatched(job, "topics"))
 
 
 async def _collector(job: Job) -> Content:
@@ -164,7 +165,7 @@ FORMS: Final = (
         preview=lambda job: payloads.preview(job, "topics"),
         button="Save the changes",
         done="Collector {name} is changed.",
-        result=_settings,
+        result=_changed,
     ),
     Form(
         path="/collectors/show",

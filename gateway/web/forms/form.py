@@ -2,11 +2,12 @@
 
 import dataclasses
 import urllib.parse
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, final
 
 from gateway.manage.gateway import Caller
 from gateway.manage.operation import Operation
+from gateway.manage.operations import certificates
 from gateway.util.json_schema import check
 from gateway.web.callers import HttpError
 from gateway.web.forms.fields import Field, Options, filled
@@ -104,6 +105,12 @@ class Job:
 
 async def _nothing(*_: object) -> Content:
     return Content()
+
+
+async def uploads(job: Job, names: Iterable[str]) -> dict[str, Options]:
+    """Return the options of the fields that choose an uploaded certificate or key."""
+    files = ((row["path"], row["name"]) for row in await job.peek(certificates.uploads) or [])
+    return dict.fromkeys(names, (("", "None"), *files))
 
 
 def named(job: Job) -> Values:

@@ -5,7 +5,7 @@ import json
 import urllib.parse
 from typing import Final
 
-from gateway.manage.operations import certificates, inputs
+from gateway.manage.operations import inputs
 from gateway.manage.operations.inputs import ChangedInput
 from gateway.settings.groups.input import NONE, SIGN
 from gateway.settings.modbus_tags import LOW_FIRST
@@ -13,7 +13,7 @@ from gateway.settings.tag_table import Tag, TagError, checked, read_table, write
 from gateway.status.inputs import Node, Probe
 from gateway.web.forms import wording
 from gateway.web.forms.fields import CHOICE, NUMBER, SECRET, SWITCH, TABLE, Field, FieldError, folded
-from gateway.web.forms.form import Cell, Content, Form, Job, Link, Note, Printed, Table, link
+from gateway.web.forms.form import Cell, Content, Form, Job, Link, Note, Printed, Table, link, uploads
 from gateway.web.forms.payloads import SHOWN_CHARS_MAX
 from gateway.web.render import Values
 
@@ -70,9 +70,8 @@ def _changes(job: Job) -> Values:
 
 
 async def _files(job: Job) -> Content:
-    files = tuple((row["path"], row["name"]) for row in await job.peek(certificates.uploads) or [])
     links = [link("Certificate for OPC UA servers", "/inputs/certificate")]
-    return Content(links=links, options=dict.fromkeys(_FILES, (("", "None"), *files)))
+    return Content(links=links, options=await uploads(job, _FILES))
 
 
 async def _input(job: Job) -> Content:

@@ -4,7 +4,7 @@ from typing import Final
 
 from gateway.manage.operations import mappings
 from gateway.settings.groups.mapping import FIELDS, TYPES
-from gateway.web.forms import payloads
+from gateway.web.forms import coverage, payloads
 from gateway.web.forms.fields import CHOICE, NUMBER, Field, Kind, filled, folded
 from gateway.web.forms.form import Content, Form, Job, Note, link, row_named
 from gateway.web.forms.payloads import VALUES
@@ -43,14 +43,12 @@ _FIELDS: Final = (
 
 
 def _table(job: Job) -> Values:
-    row = {key: value for key, value in filled(job.given).items() if key != "payloads"}
-    return row | {"name": job.name or "preview", "values": payloads.reader(job)}
+    return payloads.others(filled(job.given)) | {"name": job.name or "preview", "values": payloads.reader(job)}
 
 
 def _changes(job: Job) -> Values:
-    keys = {key: value for key, value in job.changed.items() if "." not in key and key != "payloads"}
     reader = {"values": payloads.reader(job) or None} if job.touched("payloads", VALUES) else {}
-    return {"name": job.name, "mapping": keys | reader}
+    return {"name": job.name, "mapping": payloads.others(job.changed) | reader}
 
 
 async def _mapping(job: Job) -> Content:
@@ -74,9 +72,14 @@ async def _preview(job: Job) -> Content:
     return Content(notes, [payloads.table(title, mapped["metrics"])] if mapped["metrics"] else [])
 
 
-async def _added(*_: object) -> Content:
+async def _added(job: Job, _: object) -> Content:
     collect = link("Add a collector", "/collectors/add", topics="spBv1.0/#")
-    return Content([Note("A destination gets these nodes if it takes Sparkplug topics.", link=collect)])
+    note = Note("A destination gets these nodes if it takes Sparkplug topics.", link=collect)
+    return Content([*await coverage.unmatched(job, "topic"), note])
+
+
+async def _changed(job: Job, _: object) -> Content:
+    return Content(await coverage.unmatched(job, "topic"))
 
 
 async def _loses(job: Job) -> Content:
@@ -111,6 +114,7 @@ FORMS: Final = (
         preview=_preview,
         button="Save the changes",
         done="Mapping {name} is changed.",
+        result=_changed,
     ),
     Form(
         path="/mappings/remove",

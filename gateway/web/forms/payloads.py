@@ -64,6 +64,11 @@ def loaded(row: Values) -> Values:
     return {"payloads": VALUES if row.get("values") else row.get("timestamp", OFF)} | spread(VALUES, row.get("values"))
 
 
+def others(values: Values) -> Values:
+    """Return the values of the fields that are keys as they are: all but the groups and the choice of payloads."""
+    return {key: value for key, value in values.items() if "." not in key and key != "payloads"}
+
+
 def reader(job: Job) -> Given:
     """Return the key `values`."""
     return job.given["payloads"] == VALUES and (group_of(job.given, VALUES) or True)
@@ -82,14 +87,14 @@ async def sample(job: Job, field: str) -> Sample | None:
             raise FieldError("sample.topic", "a sample needs its topic")
         arguments: Values = {"filters": [job.given["sample.topic"]], "payload": payload}
     elif given := job.given[field]:
-        arguments = {"filters": [given] if isinstance(given, str) else list(map(_unshared, given)), "seconds": WAIT_S}
+        arguments = {"filters": [given] if isinstance(given, str) else list(map(unshared, given)), "seconds": WAIT_S}
     else:
         raise FieldError(field, "fill this in to see a preview")
     found: Sample | None = await job.run(topics.sample, value_options=options, **arguments)
     return found
 
 
-def _unshared(filter: str) -> str:
+def unshared(filter: str) -> str:
     try:
         return split_share(filter)[1]
     except ValueError:

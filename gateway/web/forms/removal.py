@@ -47,5 +47,6 @@ async def finished(job: Job, _: object) -> Content:
             continue
         await job.run(sessions.remove, client_id=id)
         if queued := row["queue_messages"] + row["inflight"]:
-            notes.append(Note(f"{count(queued)} queued messages were deleted. The report shows them as a gap."))
+            text = f"{count(queued)} queued messages were deleted. They count as a gap until you acknowledge it."
+            notes.append(Note(text, link=link("Show the gaps", "/report#gaps")))
     return Content(notes)

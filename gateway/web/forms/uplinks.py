@@ -5,21 +5,20 @@ from typing import Final
 
 from gateway.core.base.stamp import NO_STAMP
 from gateway.core.base.uplink_config import BOTH, IN, OUT
-from gateway.manage.operations import certificates, uplinks
+from gateway.manage.operations import uplinks
 from gateway.manage.operations.uplinks import AddedUplink, AddressTest, RemovedUplink
 from gateway.settings.groups.replay import SparkplugTable
 from gateway.settings.uplink_presets import PRESETS, publish_prefix
 from gateway.util.units import count
-from gateway.web.forms import payloads
+from gateway.web.forms import coverage, payloads
 from gateway.web.forms.fields import CHOICE, LINES, ON, SECRET, SWITCH, Field, FieldError, folded, spread
-from gateway.web.forms.form import Content, Form, Job, Note, Table, link
+from gateway.web.forms.form import Content, Form, Job, Note, Table, link, uploads
 from gateway.web.forms.storage import DISCARD
 from gateway.web.render import Values
 
 _FILES: Final = {"ca": "CA of the remote broker", "cert": "Client certificate", "key": "Client key"}
 _QUEUE: Final = "Connection and queue"
 _FILE_HINT: Final = "An admin uploads the files on the System page."
-_DERIVED: Final = (OUT, IN, "payloads", "sparkplug")  # fields that are no key as they are
 _DEFAULTS: Final[Values] = {"queue_qos0": False, "timestamp_field": NO_STAMP.field, "timestamp_format": NO_STAMP.format}
 _FIELDS: Final = (
     Field(
@@ -84,7 +83,7 @@ def _rules(job: Job, old: list[Values]) -> list[Values]:
 def _keys(job: Job, edited: Values) -> Values:
     """Return the keys for these fields. None stands for a key's default."""
     old, groups = job.start.values.get("row", {}), {name.partition(".")[0] for name in edited}
-    keys = {key: value for key, value in edited.items() if "." not in key and key not in _DERIVED}
+    keys = {key: value for key, value in payloads.others(edited).items() if key not in (OUT, IN, "sparkplug")}
     if groups & {OUT, IN}:
         keys["rules"] = _rules(job, old.get("rules", [])) or None
     if groups & {"payloads", "values"}:
@@ -114,8 +113,7 @@ def _changes(job: Job) -> Values:
 
 
 async def _files(job: Job) -> Content:
-    files = tuple((row["path"], row["name"]) for row in await job.peek(certificates.uploads) or [])
-    return Content(options=dict.fromkeys(_FILES, (("", "None"), *files)))
+    return Content(options=await uploads(job, _FILES))
 
 
 async def _uplink(job: Job) -> Content:
@@ -124,12 +122,17 @@ async def _uplink(job: Job) -> Content:
     values |= {way: _filters(row.get("rules", []), way) for way in (OUT, IN)}
     values |= {"password": None, "row": row, "sparkplug": SparkplugTable().parse(row.get("sparkplug", False))}
     notes = [Note("A password is stored. Leave the field empty to keep it.")] if "password" in row else []
-    return dataclasses.replace(await _files(job), notes=notes, values=values)
+    return Content(notes, values=values, options=await uploads(job, _FILES))
 
 
 async def _added(job: Job, added: AddedUplink) -> Content:
     notes = [] if added["state"] == "applied" else [Note(f"It is not started: {added['state']}.", bad=True)]
-    return Content(notes, links=[link("Test the connection", "/uplinks/test", name=job.name)])
+    return await _saved(job, *notes)
+
+
+async def _saved(job: Job, *notes: Note) -> Content:
+    test = link("Test the connection", "/uplinks/test", name=job.name)
+    return Content([*notes, *await coverage.unmatched(job, OUT)], links=[test])
 
 
 async def _tested(job: Job, trials: list[AddressTest]) -> Content:
@@ -151,7 +154,7 @@ async def _loses(job: Job) -> Content:
     row = next((row for row in await job.peek(uplinks.list_) or [] if row["name"] == job.name), None)
     if row is None:
         await job.run(uplinks.show, name=job.name)
-        return Content([Note("The broker does not run it, so the size of its queue is unknown.")])
+        return Content([Note("The broker does not report on it, so the size of its queue is unknown.")])
     history = row["sparkplug"]["backlog"] if row.get("sparkplug") else 0
     if waiting := row.get("orphaned_messages") or row["queue_messages"] + row["inflight"] + history:
         return Content([Note(f"{count(waiting)} queued messages have not been sent. They would be lost.", bad=True)])
@@ -197,6 +200,7 @@ ACTIONS: Final = {
         preview=lambda job: payloads.preview(job, OUT),
         button="Save the changes",
         done="Uplink {name} is changed.",
+        result=lambda job, _: _saved(job),
     ),
     "remove": Form(
         path="/uplinks/remove",

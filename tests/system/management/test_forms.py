@@ -324,6 +324,20 @@ def test_previews_show_a_live_message_as_text_and_save_nothing(site):
     assert site.state() == before
 
 
+def test_new_filter_that_matches_no_source_is_pointed_out(site):
+    with site.device() as wire:
+        wire.publish_done("hall/press/force", b"1")
+    wait_for(lambda: "hall/press" in site.admin.get("/sources/add").text, "the source is not recorded")
+    topics = "hall/#\n$share/g/hall/+/force\nuns/G/#\nHall/#"
+    assert "arrived on Hall/# in" in done(site.admin.submit("/collectors/add", {"name": "case", "topics": topics})).text
+    page = done(site.admin.submit("/collectors/edit?name=case", {"topics": f"{topics}\nhall/press/#"}))
+    assert "Nothing has arrived" not in page.text
+    for table, typed in (("uplink", UPLINK | {"out": "hall"}), ("mapping", MAPPING | {"topic": "hall"})):
+        assert "arrived on hall in" in done(site.admin.submit(f"/{table}s/add", typed)).text
+        done(site.admin.submit(f"/{table}s/remove?name=new"))
+    done(site.admin.submit("/collectors/remove?name=case"))
+
+
 def test_names_with_markup_stay_text(site):
     pages = [done(site.admin.submit("/collectors/add", {"name": MARKUP, "topics": f"{MARKUP}/#"}))]
     pages += [site.admin.submit("/devices/add", {"name": MARKUP}), site.admin.get("/users")]
