@@ -49,7 +49,7 @@ _DESCRIPTIONS: Final = {
     RESTORE: "the database was replaced by an older one, such as a backup",
     NO_RECORDS: "there are no records of this period",
     NO_SESSION: "the destination had no persistent session",
-    UNSUBSCRIBED: "the collector had unsubscribed from a declared topic",
+    UNSUBSCRIBED: "the collector had unsubscribed from a declared topic, or the host did not subscribe to a node",
     UNREPEATED: "the host kept asking for rebirths, and may have missed messages",
     CLOCK: "the clock was wrong, so the records of this period have other times",
     ENGINE: "the engine has lost unread messages, or was given up with a backlog",

@@ -8,7 +8,7 @@ from gateway.core.model.session import Session
 from gateway.core.status.outcome_port import permitted
 from gateway.services.alarms.conditions import SILENT, UNCOLLECTED, UNTAKEN, Key
 from gateway.services.report import sources
-from gateway.services.report.coverage import Coverage
+from gateway.services.report.coverage import Coverage, as_declared
 from gateway.services.report.recorder import Recorder
 from gateway.services.report.state import DEAD_LETTERS, SERVICE, Taken, kind_of
 from gateway.services.report.traffic_summary import members
@@ -113,7 +113,8 @@ class SourceWatch:
         return found
 
     def _update_coverage(self, settings: Settings, sessions: Iterable[Session]) -> None:
-        taken = frozenset(one for s in sessions if s.durable for one in self._taken_by(s))
+        own = (as_declared(s.client_id, self._taken_by(s), settings) for s in sessions if s.durable)
+        taken = frozenset(one for each in own for one in each)
         if taken != self._taken:
             self._taken, self._coverage = taken, Coverage(taken, settings)
 

@@ -3,6 +3,8 @@
 import pytest
 
 from gateway.services.alarms.sources import SourceWatch
+from gateway.services.nodes.filters import node_filters
+from gateway.settings.groups.collector import CollectorRule
 from gateway.settings.groups.source import SourceRules
 from gateway.settings.table import Settings
 from tests.support.core.report_rig import Site
@@ -56,6 +58,15 @@ def test_a_source_has_time_to_return_after_a_long_stop():
     site.restart(60_000)
     assert site.alarms(9000) == set()
     assert site.alarms(2000) == {("source_silent", "press")}
+
+
+@pytest.mark.parametrize(("topic", "alarms"), [("spBv1.0/#", set()), ("spBv1.0/h/#", {("source_uncollected", "oven")})])
+def test_a_direct_host_collects_only_its_declared_nodes(topic, alarms):
+    site = Watched({"name": "oven", "node": "g/n"})
+    host = CollectorRule("scada", "*", "ignition", (topic,))
+    site.settings = Settings(source=site.settings.source, collector=[host], primary_host_id="scada")
+    site.b.router.streams.open("host", node_filters(()), 0, 0, site.b.now)
+    assert site.alarms() == alarms
 
 
 def test_commands_to_a_node_do_not_end_its_silence():
