@@ -28,9 +28,13 @@ def _texts(row: Values) -> dict[str, str]:
 
 async def _suggestions(job: Job) -> Content:
     found = None if "name" in job.query else await job.peek(sources.list_, suggest=True)
+    suggested = found["suggestions"] if found else []
+    for row in suggested:
+        if any(row[key] and row[key] == job.query.get(key) for key in ("topic", "node")):
+            return Content(values={"name": row["name"]} | _texts(row))  # with a silence that fits its pauses
     rows = [
         (row["topic"] or row["node"], (link("Fill in", "/sources/add", row["name"], name=row["name"], **_texts(row)),))
-        for row in (found["suggestions"] if found else ())
+        for row in suggested
     ]
     return Content(tables=[Table("Seen in the last 24 hours", ("Topic or node", "Actions"), rows)] if rows else [])
 

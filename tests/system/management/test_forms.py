@@ -338,6 +338,15 @@ def test_new_filter_that_matches_no_source_is_pointed_out(site):
     done(site.admin.submit("/collectors/remove?name=case"))
 
 
+def test_source_that_a_link_names_gets_the_suggested_name_and_silence(site):
+    with site.device() as wire:
+        wire.publish_done("yard", b"1")
+    wait_for(lambda: site.admin.get("/sources/add?topic=yard").fields["name"] == "yard", "no name is suggested")
+    done(site.admin.submit("/sources/add?topic=yard"))
+    assert site.row("source", "yard")["topic"] == "yard"
+    done(site.admin.submit("/sources/remove?name=yard"))
+
+
 def test_names_with_markup_stay_text(site):
     pages = [done(site.admin.submit("/collectors/add", {"name": MARKUP, "topics": f"{MARKUP}/#"}))]
     pages += [site.admin.submit("/devices/add", {"name": MARKUP}), site.admin.get("/users")]
