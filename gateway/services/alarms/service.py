@@ -32,6 +32,7 @@ CHECK_S: Final = 5.0
 STEPS: Final = 5  # the declared sources' silence is checked so many times as often
 RETRY_S, RETRY_S_MAX = 2.0, 60.0
 DELIVERY_ALARMS: Final = (STALLED, BEHIND, WAITING)  # after a restart, they last until the first periodic check
+LISTED_MAX: Final = 50  # active alarms in a notice that another one follows at once; a whole plant may fall silent
 PENDING_MAX: Final = 200  # notices that wait for the webhook
 
 
@@ -96,7 +97,7 @@ class Alarms(Service):
             return {"alarms": _rows(self._conditions.active | self._imminent), "restart_pending": pending}
         if name == "alarms":
             return self.status()
-        self._tell(Key("test", ""), "test", "this is a test notice")
+        self._tell(Key("test", ""), "test", "this is a test notice", self._active())
         return None
 
     def _has_webhook(self) -> bool:
@@ -138,17 +139,20 @@ class Alarms(Service):
         sources = () if watch is None else tuple(watch.check(settings, sessions, now).items())
         dropped = recorder and recorder.take_dropped_range()
         seen = Observed(status, collectors, dropped, delivery, sources)
-        for key, active, text in self._conditions.update(seen, settings, now):
-            self._tell(key, "alarm" if active else "recovered", text)
+        changes = self._conditions.update(seen, settings, now)
+        rows = self._active() if changes else []
+        for number, (key, active, text) in enumerate(changes, 1):
+            listed = rows if number == len(changes) else rows[:LISTED_MAX]
+            self._tell(key, "alarm" if active else "recovered", text, listed)
         backlogs = [name for name, found in own.items() if any(s.owed() for s in found)]
         self._imminent = self._conditions.imminent(seen, backlogs)
 
-    def _tell(self, key: Key, state: str, text: str) -> None:
+    def _tell(self, key: Key, state: str, text: str, active: list[AlarmRow]) -> None:
         gateway = socket.gethostname()
         (self._log.warning if state == "alarm" else self._log.info)(f"{state}: {text}")
         notice: Notice = {
             "id": os.urandom(8).hex(), "time": time.time_ns() // 1_000_000, "gateway": gateway, "alarm": key.alarm,
-            "subject": key.subject, "state": state, "text": f"{gateway}: {state}: {text}", "active": self._active(),
+            "subject": key.subject, "state": state, "text": f"{gateway}: {state}: {text}", "active": active,
         }  # fmt: skip
         if topic := self._settings.alarms_topic:
             self._turn.router.publish_own(topic, json.dumps(notice).encode(), self._turn.now())

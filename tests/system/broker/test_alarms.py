@@ -9,11 +9,13 @@ from pathlib import Path
 import pytest
 import trustme
 
+from gateway.services.alarms.service import LISTED_MAX
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker, free_port, running_first
 from tests.support.process.webhook import webhook
+from tests.support.sparkplug.replay_rig import control
 from tests.system.disks import until
 from tests.unit.gateway.cli.conftest import forebay as forebay
 
@@ -77,6 +79,20 @@ def test_a_filling_buffer_gives_one_alarm_and_one_recovery(tmp_path: Path, foreb
         ("test", "test", 0),
     ]
     assert notices[0]["id"] == raised["id"]
+
+
+def test_many_alarms_at_once_are_all_listed_only_by_the_last_notice(tmp_path: Path) -> None:
+    config, count = tmp_path / "forebay.toml", LISTED_MAX + 10
+    config.write_text("")
+    with Broker(tmp_path / "data", arguments=["--config", str(config)]) as broker:
+        with Wire.connect(broker.port, "watcher", timeout=PATIENCE_S) as watcher:
+            watcher.subscribe(TOPIC, qos=0)
+            config.write_text("".join(f'[[source]]\nname = "m{n}"\ntopic = "m{n}/#"\n' for n in range(count)))
+            control(broker, "reload")
+            control(broker, "health")
+            notices = [json.loads(watcher.expect(mqtt.PUBLISH)["payload"]) for _ in range(count)]
+    assert {one["subject"] for one in notices} == {f"m{n}" for n in range(count)}
+    assert [len(one["active"]) for one in notices] == [LISTED_MAX] * (count - 1) + [count]
 
 
 def test_offline_collector_and_uplink_alarms_reach_a_webhook_url_kept_secret(tmp_path: Path, forebay: Forebay) -> None:
