@@ -85,11 +85,14 @@ async def test_connection_test_works_through_a_proxy(tmp_path: Path, password: s
         if not request.startswith(b"CONNECT broker.invalid:1883 ") or base64.b64encode(b"gw:right") not in request:
             writer.write(b"HTTP/1.1 407 Proxy Authentication Required\r\n\r\n")
             writer.close()
+            ended.set()
             return
         far_reader, far_writer = await asyncio.open_connection("127.0.0.1", remote.port)
         writer.write(b"HTTP/1.1 200 Connection established\r\n\r\n")
         await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+        ended.set()
 
+    ended = asyncio.Event()
     (tmp_path / "pw").write_text(password + "\n")
     async with FakeRemote() as remote, await asyncio.start_server(proxy, "127.0.0.1", 0) as server:
         steps = await tried(
@@ -98,3 +101,4 @@ async def test_connection_test_works_through_a_proxy(tmp_path: Path, password: s
         )  # fmt: skip
         assert steps[-1].startswith(last)
         assert password == "right" or "407" in steps[-1]
+        await asyncio.wait_for(ended.wait(), 60)  # or its sockets outlive the event loop
