@@ -14,7 +14,8 @@ from gateway.web.access import Visitor
 from gateway.web.callers import HttpError, with_host
 from gateway.web.forms import fields, wording
 from gateway.web.forms.fields import SECRET, SWITCH, Field, FieldError
-from gateway.web.forms.form import ROWS_MAX, Content, Form, Job, Note, Printed
+from gateway.web.forms.form import Content, Form, Job, Note, Printed
+from gateway.web.forms.paging import ROWS, Paging, turned
 from gateway.web.forms.typed_passwords import TypedPasswords
 from gateway.web.page_state import PageState
 from gateway.web.pages import Page, PageHandlers
@@ -52,13 +53,15 @@ class FormPages:
     def page(self, form: Form) -> Page:
         async def handle(request: Request, visitor: Visitor, posted: dict[str, str]) -> Response:
             caller = with_host(self._state.callers.of_visitor(request, visitor), request)
+            posted = turned(posted)
             subject = {"name": posted["name"]} if "name" in posted else {}
             job = Job(self._state.runner, caller, subject | dict(request.query_params))
             view = await self._view(form, job, visitor.session, posted if request.method == "POST" else None)
             warnings = [Note(wording.reworded(line, form.fields)) for line in dict.fromkeys(job.warnings)]
+            paging = Paging(form.path, job.query, posted.get(ROWS, job.query.get(ROWS, "")), job.step)
             frame = self._pages.frame(
                 visitor, form.title.format(name=job.name), form.back, form=form, view=view, warnings=warnings,
-                sections=_sections(form), rows_max=ROWS_MAX, was=json.dumps(view.was), zone=zone_at(utc_ms()),
+                sections=_sections(form), paging=paging, was=json.dumps(view.was), zone=zone_at(utc_ms()),
                 action=form.path + (f"?{request.url.query}" if request.url.query else ""),
             )  # fmt: skip
             return HTMLResponse(self._state.pages.page("form", frame), view.status)
