@@ -57,8 +57,8 @@ class Topics(TypedDict):
 @operation("POST", "/topics/watch", OPERATOR, audited=False)
 def watch(gateway: Gateway, filter: str = "#") -> dict[str, str]:
     """Subscribe to a topic filter, and return the `id` for reading. It ends after 15 s without a request."""
-    _check_filter(filter)
-    return {"id": _watches.open(_client(gateway, filter))}
+    require_filter(filter)
+    return {"id": _watches.open(client_of(gateway, filter))}
 
 
 @operation("GET", "/topics/watch", OPERATOR, slow=True)
@@ -110,7 +110,7 @@ def sample(
     except RowError as error:
         raise UsageError(str(error.inside("values"))) from None
     for one in filters or [""]:
-        _check_filter(one)
+        require_filter(one)
     found = _next_message(gateway, filters, seconds) if payload is None else (filters[0], payload.encode(), None)
     if found is None:
         return None
@@ -126,7 +126,7 @@ def sample(
 
 
 def _next_message(gateway: Gateway, filters: list[str], seconds: float) -> tuple[str, bytes, Birth | None] | None:
-    with _client(gateway, *filters) as client:
+    with client_of(gateway, *filters) as client:
         for packet in client.packets(seconds):
             if isinstance(packet, Publish) and 0 < len(packet.payload) <= PAYLOAD_BYTES_MAX:
                 name = packet.topic.decode(errors="replace")
@@ -141,7 +141,7 @@ def publish(gateway: Gateway, topic: str, payload: str = "", retain: bool = Fals
     """Publish one text message at QoS 1."""
     if not _fits(topic) or "+" in topic or "#" in topic:
         raise UsageError(f"{topic}: expected a topic without wildcards")
-    with _client(gateway) as client:
+    with client_of(gateway) as client:
         client.link.sendall(encode_publish(V5, topic.encode(), payload.encode(), 1, retain, False, 1, b""))
         answer = next((packet for packet in client.packets(_ANSWER_S) if isinstance(packet, Ack)), None)
     if answer is None:
@@ -170,6 +170,8 @@ class _Client:
                 if isinstance(packet, Disconnect | Connack) and packet.reason >= 0x80:
                     raise RefusedError(f"refused by the broker: {describe(packet.reason)}")
                 yield packet
+                if time.monotonic() >= end:  # the rest waits for the next call
+                    return
             if (left := end - time.monotonic()) <= 0:
                 return
             self.link.settimeout(left)
@@ -183,7 +185,7 @@ class _Client:
 
 
 @contextmanager
-def _client(gateway: Gateway, filter: str = "", *more: str) -> Iterator[_Client]:
+def client_of(gateway: Gateway, filter: str = "", *more: str, retain_as_published: bool = True) -> Iterator[_Client]:
     """Connect as the caller, and subscribe if there are filters."""
     with ControlConnection(gateway.control_socket) as control:
         client = _Client(control.become_mqtt(), filter)
@@ -191,7 +193,7 @@ def _client(gateway: Gateway, filter: str = "", *more: str) -> Iterator[_Client]
         if next(client.packets(_ANSWER_S), None) is None:
             raise RefusedError(f"the broker did not answer within {_ANSWER_S:g} s")
         if filter:
-            filters = [Filter(one, 0, retain_as_published=True) for one in (filter, *more)]
+            filters = [Filter(one, 0, retain_as_published=retain_as_published) for one in (filter, *more)]
             # for the metric names; without permission, aliases are shown
             if any(overlap(one, "spBv1.0/#") for one in (filter, *more)):
                 filters.append(Filter(CERTIFICATES + "#", 0))
@@ -206,7 +208,7 @@ def _client(gateway: Gateway, filter: str = "", *more: str) -> Iterator[_Client]
                 client.send(Disconnect(0))
 
 
-def _check_filter(filter: str) -> None:
+def require_filter(filter: str) -> None:
     if not _fits(filter) or not check_filter(filter, 0) or filter.startswith("$share/"):
         raise UsageError(f"{filter}: expected a topic filter such as line/#")
 

@@ -5,12 +5,11 @@ from contextlib import contextmanager
 from typing import Annotated, Final
 
 from gateway.auth.tokens import OPERATOR
-from gateway.core.base.topics import check_filter, matches
-from gateway.manage.errors import UsageError
+from gateway.core.base.topics import matches
 from gateway.manage.gateway import Gateway
 from gateway.manage.held import Held
 from gateway.manage.operation import Range, operation
-from gateway.manage.operations.topics import _client as client_of
+from gateway.manage.operations.topics import client_of, require_filter
 from gateway.mqtt.packets import Publish
 from gateway.status.values import LiveValues
 from gateway.util.times import utc_ms
@@ -23,8 +22,7 @@ _watches: Final[Held[_Read]] = Held("value browser", 16, 15.0)
 @operation("POST", "/values/watch", OPERATOR, audited=False)
 def watch(gateway: Gateway, filter: str = "#") -> dict[str, str]:
     """Follow the values on a topic filter, and return the `id` for reading. It ends after 15 s without a request."""
-    if not filter.isprintable() or not check_filter(filter, 0) or filter.startswith("$share/") or len(filter) > 9999:
-        raise UsageError(f"{filter}: expected a topic filter such as line/#")
+    require_filter(filter)
     return {"id": _watches.open(_following(gateway, filter))}
 
 
@@ -45,21 +43,19 @@ def unwatch(gateway: Gateway, id: str) -> None:
 def _following(gateway: Gateway, filter: str) -> Iterator[_Read]:
     from gateway.manage.last_values import LastValues  # protobuf takes several megabytes
 
-    values, is_first = LastValues(), True
+    values = LastValues()
 
     def read_for(seconds: float) -> LiveValues:
-        nonlocal is_first
         for packet in client.packets(seconds):
             if isinstance(packet, Publish):
                 name = packet.topic.decode(errors="replace")
                 if not name.startswith(CERTIFICATES):
-                    values.take(name, packet.payload, utc_ms(), is_first and packet.retain)
+                    values.take(name, packet.payload, utc_ms(), packet.retain)
                 elif matches(filter, born := name.removeprefix(CERTIFICATES)) or matches(filter, _data_topic(born)):
                     values.take(name, packet.payload, utc_ms(), True)
-        is_first = False
         return {"values": values.changes(), "more": values.has_more, "now": utc_ms()}
 
-    with client_of(gateway, filter) as client:
+    with client_of(gateway, filter, retain_as_published=False) as client:  # so that the flag marks a stored message
         yield read_for
 
 

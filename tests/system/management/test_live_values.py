@@ -1,0 +1,29 @@
+"""Live values, through the operations of the page."""
+
+from gateway.auth.tokens import OPERATOR
+from gateway.manage.gateway import Caller, Gateway
+from gateway.manage.operations import values
+from gateway.settings.table import Sources
+from tests.support.mqtt.wire import Wire
+from tests.support.process.harness import Broker
+from tests.support.process.status_page import wait_for
+
+
+def test_retained_values_are_marked_as_stored_however_late_they_are_read(tmp_path):
+    stored = {}
+
+    def read():
+        stored.update((one["source"], one["stored"]) for one in values.read.function(gateway, id, 1e-9)["values"])
+        stored.update((one["source"], one["stored"]) for one in values.read.function(gateway, id, 0.01)["values"])
+        return stored
+
+    with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "plc") as plc:
+        for number in range(50):
+            plc.publish_done(f"line/{number}", b"1", qos=1, retain=True)
+        gateway = Gateway(Sources(None, (f"data_dir={broker.data_dir}",)), Caller("test", OPERATOR), print)
+        id = values.watch.function(gateway, "line/#")["id"]
+        wait_for(lambda: len(read()) == 50, "the retained values do not arrive")
+        assert all(stored.values())
+        plc.publish_done("line/7", b"2", qos=1, retain=True)
+        wait_for(lambda: not read()["line/7"], "a new retained message is not live")
+        values.unwatch.function(gateway, id)
