@@ -501,9 +501,9 @@ class Router:
     def status(self, now: int, brief: bool = False) -> CoreStatus:
         return report.status(self.core, now, brief)
 
-    def sessions(self, now: int) -> Iterator[SessionRow]:
-        """Iterate over the sessions; safe across event-loop iterations."""
-        return report.session_rows(self.core, now)
+    def sessions(self, now: int, without: set[str] | None = None) -> Iterator[SessionRow]:
+        """Iterate over the sessions, except for some client ids; safe across event-loop iterations."""
+        return report.session_rows(self.core, now, without)
 
     def all_sessions(self) -> list[Session]:
         """List the sessions, which the caller must not change."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import itertools
 from collections.abc import Callable
 from typing import Any, Final, cast, final
 
@@ -19,7 +20,13 @@ from gateway.services.nodes.bridge import Bridge, BridgeError
 from gateway.services.registry import Services
 from gateway.settings.table import Settings, as_toml
 
-_NODE_COMMANDS: Final = ("sparkplug_nodes", "sparkplug_values", "sparkplug_rebirth", "sparkplug_write")
+_NODE_COMMANDS: Final = (
+    "sparkplug_nodes",
+    "sparkplug_online",
+    "sparkplug_values",
+    "sparkplug_rebirth",
+    "sparkplug_write",
+)
 
 
 @final
@@ -59,6 +66,7 @@ class Commands:
             "bans": lambda _: access.bans(turn.now()),
             "unban": lambda request: access.lift(sessions.client_id_of(request), turn.now()),
             "sessions": lambda _: turn.router.sessions(turn.now()),
+            "sessions_by_role": lambda _: sessions.by_role(context, self.settings.collector),
             "session": functools.partial(sessions.show, context),
             "remove": functools.partial(sessions.remove, context),
             "reassign": functools.partial(sessions.reassign, context),
@@ -97,7 +105,9 @@ class Commands:
             raise CommandError("the Sparkplug bridge is disabled: bridge.enabled = false")
         name, node, now = request["cmd"], request.get("node"), self._turn.now()
         if name == "sparkplug_nodes":
-            return self._bridge.nodes()
+            return self._nodes(request)
+        if name == "sparkplug_online":
+            return self._bridge.online()
         if not isinstance(node, str):
             raise CommandError(f"{name} needs a node")
         try:
@@ -112,6 +122,14 @@ class Commands:
             raise CommandError(str(e)) from e
         self._turn.touch()
         return True
+
+    def _nodes(self, request: Request) -> Any:
+        """List all nodes, or only one ``node``, or the first ``most`` whose names contain ``find`` in any case."""
+        node, find, most = request.get("node"), request.get("find", ""), request.get("most")
+        if not isinstance(find, str) or not (most is None or (type(most) is int and 0 <= most < 1 << 31)):
+            raise CommandError("sparkplug_nodes: expected find as text and most as a whole number")
+        found = self._bridge.nodes(lambda key: node in (None, key) and find.casefold() in key.casefold())
+        return itertools.islice(found, most)
 
     def _doctor(self, _request: Request) -> Any:
         from gateway.doctor.diagnostics import collect

@@ -1,11 +1,14 @@
-"""The control commands for one session and its queue. They raise CommandError."""
+"""The control commands for sessions and their queues. They raise CommandError."""
 
+from collections.abc import Iterator, Sequence
 from typing import Any
 
+from gateway.core.base.commands import is_from_host
 from gateway.core.queue_edit import NO_QUEUE, PRESENT
 from gateway.net.control import CommandError
 from gateway.services.base import Context, Request
-from gateway.status.sessions import EditProgress, SessionRow
+from gateway.settings.groups.collector import CollectorRule
+from gateway.status.sessions import EditProgress, SenderRow, SessionRow
 
 
 def client_id_of(request: Request) -> str:
@@ -21,6 +24,24 @@ def show(context: Context, request: Request) -> SessionRow:
     if session is None:
         raise CommandError(f"no session for {client_id}")
     return session
+
+
+def by_role(context: Context, collectors: Sequence[CollectorRule]) -> dict[str, Iterator[SenderRow | SessionRow]]:
+    """List the ``senders`` briefly, and then all other sessions and groups in full, as ``receivers``."""
+    turn, senders = context.turn, set[str]()
+    users, client_ids = {rule.name for rule in collectors}, {rule.client_id for rule in collectors}
+
+    def brief() -> Iterator[SenderRow]:
+        for one in turn.router.all_sessions():
+            is_collector = one.user in users or one.client_id in client_ids
+            if not (is_collector or one.client_id.startswith("$")) and all(map(is_from_host, one.subscriptions)):
+                senders.add(one.client_id)
+                yield {
+                    "client_id": one.client_id, "user": one.user or None, "connected": one.client is not None,
+                    "peer": None if one.client is None else one.client.peer,
+                }  # fmt: skip
+
+    return {"senders": brief(), "receivers": turn.router.sessions(turn.now(), senders)}
 
 
 def remove(context: Context, request: Request) -> bool:

@@ -54,6 +54,15 @@ class SessionRow(SessionFields):
     peer: str | None
 
 
+class SenderRow(TypedDict):
+    """The part of a ``SessionRow`` that describes a client which takes no data."""
+
+    client_id: str
+    user: NotRequired[str | None]
+    connected: bool
+    peer: str | None
+
+
 def subscriptions_of(row: SessionRow) -> list[SubscriptionRow]:
     """Return the listed subscriptions; a brief row lists none."""
     subscriptions = row["subscriptions"]

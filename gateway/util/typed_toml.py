@@ -54,6 +54,8 @@ def parse(data: bytes) -> Document:
 
 def load(data: bytes) -> dict[str, Any]:
     """Return a file's tables. Raises TextError, also for a value that may have been misread."""
+    with contextlib.suppress(ValueError, RecursionError):
+        return tomllib.loads(data.decode("utf-8-sig"))
     return _table(repaired(data))
 
 

@@ -48,20 +48,20 @@ class Editing:
         self._pages = pages
 
     async def show(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return self._table(visitor, {}, "", 200)
+        return await self._table(visitor, {}, "", 200)
 
     async def review(self, request: Request, visitor: Visitor, form: Form) -> Response:
         try:
-            settings = self._state.settings.reload()
+            settings = await self._state.saved.read()
             changes = asked(form, settings)
             if not changes:
-                return self._table(visitor, {}, "Nothing was changed.", 200)
+                return await self._table(visitor, {}, "Nothing was changed.", 200)
             path = self._path()
             before = read(path)
             after = planned(path, meant(changes))
             own = check(path, after)
         except SettingsError as error:
-            return self._table(visitor, form, str(error), 422)
+            return await self._table(visitor, form, str(error), 422)
         deleted = await self._deletions(request, visitor, changes)
         values = self._pages.frame(
             visitor, "Change these settings?", HERE, file=str(path), changes=json.dumps(changes), base=mark(before),
@@ -82,12 +82,14 @@ class Editing:
             discard = {"discard": True} if "discard" in form else {}
             saved = await self._pages.run(config.change, request, visitor, set=meant(changes), **discard)
         except (ValueError, RecursionError):
-            return self._table(visitor, {}, "Invalid form: reload the page.", 422)
+            return await self._table(visitor, {}, "Invalid form: reload the page.", 422)
         except SettingsError as error:
-            return self._table(visitor, {}, str(error), 409)
+            return await self._table(visitor, {}, str(error), 409)
         except HttpError as error:
             typed = {PREFIX + name: text for name, text in changes.items()}
-            return self._table(visitor, typed, reworded(str(error), (DISCARD,)), 403 if error.status == 403 else 409)
+            return await self._table(
+                visitor, typed, reworded(str(error), (DISCARD,)), 403 if error.status == 403 else 409
+            )
         values = self._pages.frame(
             visitor, "Settings changed", HERE, file=str(path), names=list(changes), later=saved["later"],
             fault=saved["fault"] if saved["running"] else "it is not running", confirm_s=saved.get("confirm_within_s"),
@@ -117,9 +119,9 @@ class Editing:
         wanted = {name: TABLE[name].kind.show(TABLE[name].kind.parse(value)) for name, value in meant(changes).items()}
         return [n for n in changes if value_of(own, n) != wanted[n] or value_of(now, n) != value_of(was, n)]
 
-    def _table(self, visitor: Visitor, form: Form, fault: str, status: int) -> Response:
+    async def _table(self, visitor: Visitor, form: Form, fault: str, status: int) -> Response:
         try:
-            settings = self._state.settings.reload()
+            settings = await self._state.saved.read()
         except SettingsError as error:
             settings, fault = self._state.settings, fault or str(error)
         path = self._state.settings.sources.config

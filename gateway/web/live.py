@@ -24,18 +24,16 @@ async def live(state: PageState, request: Request) -> Response:
 
 
 async def _events(state: PageState, request: Request, name: str, subject: str) -> AsyncIterator[str]:
-    sent: dict[str, str] = {}
+    sent_view = sent_line = ""
     state.poll.look()
     try:
         while state.access.admits(request, visitor := state.access.visitor(request)):
             number, is_admin = state.poll.number, state.callers.of_visitor(request, visitor).is_admin
-            # first: it may be what asks the broker
-            view = await state.view(name, subject, is_admin) if name else ""
+            if name and (view := await state.view(name, subject, is_admin)) != sent_view:
+                yield event("view", sent_view := view)
             await state.health()
-            for kind, text in (("state", state.status_line()), ("view", view)):
-                if sent.get(kind, "") != text:
-                    sent[kind] = text
-                    yield event(kind, text)
+            if (line := state.status_line()) != sent_line:
+                yield event("state", sent_line := line)
             try:
                 await asyncio.wait_for(state.poll.next(number), QUIET_S)
             except TimeoutError:

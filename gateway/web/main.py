@@ -81,7 +81,7 @@ async def _serve(settings: Settings, log: Log, companion: bool) -> None:
     poll = Poll(Control(settings.control_socket), max(SESSIONS, settings.http_session_metrics))
     state = PageState(settings, access, poll, Control(settings.control_socket), log)
     serving = Serving(settings, application(state), log)
-    tasks = [asyncio.create_task(poll.run())]
+    tasks: list[asyncio.Task[object]] = [asyncio.create_task(poll.run()), asyncio.create_task(state.saved.last_valid())]
     if companion and settings_faults.is_service():
         tasks.append(asyncio.create_task(Fallback(settings, serving, log, stopping.set).run()))
     try:

@@ -53,8 +53,8 @@ class OutageTest:
         with contextlib.suppress(OSError):  # health reports a failing disk
             replace(self._path, json.dumps(saved._asdict() | {"has_delivered": self.has_delivered}).encode())
 
-    def take(self, status: Status, sessions: Iterable[SessionRow], now: int) -> None:
-        """Look at the queues. ``sessions`` may leave out short ones."""
+    def take(self, status: Status, sessions: Iterable[SessionRow], now: int, senders: int = 0) -> None:
+        """Look at the queues. ``sessions`` may leave out short ones; it does leave out so many ``senders``."""
         old = saved = self.progress
         if old.passed:
             return
@@ -72,7 +72,7 @@ class OutageTest:
             new = Progress()
         elif own is not None and own not in offline and own["oldest_ms"] < WAITED_MS:
             new = old._replace(passed=now) if old.is_long_enough and old.restarted else Progress()
-        elif own is None and len(rows) >= status["sessions"]["total"] - len(hosts):
+        elif own is None and len(rows) + senders >= status["sessions"]["total"] - len(hosts):
             new = Progress()
         # A forgotten session is offline for good, so the outage that began last is taken for the test.
         latest = min(offline, key=lambda row: row["oldest_ms"], default=None)

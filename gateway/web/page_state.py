@@ -13,8 +13,6 @@ from gateway.auth.tokens import READ_ONLY, Tokens
 from gateway.commission import profiles
 from gateway.commission.profiles import Profile
 from gateway.doctor.finding import Report
-from gateway.doctor.report import report
-from gateway.doctor.snapshot import Ask
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operations import health as operations
 from gateway.settings.table import Settings
@@ -35,7 +33,7 @@ from gateway.web.views.values import NodeValues
 
 HEALTH_SHARE: Final = 20  # the health takes at most a twentieth of the time,
 HEALTH_S_MAX: Final = 30.0  # unless it would get older than this
-LARGE: Final = 300  # with more sessions or declared sources, a page does not wait for the health
+LARGE: Final = 300  # with more sessions or declared sources, a page loads without waiting for the health
 _HEADER: Final = Caller("the web UI", READ_ONLY)
 PROFILES_S: Final = 60.0
 LOOKED_AT_MAX: Final = 20  # nodes whose values are followed at a time
@@ -45,6 +43,12 @@ SHARE: Final = 50  # an answer takes at most a fiftieth of the broker's time
 class Wanted(NamedTuple):
     subject: str  # an id, or the text to search for
     is_admin: bool
+    waits: bool  # for a new health verdict
+
+
+class Judged(NamedTuple):
+    health: Health
+    doctor: Report
 
 
 @final
@@ -60,7 +64,8 @@ class PageState:
         self.pages = Pages()
         self.callers = Callers(access, Tokens(settings.data_dir / TOKENS), log)
         self.runner = Runner(settings, log)
-        self.plant = Plant(settings, self.ask)
+        self.saved = self.runner.saved
+        self.plant = Plant(self.saved, control, self.ask)
         self.outage = OutageTest(settings.data_dir)
         poll.on_report = lambda report: self.outage.take(report["status"], report["sessions"], utc_ms())
         self._made: dict[tuple[str, Wanted, tzinfo | None], tuple[int, Markup]] = {}
@@ -68,14 +73,14 @@ class PageState:
         self._values: dict[str, NodeValues] = {}
         self._profiles: dict[str, Profile] = {}
         self._profiles_until = 0.0
-        self._health: Health | None = None
-        self._health_error = ""
+        self._judged: Judged | None = None
+        self.health_error = ""
         self._health_at = self._health_until = 0.0
         self._judging = asyncio.Lock()
 
-    async def view(self, name: str, subject: str = "", is_admin: bool = False) -> Markup:
+    async def view(self, name: str, subject: str = "", is_admin: bool = False, waits: bool = True) -> Markup:
         """Render the live part of a page, once per broker report."""
-        wanted = Wanted(subject, is_admin)
+        wanted = Wanted(subject, is_admin, waits)
         key = name, wanted, times.zone()
         number, made = self._made.get(key, (-1, Markup()))
         if number == self.poll.number:
@@ -93,44 +98,52 @@ class PageState:
 
     def forget(self) -> None:
         """Drop all that is cached, so that the next page shows the effect of a form."""
+        self.poll.expire()
         self._made.clear()
         self._answers.clear()
-        self._health, self._health_until = None, 0.0
+        self._judged, self._health_until = None, 0.0
 
     def status_line(self) -> Markup:
         """Return the status line at the top of each page."""
-        error = self.poll.error or self._health_error
-        return self.pages.fragment("live/state", advice.header(self._recent_health(), error))
+        recent, error = self._recent(), self.poll.error or self.health_error
+        return self.pages.fragment("live/state", advice.header(recent and recent.health, error))
 
-    def _recent_health(self) -> Health | None:
+    def _recent(self) -> Judged | None:
         is_recent = time.monotonic() - self._health_at <= 2 * HEALTH_S_MAX
-        return self._health if self.poll.report is not None and is_recent else None
+        return self._judged if self.poll.report is not None and is_recent else None
 
-    async def quick_health(self) -> Health | None:
-        """Return the health for a page that is loading. On a large gateway, its event stream brings a new one."""
+    async def is_small(self) -> bool:
+        """Tell whether a loading page can wait for the health. Otherwise, its event stream brings it."""
         sessions = 0 if self.poll.report is None else self.poll.report["status"]["sessions"]["total"]
-        if max(sessions, len((await self.plant.settings()).source)) <= LARGE:
-            return await self.health()
-        return self._recent_health()
+        return max(sessions, len((await self.saved.last_valid()).source)) <= LARGE
 
     async def health(self) -> Health | None:
-        """Return the health, or None if the broker does not answer. The longer that takes, the longer it is reused."""
+        judged = await self.judged()
+        return judged and judged.health
+
+    async def judged(self, waits: bool = True) -> Judged | None:
+        """Return the health and the doctor's report, or None if the broker does not answer. The longer they take, the
+        longer they are reused. Without ``waits``, return recent ones or None.
+        """
+        if not waits or self.poll.is_silent:
+            return self._recent()
         async with self._judging:
             began = time.monotonic()
             if began >= self._health_until:
-                saved = await self.plant.settings()
+                saved = await self.saved.last_valid()
                 gateway = Gateway(self.settings.sources, _HEADER, lambda warning: None, self.settings, saved)
                 try:
-                    self._health = await asyncio.to_thread(operations.health.function, gateway)
+                    self._judged = Judged(*await asyncio.to_thread(operations.examine, gateway))
                 except (NoBrokerError, RefusedError) as error:
-                    self._health, self._health_error = None, str(error)
+                    self._judged, self.health_error = None, str(error)
                 else:
                     now = self._health_at = time.monotonic()
-                    self._health_error = ""
+                    self.health_error = ""
+                    self._made.clear()
                     self._health_until = now + min(max(0.9, HEALTH_SHARE * (now - began)), HEALTH_S_MAX)
-        return self._health
+        return self._judged
 
-    async def ask(self, command: str, made: Callable[[Any], Any] | None = None, **arguments: str) -> Any:
+    async def ask(self, command: str, made: Callable[[Any], Any] | None = None, **arguments: object) -> Any:
         """Send a request to the broker, optionally transform the result, and cache it for a time proportional to the
         request's cost.
         """
@@ -140,6 +153,8 @@ class PageState:
         began = time.monotonic()
         if began < until:
             return answer
+        if self.poll.is_silent:
+            raise NoBrokerError(self.poll.error)
         answer = await self.control.ask(question)
         now = time.monotonic()
         if made is not None:
@@ -174,13 +189,15 @@ async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
         [*going.collectors, *going.uplinks, *going.others],
     )
     if state.outage.progress.queue not in ("", *(row["client_id"] for row in report["sessions"])):
-        state.outage.take(report["status"], (await plant.queues()).sessions, now)
+        queues = await plant.queues()
+        state.outage.take(report["status"], queues.sessions, now, len(queues.senders))
     if going.has_delivered:
         state.outage.note_delivery()
     has_source = bool(senders or await plant.accounts())
     has_delivered = bool(receivers) and state.outage.has_delivered
+    judged = await state.judged(wanted.waits)
     return "overview", {
-        "verdict": advice.verdict(await state.quick_health(), wanted.is_admin), "tank": overview.tank(report, history),
+        "verdict": advice.verdict(judged and judged.health, wanted.is_admin), "tank": overview.tank(report),
         "sources": overview.side(senders, history, "in"), "destinations": overview.side(receivers, history, "out"),
         "guide": overview.guide(
             has_source, coming.has_sent, bool(receivers), has_delivered, state.outage.progress, now
@@ -190,13 +207,13 @@ async def _overview(state: PageState, wanted: Wanted) -> tuple[str, Values]:
 
 
 async def _sources(state: PageState, wanted: Wanted) -> tuple[str, Values]:
-    plant, settings = state.plant, await state.plant.settings()
+    plant, settings = state.plant, await state.saved.last_valid()
     found = await plant.sources(state.poll.report and state.poll.report["status"])
     elsewhere = {*(rule.name for rule in settings.collector), *(one.user_name for one in settings.input)}
     accounts = await plant.accounts() if wanted.is_admin else []
     lists = {
         "inputs": found.inputs, "expected": found.expected, "others": found.others,
-        "devices": sources.devices(accounts, (await plant.queues()).sessions, elsewhere),
+        "devices": sources.devices(accounts, await plant.queues(), elsewhere),
     }  # fmt: skip
     return "sources", {name: matching(rows, wanted.subject) for name, rows in lists.items()} | wanted._asdict()
 
@@ -206,7 +223,7 @@ async def _destinations(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     found = await plant.destinations(now)
     lists = {
         "collectors": found.collectors, "uplinks": found.uplinks, "others": found.others,
-        "mappings": list(destinations.mappings(await plant.settings(), now and now.get("mapping"))),
+        "mappings": list(destinations.mappings(await state.saved.last_valid(), now and now.get("mapping"))),
         "dead_letters": destinations.dead_letters((await plant.queues()).sessions),
     }  # fmt: skip
     return "destinations", {name: matching(rows, wanted.subject) for name, rows in lists.items()} | wanted._asdict()
@@ -225,28 +242,29 @@ async def _session(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     return "session", status.session(row, state.poll.history)
 
 
-async def _flows(state: PageState, _: Wanted) -> tuple[str, Values]:
-    return "flows", flows.flows(await state.ask("doctor", _judged))
+async def _flows(state: PageState, wanted: Wanted) -> tuple[str, Values]:
+    await state.poll.fresh()
+    if (judged := await state.judged(wanted.waits)) is not None:
+        return "flows", flows.flows(judged.doctor, wanted.subject)
+    if wanted.waits:
+        raise RefusedError(state.health_error)
+    return "checking", {}
 
 
-def _judged(told: Any) -> Report:
-    return report(told, Ask())
-
-
-async def _sparkplug(state: PageState, _: Wanted) -> tuple[str, Values]:
-    rows = await state.ask("sparkplug_nodes")
+async def _sparkplug(state: PageState, wanted: Wanted) -> tuple[str, Values]:
+    rows = await state.ask("sparkplug_nodes", find=wanted.subject, most=nodes.NODES_MAX)
+    online, host_id = await state.ask("sparkplug_online"), state.settings.bridge_host_id
     decoded = (await state.ask("status")).get("decoded") if state.settings.decoded_enabled else None
-    return "sparkplug", nodes.tree(rows, state.known(), state.settings.bridge_host_id) | {"decoded": decoded}
+    return "sparkplug", nodes.tree(rows, online, wanted.subject, state.known(), host_id) | {"decoded": decoded}
 
 
 async def _node(state: PageState, wanted: Wanted) -> tuple[str, Values]:
     key = wanted.subject
-    rows = await state.ask("sparkplug_nodes")
-    row = next((row for row in rows if row["node"] == key), None)
-    if row is None:
+    rows = await state.ask("sparkplug_nodes", node=key)
+    if not rows:
         raise RefusedError(f"{key} is not a known node")
     values = await state.values_of(key)
-    return "node", nodes.node(row, state.known(), state.settings.bridge_host_id, values)
+    return "node", nodes.node(rows[0], state.known(), state.settings.bridge_host_id, values)
 
 
 async def _log(state: PageState, wanted: Wanted) -> tuple[str, Values]:
@@ -258,7 +276,6 @@ VIEWS: Final[dict[str, Callable[[PageState, Wanted], Awaitable[tuple[str, Values
     "overview": _overview,
     "sources": _sources,
     "destinations": _destinations,
-    "uplinks": _destinations,
     "diagnostics": _diagnostics,
     "sessions": _sessions,
     "session": _session,

@@ -75,7 +75,7 @@ class Guard:
             if not open:
                 with contextlib.suppress(NoBrokerError):  # for the header, which reports a missing broker itself
                     await self._state.poll.fresh()
-                await self._state.quick_health()
+                await self._state.judged(await self._state.is_small())
             response = await page(request, visitor, form)
             if request.method == "POST" and not open:
                 self._state.forget()
@@ -109,7 +109,7 @@ class PageHandlers:
     def frame(self, visitor: Visitor, title: str, here: str, **more: Any) -> Values:
         """Return the template values common to all pages."""
         return {
-            "title": title, "heading": title, "lead": "", "notice": "", "above": "", "below": "", "here": here,
+            "title": title, "lead": "", "notice": "", "above": "", "below": "", "here": here,
             "tabs": TABS, "tab": tab_of(here), "state": self._state.status_line(), "user": visitor.user,
             "token": self._state.access.form_token(visitor), "is_admin": self._is_admin(visitor), **more,
         }  # fmt: skip
@@ -126,28 +126,25 @@ class PageHandlers:
     async def _view(
         self, visitor: Visitor, title: str, here: str, view: str, subject: str = "", **more: Any
     ) -> Response:
-        made = await self._state.view(view, subject, self._is_admin(visitor))
+        made = await self._state.view(view, subject, self._is_admin(visitor), await self._state.is_small())
         values = self.frame(visitor, title, here, view=view, subject=subject, live=made, **more)
         return HTMLResponse(self._state.pages.page("page", values))
 
     async def overview(self, _: Request, visitor: Visitor, __: Form) -> Response:
         return await self._view(visitor, "Overview", "/", "overview")
 
-    async def listing(self, request: Request, visitor: Visitor, name: str, notice: str = "") -> Response:
-        """Show the page of the sources or of the destinations, with the outcome of a form."""
-        if request.method == "POST":
-            self._state.forget()
-            await self._state.quick_health()
+    async def _listing(self, request: Request, visitor: Visitor, title: str, name: str, lead: str = "") -> Response:
+        """Show a view whose rows can be searched."""
         text = request.query_params.get("find", "")[:FILTER_CHARS_MAX]
-        values = {"name": name, "text": text, "token": self._state.access.form_token(visitor)}
+        values = {"name": name, "text": text, "is_beside": not lead, "token": self._state.access.form_token(visitor)}
         above = self._state.pages.fragment("list_tools", values)
-        return await self._view(visitor, name.capitalize(), f"/{name}", name, text, above=above, notice=notice)
+        return await self._view(visitor, title, f"/{name}", name, text, above=above, lead=lead)
 
     async def sources(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        return await self.listing(request, visitor, "sources")
+        return await self._listing(request, visitor, "Sources", "sources")
 
     async def destinations(self, request: Request, visitor: Visitor, _: Form) -> Response:
-        return await self.listing(request, visitor, "destinations")
+        return await self._listing(request, visitor, "Destinations", "destinations")
 
     async def values(self, request: Request, visitor: Visitor, _: Form) -> Response:
         values = self.frame(visitor, "Live values", "/values", filter=request.query_params.get("filter") or "#")
@@ -180,15 +177,15 @@ class PageHandlers:
         values = self.frame(visitor, "End this session?", "/sessions", id=client_id, row=row)
         return HTMLResponse(self._state.pages.page("end", values))
 
-    async def flows(self, _: Request, visitor: Visitor, __: Form) -> Response:
+    async def flows(self, request: Request, visitor: Visitor, _: Form) -> Response:
         lead = (
             "Whether each publisher's messages would reach each collector after an outage, and what to change if not."
         )
-        return await self._view(visitor, "Outage check", "/flows", "flows", lead=lead)
+        return await self._listing(request, visitor, "Outage check", "flows", lead)
 
-    async def sparkplug(self, _: Request, visitor: Visitor, __: Form) -> Response:
+    async def sparkplug(self, request: Request, visitor: Visitor, _: Form) -> Response:
         lead = "Edge nodes and their protection against data loss when a link fails."
-        return await self._view(visitor, "Sparkplug nodes", "/sparkplug", "sparkplug", lead=lead)
+        return await self._listing(request, visitor, "Sparkplug nodes", "sparkplug", lead)
 
     async def node(self, request: Request, visitor: Visitor, _: Form) -> Response:
         key = request.query_params.get("id", "")
@@ -208,9 +205,10 @@ class PageHandlers:
         values: Values = {"fault": "", "report": None, "recent": timeline.RECENT}
         status, now, polled = 200, read_clocks().wall_ms, self._state.poll.report
         try:
-            found = await self.run(report.report, request, visitor, hours=True, **_period(request))
+            found = await self.run(report.report, request, visitor, hours=True, **_selection(request))
             oldest = {row["client_id"]: row["oldest_ms"] for row in polled["sessions"]} if polled else {}
-            values["report"] = timeline.report(found, now, oldest)
+            counts = await self._state.plant.counts()
+            values["report"] = await asyncio.to_thread(timeline.report, found, now, oldest, counts)
         except HttpError as error:
             values["fault"], status = str(error), error.status
         frame = self.frame(visitor, "Report", "/report", query=request.query_params, **values)
@@ -218,7 +216,7 @@ class PageHandlers:
 
     async def report_csv(self, request: Request, visitor: Visitor, _: Form) -> Response:
         try:
-            return respond(Outcome(await self.run(report.csv, request, visitor, **_period(request)), []))
+            return respond(Outcome(await self.run(report.csv, request, visitor, **_selection(request)), []))
         except HttpError as error:
             return PlainTextResponse(f"{error}\n", error.status)
 
@@ -270,9 +268,10 @@ def own_path(to: str) -> str:
     return to if to.startswith("/") and not to.startswith(("//", "/\\")) and to.isprintable() else "/"
 
 
-def _period(request: Request) -> dict[str, str]:
-    """Return the report's arguments for the period that the request asks for. Raises HttpError."""
+def _selection(request: Request) -> dict[str, str]:
+    """Return the report's arguments for the period and source that the request asks for. Raises HttpError."""
     try:
-        return timeline.period(*(request.query_params.get(name, "") for name in ("last", "from", "to")))
+        period = timeline.period(*(request.query_params.get(name, "") for name in ("last", "from", "to")))
     except ValueError as error:
         raise HttpError(422, str(error)) from None
+    return period | {"source": request.query_params.get("source", "").strip()}

@@ -10,14 +10,12 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar, final
 from gateway.auth.policy import Access, AccessError
 from gateway.core.base.acl import DEVICE
 from gateway.services.report import traffic
-from gateway.settings.table import Settings, SettingsError, load
 from gateway.status.alarms import AlarmRow
 from gateway.status.broker import Status
-from gateway.status.sessions import SessionRow
-from gateway.status.sparkplug import NodeRow
 from gateway.util.files import FileVersion, file_version
 from gateway.util.times import utc_ms
-from gateway.web.control import NoBrokerError, RefusedError
+from gateway.web.control import Control, NoBrokerError, RefusedError
+from gateway.web.saved_settings import SavedSettings
 from gateway.web.views import destinations, sources
 from gateway.web.views.destinations import Destinations, Queues
 from gateway.web.views.rates import Rates
@@ -25,7 +23,7 @@ from gateway.web.views.rows import Row
 from gateway.web.views.sources import Machines
 
 T = TypeVar("T")
-_NO_QUEUES: Final = Queues((), {})
+_NO_QUEUES: Final = Queues((), (), {})
 
 
 class Ask(Protocol):
@@ -43,25 +41,16 @@ class Sources(NamedTuple):
 class Plant:
     """What the settings declare is listed even while the broker does not answer."""
 
-    def __init__(self, settings: Settings, ask: Ask) -> None:
-        self._settings = settings
+    def __init__(self, saved: SavedSettings, control: Control, ask: Ask) -> None:
+        self._control = control
+        self._saved = saved
         self._ask = ask
-        self._version = settings.sources.config and file_version(settings.sources.config)
         self._accounts: tuple[FileVersion, list[str]] = (None, [])
         self._source_rates, self._queue_rates = Rates(), Rates()
 
-    async def settings(self) -> Settings:
-        """Return the settings in the file, or the last valid ones."""
-        path = self._settings.sources.config
-        if path is not None and (version := file_version(path)) != self._version:
-            with contextlib.suppress(SettingsError):
-                self._settings = await asyncio.to_thread(load, self._settings.sources)
-            self._version = version
-        return self._settings
-
     async def accounts(self) -> list[str]:
         """Return the users with the role of a device."""
-        path = self._settings.access_file
+        path = (await self._saved.last_valid()).access_file
         if (version := file_version(path)) != self._accounts[0]:
             with contextlib.suppress(AccessError):
                 roles = (await asyncio.to_thread(Access, path)).roles
@@ -69,23 +58,28 @@ class Plant:
         return self._accounts[1]
 
     async def queues(self) -> Queues:
-        def made(rows: list[SessionRow]) -> Queues:
-            totals = {row["client_id"]: row["acknowledged"] for row in rows if "acknowledged" in row}
-            return Queues(rows, self._queue_rates.take(totals, time.monotonic()))
+        def made(answer: dict[str, Any]) -> Queues:
+            totals = {row["client_id"]: row["acknowledged"] for row in answer["receivers"] if "acknowledged" in row}
+            return Queues(answer["receivers"], answer["senders"], self._queue_rates.take(totals, time.monotonic()))
 
-        return await self._answer("sessions", made, _NO_QUEUES)
+        return await self._answer("sessions_by_role", made, _NO_QUEUES)
+
+    async def counts(self) -> list[traffic.Row]:
+        """Return the recorded messages of the sources, as of now."""
+        try:
+            return _counts(await self._control.ask({"cmd": "traffic"}))
+        except (NoBrokerError, RefusedError):
+            return []
 
     async def sources(self, status: Status | None) -> Sources:
-        settings = await self.settings()
+        settings = await self._saved.last_valid()
         rules = settings.expected_sources
 
         def made(answer: dict[str, list[list[str]]]) -> Machines:
-            rows = traffic.stored_rows({key: base64.b64decode(data) for key, data in answer["rows"]})
-            return sources.machines(rows, rules, self._source_rates, time.monotonic())
+            return sources.machines(_counts(answer), rules, self._source_rates, time.monotonic())
 
         found = await self._answer("traffic", made, Machines({}, {}))
-        listed: list[NodeRow] = await self._answer("sparkplug_nodes", None, [])
-        nodes, now = {row["node"]: row for row in listed}, utc_ms()
+        nodes, now = await self._answer("sparkplug_online", None, dict[str, bool]()), utc_ms()
         expected = sources.expected(rules, found, await self._alarms(), nodes, now)
         declared, of_inputs = expected[: len(settings.source)], expected[len(settings.source) :]
         running = [] if status is None else status.get("inputs", [])
@@ -96,7 +90,7 @@ class Plant:
         alarms: dict[str, set[str]] = {}
         for row in await self._alarms():
             alarms.setdefault(row["subject"], set()).add(row["alarm"])
-        return destinations.destinations(await self.settings(), status, await self.queues(), alarms)
+        return destinations.destinations(await self._saved.last_valid(), status, await self.queues(), alarms)
 
     async def _alarms(self) -> list[AlarmRow]:
         return await self._answer("alarms", lambda found: found["active"], [])
@@ -107,3 +101,7 @@ class Plant:
         except (NoBrokerError, RefusedError):
             return absent
         return found
+
+
+def _counts(answer: dict[str, list[list[str]]]) -> list[traffic.Row]:
+    return traffic.stored_rows({key: base64.b64decode(data) for key, data in answer["rows"]})

@@ -6,12 +6,13 @@ from typing import Final, final
 
 from gateway.status.broker import LogLine, Report
 from gateway.util.log import RECENT_LINES
-from gateway.web.control import Control, NoBrokerError, RefusedError
+from gateway.web.control import ANSWER_S, Control, NoBrokerError, RefusedError
 from gateway.web.views.history import History
 
 BUSY_S: Final = 1.0  # poll interval while a page is open
 IDLE_S: Final = 5.0  # otherwise, to keep the charts filled
 SHARE: Final = 50  # the broker's answer takes at most a fiftieth of its time
+TIMED_OUT_S: Final = ANSWER_S / 2
 SESSIONS: Final = 100
 
 
@@ -32,6 +33,8 @@ class Poll:
         self._pid = 0
         self._asked = 0.0
         self._took = 0.0
+        self._is_expired = False
+        self._silent_until = 0.0
         self._told = asyncio.Condition()
         self._wanted = asyncio.Event()
         self._asking = asyncio.Lock()
@@ -50,12 +53,16 @@ class Poll:
     async def ask(self) -> None:
         """Poll now. Failures are stored in ``error``."""
         async with self._asking:
-            began = _now()
+            if self.is_silent:
+                return
+            began, self._is_expired = _now(), False
             after = self.log[-1][0] if self.log else 0
             try:
                 report = await self._control.ask({"cmd": "report", "sessions": self._sessions, "log_after": after})
             except (NoBrokerError, RefusedError) as error:
                 self.report, self.error = None, str(error)
+                if _now() - began >= TIMED_OUT_S:
+                    self._silent_until = _now() + IDLE_S
             else:
                 self._take(report, began, after)
             self._asked = began
@@ -66,11 +73,19 @@ class Poll:
 
     async def fresh(self) -> Report:
         """Return a broker report that is at most one second old. Raises NoBrokerError."""
-        if self.report is None or _now() - self._asked >= BUSY_S:
+        if self.report is None or self._is_expired or _now() - self._asked >= BUSY_S:
             await self.ask()
         if self.report is None:
             raise NoBrokerError(self.error)
         return self.report
+
+    def expire(self) -> None:
+        self._is_expired = True
+
+    @property
+    def is_silent(self) -> bool:
+        """Tell whether a poll has just timed out. A page then waits once, and not for each of its requests."""
+        return _now() < self._silent_until
 
     async def next(self, number: int) -> int:
         """Wait for a poll later than poll ``number``, and return the new poll's number."""

@@ -11,9 +11,10 @@ from gateway.manage.errors import FAILED, INVALID, UNREACHABLE, ForbiddenError, 
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operation import UPLOAD, Operation
 from gateway.server import listener_trial
-from gateway.settings.table import Settings
+from gateway.settings.table import Settings, SettingsError
 from gateway.util.log import Log
 from gateway.web.callers import HttpError
+from gateway.web.saved_settings import SavedSettings
 
 THREADS: Final = 10
 SLOW_MAX: Final = 6  # the other threads stay free for quick requests
@@ -28,6 +29,7 @@ class Outcome(NamedTuple):
 @final
 class Runner:
     def __init__(self, settings: Settings, log: Log) -> None:
+        self.saved = SavedSettings(settings)
         self._settings = settings
         self._log = log
         self._pool = ThreadPoolExecutor(THREADS, "manage")
@@ -44,10 +46,14 @@ class Runner:
 
     async def run(self, operation: Operation[Any, Any], caller: Caller, arguments: Mapping[str, Any]) -> Outcome:
         """Run an operation. Raises HttpError for every expected failure."""
+        saved = None
+        if operation.method == "GET":  # one that makes a change reads the file while it holds the lock
+            with contextlib.suppress(SettingsError):
+                saved = await self.saved.read()
         if operation.slow and self._slow >= SLOW_MAX:
             raise HttpError(429, f"{SLOW_MAX} long operations are running: try again later", {"retry-after": "5"})
         warnings: list[str] = []
-        gateway = Gateway(self._settings.sources, caller, warnings.append, self._settings)
+        gateway = Gateway(self._settings.sources, caller, warnings.append, self._settings, saved)
         self._slow += operation.slow
         try:
             result = await asyncio.get_running_loop().run_in_executor(self._pool, operation.run, gateway, arguments)

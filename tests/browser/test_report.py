@@ -53,6 +53,7 @@ def site(browser: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sit
                 plc.publish_done("line/a", b"%d" % number, qos=1)
                 historian.take(1)
             historian.ping()
+        plc.publish_done("yard/gate", b"open", qos=1)
         control(broker, "discard", client_id="unlucky")
         source = Source("n", plc.publish, utc_ms)
         source.births()
@@ -105,10 +106,20 @@ def test_timeline_shows_delivered_queued_and_missing_and_can_be_downloaded(page:
         see(page, text)
 
 
+def test_selected_source_shows_when_nothing_collected_it(page: Any, site: Site) -> None:
+    page.goto(f"{site.address}/report?last=15m")
+    page.get_by_role("link", name="yard/gate").click()
+    assert "yard/gate" in page.locator("section", has_text="Sent while no destination").inner_text()
+    page.get_by_label("Source or topic").fill("line/a")
+    page.get_by_role("button", name="Show").click()
+    see(page, "Messages of line/a: 30")
+    assert page.get_by_text("Sent while no destination").count() == 0
+
+
 def test_collectors_show_state_and_backlog_and_link_to_their_queues(page: Any, site: Site) -> None:
     page.goto(f"{site.address}/destinations")
     page.locator("li", has_text="ignition").filter(has_text=re.compile(r"disconnected\s*\d+ queued")).first.wait_for()
-    state = re.compile(r"(offline|missing data).*30 queued", re.DOTALL)  # if it was checked before it had subscribed
+    state = re.compile(r"offline.*30 queued", re.DOTALL)
     away = page.locator("li", has_text="line/#").filter(has_text=state).first
     away.get_by_role("link", name="away").click()
     page.get_by_role("heading", name="away").wait_for()

@@ -180,11 +180,11 @@ def longest(core: Core, most: int, now: i64) -> list[SessionRow]:
     return rows
 
 
-def session_rows(core: Core, now: i64) -> Iterator[SessionRow]:
+def session_rows(core: Core, now: i64, without: set[str] | None = None) -> Iterator[SessionRow]:
     """Iterate over sessions and groups, skipping those that end in the meantime."""
     for client_id in list(core.sessions):
         s = core.sessions.get(client_id)
-        if s is not None:
+        if s is not None and (without is None or client_id not in without):
             yield session_row(core, s, now)
     for share in list(core.groups):
         g = core.groups.get(share)

@@ -1,14 +1,24 @@
 """The health verdict of the running broker."""
 
+from typing import TYPE_CHECKING
+
 from gateway.auth.tokens import READ_ONLY
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.status.health import Health, HealthFacts
 
+if TYPE_CHECKING:
+    from gateway.doctor.finding import Report
+
 
 @operation("GET", "/health", READ_ONLY)
 def health(gateway: Gateway) -> Health:
     """Return `ok`, `attention` or `failing`, with the reasons, worst first, and the next step for each."""
+    return examine(gateway)[0]
+
+
+def examine(gateway: Gateway) -> tuple[Health, "Report"]:
+    """Return the health, and the doctor's report that it rests on."""
     from gateway.doctor.health import judge  # most commands need none of these
     from gateway.doctor.report import report
     from gateway.doctor.snapshot import Ask
@@ -16,8 +26,11 @@ def health(gateway: Gateway) -> Health:
     from gateway.services.report.state import stored_destinations
 
     facts: HealthFacts = gateway.ask("health")
-    findings = report(gateway.ask("doctor"), Ask(with_qos0=False)).findings
+    told = gateway.ask("doctor")
+    found = report(told, Ask())
+    # The doctor also checks an ignored session that may be meant as a collector. The health does not.
+    findings = (report(told, Ask(with_qos0=False)) if told.get("ignored") else found).findings
     gaps = open_gaps(gateway)
     known = stored_destinations(read_stored(gateway).rows) if gaps else {}
     undeclared = {one.name for one in known.values() if one.may_be_ignored}
-    return judge(facts["alarms"], findings, gaps, facts["restart_pending"], undeclared)
+    return judge(facts["alarms"], findings, gaps, facts["restart_pending"], undeclared), found

@@ -1,7 +1,7 @@
 """The Sparkplug bridge: handles the core's node events, stores each node's observed state, and requests rebirths."""
 
 import base64
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final, final
 
 from gateway.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
@@ -122,16 +122,24 @@ class Bridge:
                 self._port.keep(KEY + key, self.observer.row(node), now)
         self.observer.changed.clear()
 
-    def nodes(self) -> Iterator[NodeRow]:
-        """Yield the report of each node, by name. The iteration may span many event-loop iterations."""
+    def nodes(self, wanted: Callable[[str], bool] = bool) -> Iterator[NodeRow]:
+        """Yield the report of each wanted node, by name. The iteration may span many event-loop iterations."""
         if self._recorder is not None:
             self._recorder.collect()
+        found = self._all_nodes()
+        return (self.observer.report(found[key]) for key in sorted(filter(wanted, found)))
+
+    def online(self) -> dict[str, bool]:
+        """Tell for each node whether it is connected and has sent its birth."""
+        return {key: node.born and node.client is not None for key, node in self._all_nodes().items()}
+
+    def _all_nodes(self) -> dict[str, Node]:
         found = {node.key: node for node in self._port.nodes() if node.sources}
         silent = [key for key in self.observer.nodes if key not in found]
         for key in silent:
             group, _, edge = key.partition("/")
             found[key] = Node(group, edge)
-        return (self.observer.report(found[key]) for key in sorted(found))
+        return found
 
     def totals(self) -> NodeTotals:
         """Return the counters summed over all nodes. They persist across restarts."""

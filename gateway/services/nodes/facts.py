@@ -75,7 +75,11 @@ class NodeFacts:
 
     def as_dict(self) -> dict[str, Any]:
         """Convert to plain values, for JSON and the store."""
-        return asdict(self)
+        values = {name: getattr(self, name) for name in self.__dataclass_fields__}  # ``asdict`` takes ten times as long
+        for name in ("qos", "since"):
+            values[name] = {kind: list(counts) for kind, counts in values[name].items()}
+        values["upgrade_written"] = list(self.upgrade_written)
+        return values | {"loss_windows": [asdict(window) for window in self.loss_windows]}
 
     @classmethod
     def from_dict(cls, values: Mapping[str, Any]) -> Self:

@@ -94,8 +94,8 @@
     try {
       const { id } = await call("POST", "/api/v1/topics/watch", JSON.stringify({ filter }));
       const url = `/api/v1/topics/watch?id=${id}`;
-      for (;;) {
-        const result = await call("GET", url);
+      for (let seconds = 0.1; ; seconds = Math.min(2 * seconds, 1)) {
+        const result = await call("GET", `${url}&seconds=${seconds}`);
         if (mine !== run) return await call("DELETE", url);
         for (const row of result.topics) {
           const old = topics.get(row.topic);

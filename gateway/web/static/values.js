@@ -7,7 +7,12 @@
   const watching = document.getElementById("watching");
   const LEVELS = { good: "good", uncertain: "warn", stale: "warn" };
   const byName = new Intl.Collator(undefined, { numeric: true }).compare;
-  const sources = new Map();
+  const showAll = document.getElementById("all");
+  const known = new Map();
+  // A browser takes long to lay out a thousand rows.
+  let most = 100;
+  let drawn = [];
+  let last = { more: false, now: 0 };
   let address = "";
 
   const call = async (method, url, body) => {
@@ -22,36 +27,29 @@
 
   const add = (parent, tag, properties) => parent.appendChild(Object.assign(document.createElement(tag), properties));
 
-  // Keeps the children in the order of their names, after the first one, which is a heading.
-  const insert = (parent, tag, name) => {
-    let [low, high] = [1, parent.children.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (byName(name, parent.children[middle].dataset.name) < 0) high = middle;
-      else low = middle + 1;
+  // The rows are made again only when other values are to be shown, so that selected text stays selected.
+  const arrange = (shown) => {
+    if (shown.length === drawn.length && shown.every((one, at) => one === drawn[at])) return;
+    table.replaceChildren(table.tHead);
+    let body = null;
+    for (const one of shown) {
+      if (one.source !== body?.dataset.source) {
+        body = add(table, "tbody");
+        body.dataset.source = one.source;
+        add(add(body, "tr"), "th", { scope: "rowgroup", colSpan: 5, textContent: one.source });
+      }
+      one.row = add(body, "tr");
+      add(one.row, "th", { scope: "row", textContent: one.name || "message" });
+      add(one.row, "td", { className: "num" });
+      add(one.row, "td");
+      add(add(one.row, "td"), "span");
+      add(one.row, "td", { className: "num" });
     }
-    const element = parent.insertBefore(document.createElement(tag), parent.children[low] ?? null);
-    element.dataset.name = name;
-    return element;
+    drawn = shown;
   };
 
-  const rowOf = ({ source, name }) => {
-    if (!sources.has(source)) {
-      const body = insert(table, "tbody", source);
-      add(add(body, "tr"), "th", { scope: "rowgroup", colSpan: 5, textContent: source });
-      sources.set(source, { body, rows: new Map() });
-    }
-    const { body, rows } = sources.get(source);
-    if (!rows.has(name)) {
-      const row = insert(body, "tr", name);
-      add(row, "th", { scope: "row", textContent: name || "message" });
-      add(row, "td", { className: "num" });
-      add(row, "td");
-      add(add(row, "td"), "span");
-      add(row, "td", { className: "num" });
-      rows.set(name, row);
-    }
-    return rows.get(name);
+  const write = (element, text) => {
+    if (element.textContent !== text) element.textContent = text;
   };
 
   const age = (ms) => {
@@ -60,32 +58,38 @@
     return s < 60 ? `${s} s` : s < 7200 ? `${Math.floor(s / 60)} min` : s < 172800 ? `${Math.floor(s / 3600)} h` : `${Math.floor(s / 86400)} d`;
   };
 
-  const narrow = () => {
+  const draw = () => {
     const wanted = named.value.toLowerCase();
-    for (const [source, { body, rows }] of sources) {
-      for (const [name, row] of rows) row.hidden = !`${source}/${name}`.toLowerCase().includes(wanted);
-      body.hidden = [...rows.values()].every((row) => row.hidden);
+    const found = [...known.values()].filter((one) => `${one.source}/${one.name}`.toLowerCase().includes(wanted));
+    found.sort((a, b) => byName(a.source, b.source) || byName(a.name, b.name));
+    arrange(found.slice(0, most));
+    for (const { row, value, stored, unit, quality, time } of drawn) {
+      const [, shown, units, state, since] = row.cells;
+      write(shown, value);
+      shown.classList.toggle("stored", stored);
+      write(units, unit);
+      write(state.firstChild, quality);
+      state.firstChild.className = `tag ${LEVELS[quality] ?? "bad"}`;
+      write(since, time === null ? "unknown" : age(last.now - time));
     }
+    table.hidden = !found.length;
+    showAll.hidden = found.length <= most;
+    const part = drawn.length < known.size ? `${drawn.length} of ` : "";
+    const count = `${part}${known.size} value${known.size === 1 ? "" : "s"}${last.more ? "; narrow the topic filter to see the others" : ""}`;
+    tell(known.size ? count : "Waiting for a message. A value appears when its source next sends it.");
   };
 
-  const draw = ({ values, more, now }) => {
-    for (const one of values) {
-      const row = Object.assign(rowOf(one), { shown: one });
-      row.cells[1].textContent = one.value;
-      if (one.stored) add(row.cells[1], "small", { textContent: "last stored" });
-      row.cells[2].textContent = one.unit;
-      Object.assign(row.cells[3].firstChild, { textContent: one.quality, className: `tag ${LEVELS[one.quality] ?? "bad"}` });
+  const take = (answer) => {
+    for (const one of answer.values) {
+      const key = JSON.stringify([one.source, one.name]);
+      known.set(key, Object.assign(known.get(key) ?? {}, one));
     }
-    const rows = [...sources.values()].flatMap((one) => [...one.rows.values()]);
-    for (const row of rows) row.cells[4].textContent = row.shown.time === null ? "unknown" : age(now - row.shown.time);
-    table.hidden = !rows.length;
-    narrow();
-    const count = `${rows.length} value${rows.length === 1 ? "" : "s"}${more ? "; narrow the topic filter to see the others" : ""}`;
-    tell(rows.length ? count : "Waiting for a message. A value appears when its source next sends it.");
+    last = answer;
+    draw();
   };
 
   const tell = (text, failed) => {
-    if (watching.textContent !== text) watching.textContent = text;
+    write(watching, text);
     watching.className = failed ? "bad" : "soft";
     table.classList.toggle("gone", Boolean(failed));
   };
@@ -94,14 +98,18 @@
     try {
       const { id } = await call("POST", "/api/v1/values/watch", JSON.stringify({ filter: filter.defaultValue }));
       address = `/api/v1/values/watch?id=${id}`;
-      for (let seconds = 0.3; ; seconds = 1) draw(await call("GET", `${address}&seconds=${seconds}`));
+      for (let seconds = 0.1; ; seconds = Math.min(2 * seconds, 1)) take(await call("GET", `${address}&seconds=${seconds}`));
     } catch (error) {
       tell(error.message, true);
       if (![401, 403, 422].includes(error.status)) setTimeout(follow, 3000);
     }
   };
 
-  named.addEventListener("input", narrow);
+  named.addEventListener("input", draw);
+  showAll.addEventListener("click", () => {
+    most = Infinity;
+    draw();
+  });
   addEventListener("pagehide", () => address && call("DELETE", address).catch(() => {}));
   follow();
 })();

@@ -66,6 +66,7 @@ STEPS: Final = {
         "Change the input", "/inputs/edit?name={}", "Check the PLC and its network, or correct the input.", True
     ),
     alarm.INPUT_TAGS: Step("Change the input", "/inputs/edit?name={}", "Correct or remove these tags.", True),
+    alarm.INPUT_CLOCK: Step("Show the values", "/values"),
     alarm.UNCOLLECTED: _DESTINATIONS._replace(
         text="Add its topics to a collector or an uplink. If it is gone, remove the source."
     ),

@@ -11,7 +11,7 @@ from gateway.settings.groups.collector import CollectorRule, is_sparkplug
 from gateway.settings.table import Settings
 from gateway.status.broker import Status
 from gateway.status.drop_reasons import drop_reason
-from gateway.status.sessions import SessionRow, subscriptions_of
+from gateway.status.sessions import SenderRow, SessionRow, subscriptions_of
 from gateway.status.sparkplug import MappingStatus, ReplayRow
 from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import count, size, span
@@ -28,6 +28,7 @@ _ALARM_STATES: Final = {
 
 class Queues(NamedTuple):
     sessions: Sequence[SessionRow]
+    senders: Sequence[SenderRow]  # the other sessions
     rates: Mapping[str, float]  # of acknowledgements, by client id
 
 
@@ -69,9 +70,8 @@ def destinations(
         host = next((host for host in local if _is_host(host, rule, rules)), None)
         local = [one for one in local if one is not host]
         row = _collector(rule, own, host, queues, status is not None)
-        for subject in (rule.name, *(one["client_id"] for one in own)):
-            row = _alarmed(row, alarms.get(subject, set()))
-        collectors.append(row)
+        subjects = (rule.name, *(one["client_id"] for one in own))
+        collectors.append(_alarmed(row, {name for subject in subjects for name in alarms.get(subject, ())}))
     running = {} if status is None else {row["name"]: row for row in status.get("uplinks", [])}
     remote = {host["uplink"]: host for host in hosts}
     uplinks = [_uplink(row, remote.get(name), queues) for name, row in running.items()]
@@ -103,8 +103,11 @@ def _is_host(host: ReplayRow, rule: CollectorRule, rules: Sequence[CollectorRule
 
 
 def _alarmed(row: Row, alarms: set[str]) -> Row:
-    state, level = next((found for name, found in _ALARM_STATES.items() if name in alarms), (row.state, row.level))
-    return row._replace(state=state, level=level)
+    """Show the first alarm as the state. A state that already tells of trouble, such as "offline", stays before it."""
+    state, level = next((found for name, found in _ALARM_STATES.items() if name in alarms), ("", ""))
+    if state and row.level != GOOD:
+        state = f"{row.state}, {state}"
+    return row._replace(state=state, level=level) if state else row
 
 
 def _collector(
@@ -190,10 +193,11 @@ def mappings(settings: Settings, status: MappingStatus | None) -> Iterator[Row]:
     for one in settings.mapping:
         row = Row(one.name, "mapping", "not running", WARN, f"{one.topic} to {one.group}/{one.node}", key=one.name)
         if status is not None and (use := uses.get(one.name)) is not None:
+            figures = (use["mapped"], "mapped"), (use["refused"], "refused"), (status["queued"], "queued for mapping")
             error = status["error"] or use["last_refusal"] or ""
             row = row._replace(
                 state=status["state"], level=WARN if status["error"] else GOOD, error=error,
-                figure=f"{count(use['mapped'])} mapped" + f", {count(use['refused'])} refused" * bool(use["refused"]),
+                figure=", ".join(f"{count(n)} {word}" for n, word in figures if n or word == "mapped"),
                 facts=(("nodes", count(use["nodes"])), ("metrics", count(use["metrics"]))),
             )  # fmt: skip
         yield row

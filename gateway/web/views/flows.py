@@ -17,8 +17,14 @@ FINDINGS_MAX: Final = 100
 FLOWS_MAX: Final = 200
 
 
-def flows(report: Report) -> Values:
-    """Return the findings, worst first, and the message flows that they concern."""
+def flows(report: Report, text: str = "") -> Values:
+    """Return the findings, worst first, and the message flows that they concern; only those that contain ``text``."""
+
+    def has(*words: str) -> bool:
+        return text.casefold() in " ".join(words).casefold()
+
+    findings = [one for one in report.findings if has(one.severity, one.what, one.publisher, one.collector, one.topic)]
+    found = [one for one in report.flows if has(one.publisher, one.collector, *one.topics, BUFFERED[one.buffered][0])]
     counts = report.counts()
     outage = span(report.outage_s * 1000)
     if not report.flows:
@@ -31,10 +37,12 @@ def flows(report: Report) -> Values:
         headline = f"Every flow is buffered for an outage of {outage}"
     return {
         "headline": headline,
-        "findings": [_finding(finding) for finding in report.findings[:FINDINGS_MAX]],
-        "more_findings": max(0, len(report.findings) - FINDINGS_MAX),
-        "flows": [_flow(flow) for flow in report.flows[:FLOWS_MAX]],
-        "more_flows": max(0, len(report.flows) - FLOWS_MAX) + report.flows_left_out,
+        "findings": [_finding(finding) for finding in findings[:FINDINGS_MAX]],
+        "more_findings": max(0, len(findings) - FINDINGS_MAX),
+        "flows": [_flow(flow) for flow in found[:FLOWS_MAX]],
+        "more_flows": max(0, len(found) - FLOWS_MAX),
+        "left_out": report.flows_left_out,
+        "is_search": bool(text),
     }
 
 
@@ -45,7 +53,7 @@ def _finding(finding: Finding) -> Values:
 
 def _flow(flow: Flow) -> Values:
     more = flow.topic_count - 1
-    words, level = BUFFERED.get(flow.buffered, (flow.buffered, ""))
+    words, level = BUFFERED[flow.buffered]
     published = "/".join(map(str, flow.publish_qos))
     return {
         "key": f"{flow.publisher}/{flow.collector}/{flow.topics[0]}",

@@ -1,6 +1,6 @@
 """Template values for Sparkplug nodes."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from gateway.commission.guarantee_levels import Step
@@ -12,7 +12,7 @@ from gateway.web.render import Values
 from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
 
-NODES_MAX: Final = 200  # in the list
+NODES_MAX: Final = 100  # in the list
 DEVICES_MAX: Final = 20  # of each
 STEPS: Final = {
     Step.DEVICE: "the device retransmits",
@@ -40,17 +40,18 @@ WHY: Final = {
 }  # fmt: skip
 
 
-def tree(rows: Iterable[NodeRow], known: dict[str, Profile], host_id: str) -> Values:
-    """Return the groups with their nodes."""
+def tree(
+    rows: Iterable[NodeRow], online: Mapping[str, bool], text: str, known: dict[str, Profile], host_id: str
+) -> Values:
+    """Return the groups with their nodes. ``rows`` are the first of those whose names contain ``text``."""
     groups: dict[str, list[Values]] = {}
-    all_rows = list(rows)
-    for row in all_rows[:NODES_MAX]:
+    for row in rows:
         group, _, edge = row["node"].partition("/")
         groups.setdefault(group, []).append(brief(row, known, host_id) | {"edge": edge})
-    online = sum(_online(row) for row in all_rows)
+    matches = sum(text.casefold() in key.casefold() for key in online)
     return {
         "groups": [{"group": group, "nodes": nodes} for group, nodes in groups.items()],
-        "total": len(all_rows), "online": online, "more": max(0, len(all_rows) - NODES_MAX),
+        "total": len(online), "online": sum(online.values()), "more": max(0, matches - NODES_MAX),
     }  # fmt: skip
 
 

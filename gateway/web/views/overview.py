@@ -18,7 +18,7 @@ BASIN_DEPTH: Final = 118
 PASSED_SHOWN_MS: Final = 86_400_000  # then the guide is gone
 
 
-def tank(report: Report, history: History) -> Values:
+def tank(report: Report) -> Values:
     status = report["status"]
     store, queue, drain = status["store"], status["queue"], status["drain"]
     fill = min(1.0, store["used_bytes"] / store["max_bytes"]) if store["max_bytes"] else 0.0
@@ -29,7 +29,7 @@ def tank(report: Report, history: History) -> Values:
         "fill": fill, "surface": f"{BASIN_FLOOR - level * BASIN_DEPTH:.1f}",
         "lasts": None if (lasts_s := store.get("lasts_s")) is None else hours(lasts_s),
         "percent": percent(store["used_bytes"], store["max_bytes"]), "budget": size(store["max_bytes"]),
-        "eta": eta(drain["eta_s"]) if drain["eta_s"] else "", "chart": chart(history.series.get("queue")),
+        "eta": eta(drain["eta_s"]) if drain["eta_s"] else "",
     }  # fmt: skip
 
 

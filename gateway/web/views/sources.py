@@ -14,10 +14,9 @@ from gateway.settings.groups.input import InputRow
 from gateway.settings.groups.source import SourceRule
 from gateway.status.alarms import AlarmRow
 from gateway.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text
-from gateway.status.sessions import SessionRow
-from gateway.status.sparkplug import NodeRow
+from gateway.status.sessions import SenderRow
 from gateway.util.units import count, span
-from gateway.web.views.destinations import is_reader
+from gateway.web.views.destinations import Queues, is_reader
 from gateway.web.views.rates import Rates
 from gateway.web.views.rows import BAD, GOOD, WARN, Row, link, per_second
 
@@ -57,7 +56,7 @@ def machines(rows: Iterable[traffic.Row], rules: Sequence[SourceRule], rates: Ra
 
 
 def expected(
-    rules: Iterable[SourceRule], found: Machines, alarms: Iterable[AlarmRow], nodes: Mapping[str, NodeRow], now: int
+    rules: Iterable[SourceRule], found: Machines, alarms: Iterable[AlarmRow], nodes: Mapping[str, bool], now: int
 ) -> list[Row]:
     active = {(row["alarm"], row["subject"]) for row in alarms}
     rows = []
@@ -94,21 +93,21 @@ def inputs(declared: Iterable[InputRow], running: Iterable[InputStatus], as_sour
     return rows
 
 
-def others(found: Machines, nodes: Mapping[str, NodeRow], now: int) -> list[Row]:
+def others(found: Machines, nodes: Mapping[str, bool], now: int) -> list[Row]:
     recent = ((name, heard) for name, heard in found.others.items() if now - heard.last < LISTED_MS)
     return [_machine(name, heard, QUIET_MS, nodes, now) for name, heard in recent]
 
 
-def _machine(filter: str, heard: Heard | None, quiet_ms: int, nodes: Mapping[str, NodeRow], now: int) -> Row:
+def _machine(filter: str, heard: Heard | None, quiet_ms: int, nodes: Mapping[str, bool], now: int) -> Row:
     key = node_of(filter)
-    kind, node = "Sparkplug node" if key else "MQTT", nodes.get(key)
-    href = link("/values", filter=filter) if node is None else link("/node", id=key)
+    kind, is_online = "Sparkplug node" if key else "MQTT", nodes.get(key)
+    href = link("/values", filter=filter) if is_online is None else link("/node", id=key)
     if heard is None:
         return Row(key or filter, kind, "no message yet", "", href=href)
     age = max(now - heard.last, 0)
     state, level = ("sending", GOOD) if age <= quiet_ms else ("quiet", "")
-    if node is not None:
-        state, level = ("online", GOOD) if node["connected"] and node["born"] else ("offline", WARN)
+    if is_online is not None:
+        state, level = ("online", GOOD) if is_online else ("offline", WARN)
     return Row(key or filter, kind, state, level, rate=per_second(heard.rate), figure=ago(age), href=href)
 
 
@@ -116,23 +115,25 @@ def ago(age_ms: int) -> str:
     return "just now" if age_ms < 10_000 else f"{age_ms // 1000} s ago" if age_ms < 60_000 else f"{span(age_ms)} ago"
 
 
-def devices(accounts: Iterable[str], sessions: Iterable[SessionRow], elsewhere: Collection[str]) -> list[Row]:
+def devices(accounts: Iterable[str], queues: Queues, elsewhere: Collection[str]) -> list[Row]:
     """List the device accounts with their clients, and then the other clients that read no data.
 
     ``elsewhere`` has the users that other lists show.
     """
-    by_user: dict[str, list[SessionRow]] = {name: [] for name in accounts}
+    by_user: dict[str, list[SenderRow]] = {name: [] for name in accounts}
     rows = []
+    readers = {one["client_id"] for one in queues.sessions if is_reader(one)}
+    sessions: list[SenderRow] = [*queues.senders, *queues.sessions]
     for one in sessions:
-        user = one.get("user") or ""
+        client_id, user = one["client_id"], one.get("user") or ""
         if user in by_user:
             by_user[user].append(one)
-        elif not (one["client_id"].startswith(("$", MONITOR_PREFIX)) or user in elsewhere or is_reader(one)):
-            rows.append(_device(one["client_id"] or "(no name)", f"user {user}" if user else "no login", [one]))
+        elif not (client_id.startswith(("$", MONITOR_PREFIX)) or user in elsewhere or client_id in readers):
+            rows.append(_device(client_id or "(no name)", f"user {user}" if user else "no login", [one]))
     return [_device(name, "device", own)._replace(key=name) for name, own in by_user.items()] + rows
 
 
-def _device(name: str, kind: str, sessions: list[SessionRow]) -> Row:
+def _device(name: str, kind: str, sessions: list[SenderRow]) -> Row:
     here = [one for one in sessions if one["connected"]]
     href = link("/session", id=(here or sessions)[0]["client_id"]) if sessions else ""
     if not here:

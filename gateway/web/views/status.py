@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from gateway.core.base.uplink_config import DECODED_ID, MAPPING_ID
 from gateway.status.broker import DelayedStatus, LogLine, Report, Status
 from gateway.status.drop_reasons import drop_reason
 from gateway.status.sessions import SessionRow, subscriptions_of
@@ -46,10 +47,10 @@ def diagnostics(report: Report, history: History) -> Values:
         "drops": drops,
         "fill": fill, "percent": percent(store["used_bytes"], store["max_bytes"]),
         "used": size(store["used_bytes"]), "budget": size(store["max_bytes"]), "free": size(store["free_bytes"]),
-        "file": size(store["file_bytes"]), "written": size(store["bytes_written"]), "per_day": size(int(per_day)),
+        "written": size(store["bytes_written"]), "per_day": size(int(per_day)),
         "commits": count(store["commits"]), "failed": store["failed_commits"], "damaged": store["damaged"],
         "p50": f"{store['commit_ms_p50']:.1f} ms", "p99": f"{store['commit_ms_p99']:.1f} ms",
-        "slowest": f"{store['commit_ms_max']:.0f} ms", "error": store["error"],
+        "error": store["error"],
         "wear": _wear(status.get("wear")),
         "draining": drain["sessions"], "drain_rate": rate(drain["messages_s"]),
         "eta": "" if drain["eta_s"] is None and not drain["messages_s"] else eta(drain["eta_s"]),
@@ -76,13 +77,14 @@ def sessions(report: Report, history: History) -> Values:
 def session_row(row: SessionRow, drawn: Chart) -> Values:
     """Return the template values of a session or shared group."""
     group = row["kind"] == "group"
+    kind = "group" if group else "service" if row["client_id"] in (DECODED_ID, MAPPING_ID) else ""  # neither connects
     queued, drained_s = row["queue_messages"], row.get("drained_s")
     return {
         "id": row["client_id"], "name": row["client_id"] or "(no name)", "chart": drawn, "group": group,
-        "state": "group" if group else "here" if row["connected"] else "away",
+        "state": kind or ("here" if row["connected"] else "away"),
         "peer": row["peer"] or "", "version": row["version"], "path": row.get("path") or "",
         "persistent": row["persistent"], "owner": f"user {user}" if (user := row.get("user")) else "",
-        "queued": count(queued), "waits": queued > 0, "bytes": size(row["queue_bytes"]),
+        "queued": count(queued), "bytes": size(row["queue_bytes"]),
         "oldest": span(row["oldest_ms"]) if queued else "", "inflight": row["inflight"], "window": row["window"],
         "rate": None if drained_s is None else rate(drained_s),
         "eta": eta(row.get("eta_s")) if drained_s is not None else "",

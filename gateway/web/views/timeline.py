@@ -1,13 +1,15 @@
 """Template values for the completeness report: a timeline for each destination, the gaps and the sources."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Final, NamedTuple
 
 from gateway.core.base.uplink_config import SESSION_PREFIX, dead_queue_of
 from gateway.manage.operations.resend import OUTSIDE_LOG
+from gateway.services.report import traffic
+from gateway.services.report.coverage import Span
 from gateway.status.report import (
     COMPLETE,
     INCOMPLETE,
@@ -41,6 +43,7 @@ SOURCES_NAMED: Final = 5  # of one gap
 DESTINATIONS_MAX: Final = 100
 ROWS_MAX: Final = 200
 _HOUR_MS: Final = 3_600_000
+_DETAILED_MS: Final = 12 * _HOUR_MS  # in a longer period, an hour is only a few columns wide
 _DAY_S: Final = 86_400
 _STEPS_S: Final = (
     5, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14_400, 21_600, 43_200,
@@ -112,10 +115,36 @@ def ticks(since: int, until: int) -> list[Values]:
     return found
 
 
-def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int]) -> Values:
-    """``oldest_ms`` has the age of the oldest message of the queues for which it is known."""
+def arrivals(rows: Sequence[traffic.Row], since: int, until: int) -> list[Span]:
+    """Return the times within a period in which messages may have arrived. Deliveries are only counted by the hour,
+    and these times narrow them down.
+    """
+    if not rows or until - since > _DETAILED_MS:
+        return [(since, until)]
+    spans = [(since, min(row.first for row in rows) // _HOUR_MS * _HOUR_MS - 1)]  # older records have been deleted
+    for row in rows:
+        if row.first <= until and row.last >= since:
+            spans += (run[:2] for runs in row.runs().values() for run in runs)
+    found: list[Span] = []
+    for first, last in sorted(span for span in spans if since <= span[1] and span[0] <= until):
+        if found and first <= found[-1][1] + (until - since) // COLUMNS:
+            found[-1] = found[-1][0], max(found[-1][1], last)
+        else:
+            found.append((first, last))
+    return found
+
+
+def _within(spans: Iterable[Span], first: int, last: int) -> Iterator[Span]:
+    return ((max(start, first), min(end, last)) for start, end in spans if start <= last and end >= first)
+
+
+def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Sequence[traffic.Row] = ()) -> Values:
+    """``oldest_ms`` has the age of the oldest message of the queues for which it is known, and ``counts`` the recorded
+    messages of the sources.
+    """
     since = found["from"]
     until = max(min(found["to"], now_ms), since + 1)
+    arrived, uncollected = arrivals(counts, since, until), found.get("uncollected", [])
     destinations = sorted(
         found["destinations"], key=lambda row: (bool(row.get("ignored")), row["verdict"] in (COMPLETE, SENT))
     )
@@ -132,7 +161,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int]) -> Values:
         "destinations": [
             _destination(
                 row, [gap for gap in gaps if _concerns(gap.rows[0], row, upstream)], since, until,
-                now_ms - oldest_ms.get(row["name"], now_ms),
+                now_ms - oldest_ms.get(row["name"], now_ms), arrived,
             )
             for row in destinations[:DESTINATIONS_MAX]
         ],
@@ -141,6 +170,9 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int]) -> Values:
         "more_gaps": max(0, len(gaps) - ROWS_MAX),
         "sources": [_source(row) for row in sources[:ROWS_MAX]],
         "more_sources": max(0, len(sources) - ROWS_MAX),
+        "source_messages": None if (sent := found.get("source_messages")) is None else count(sent),
+        "uncollected": [(row["source"], range_of(row["from"], row["to"])) for row in uncollected[:ROWS_MAX]],
+        "more_uncollected": max(0, len(uncollected) - ROWS_MAX),
         "interruptions": [
             {
                 "source": one["source"], "since": clock_of(one["from"]), "why": describe(one["cause"]),
@@ -175,7 +207,9 @@ def _concerns(gap: GapRow, row: DestinationRow, upstream: set[str | None]) -> bo
     return gap["destination"] in upstream and counted
 
 
-def _destination(row: DestinationRow, gaps: list[Gap], since: int, until: int, waits_since: int) -> Values:
+def _destination(
+    row: DestinationRow, gaps: list[Gap], since: int, until: int, waits_since: int, arrived: list[Span]
+) -> Values:
     spans = [("unknown" if gap.rows[0]["messages"] is None else "missing", gap.first, gap.last) for gap in gaps]
     waits = False
     for hour in row["hours"]:
@@ -184,7 +218,7 @@ def _destination(row: DestinationRow, gaps: list[Gap], since: int, until: int, w
             waits = True
             spans.append(("queued", min(max(first, waits_since), last), last))
         if hour["acknowledged"] or hour["sent"] or (hour["queued"] and not row["backlog"]):
-            spans.append(("sent" if hour["sent"] else "delivered", first, last))
+            spans += (("sent" if hour["sent"] else "delivered", *span) for span in _within(arrived, first, last))
     if waits and waits_since:  # the totals count a backlog in the hour in which it ends
         spans.append(("queued", waits_since, row["to"]))
     drawn, length = bars(spans, since, until), until - since + 1

@@ -1,6 +1,7 @@
 """The control socket's commands and refusals, on a running broker."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ from gateway.manage.control import ask
 from gateway.manage.errors import RefusedError
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
+from tests.support.sparkplug import spb_bytes as spb
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +53,15 @@ def test_session_can_be_shown_purged_and_removed(broker: Broker) -> None:
     assert [row["client_id"] for row in asked(broker, "sessions")] == []
 
 
+def test_sessions_by_role_lists_in_full_only_those_that_take_data(broker: Broker) -> None:
+    with Wire.connect(broker.port, "node") as node, Wire.connect(broker.port, "reader") as reader:
+        node.subscribe("spBv1.0/g/NCMD/n", qos=1)
+        reader.subscribe("spBv1.0/g/NCMD/n", "t", "$share/g/t", qos=1)
+        found, rows = asked(broker, "sessions_by_role"), {row["client_id"]: row for row in asked(broker, "sessions")}
+    assert found["senders"] == [{name: rows["node"][name] for name in ("client_id", "user", "connected", "peer")}]
+    assert found["receivers"] == [rows["reader"], rows["$share/g/t"]]
+
+
 def test_settings_command_returns_the_active_settings(broker: Broker) -> None:
     assert asked(broker, "settings")["bridge.enabled"] == "false"
 
@@ -68,6 +79,23 @@ def test_sparkplug_commands_are_refused_if_the_bridge_is_disabled(broker: Broker
     for cmd in ("sparkplug_nodes", "sparkplug_values", "sparkplug_rebirth", "sparkplug_write"):
         with pytest.raises(RefusedError, match="is disabled"):
             asked(broker, cmd, node="g/n")
+
+
+def test_nodes_can_be_listed_in_part(tmp_path: Path) -> None:
+    def listed(**part: object) -> list[str]:
+        return [row["node"] for row in asked(broker, "sparkplug_nodes", **part)]
+
+    with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "edge") as edge:
+        for name in ("Kiln 1", "Kiln 10", "oven"):
+            edge.publish_done(f"spBv1.0/g/NBIRTH/{name}", spb.nbirth(0, 0, 1_700_000_000_000), qos=1)
+        edge.publish_done("spBv1.0/g/NDEATH/oven", spb.ndeath(0, 1_700_000_000_000), qos=1)
+        assert asked(broker, "sparkplug_online") == {"g/Kiln 1": True, "g/Kiln 10": True, "g/oven": False}
+        assert listed() == ["g/Kiln 1", "g/Kiln 10", "g/oven"]
+        assert listed(find="kiln") == listed(most=2) == ["g/Kiln 1", "g/Kiln 10"]
+        assert listed(node="g/Kiln 1") == listed(find="KILN", most=1) == ["g/Kiln 1"]
+        for wrong in ({"find": 5}, {"most": -1}, {"most": "2"}):
+            with pytest.raises(RefusedError, match="expected find as text"):
+                listed(**wrong)
 
 
 def test_doctor_command_returns_diagnostics(broker: Broker) -> None:

@@ -1,9 +1,11 @@
 """A sample broker report with distinct figures."""
 
 import asyncio
+import dataclasses
 from typing import Any
 
 from gateway.core.base.counters import Ledger
+from gateway.doctor.snapshot import Gateway
 from gateway.net.control import ControlServer
 from gateway.store.stats import BOUNDS_MS
 from gateway.web.control import Control
@@ -85,6 +87,20 @@ def report(**more: Any) -> dict[str, Any]:
         "sparkplug": {"nodes": 4, "online": 3, "seq_gaps": 5, "rebirths_asked": 3, "rebirths_answered": 2},
         "sessions": [session()], "log": [[1, 1_700_000_000_000, "info", "forebay listening"]],
     } | more  # fmt: skip
+
+
+def by_role(*receivers: Any, senders: Any = ()) -> dict[str, Any]:
+    return {"receivers": list(receivers), "senders": list(senders)}
+
+
+def judged(**gateway: Any) -> dict[str, Any]:
+    """Return the responses from which the health is derived, for a gateway without clients."""
+    doctor = {
+        "gateway": {**dataclasses.asdict(Gateway(**gateway)), "collectors": []}, "clients": [], "keepers": [],
+        "flows": [], "flows_left_out": 0, "nodes": [], "host_id": "", "uplinks": [],
+    }  # fmt: skip
+    completeness = {"rows": [], "now": 1_700_000_000_000, "queues": []}
+    return {"doctor": doctor, "health": {"alarms": [], "restart_pending": []}, "completeness": completeness}
 
 
 async def part(control: Control, server: ControlServer | None = None) -> None:

@@ -37,8 +37,8 @@ def test_event_is_encoded_as_data_lines_and_cannot_inject_fields() -> None:
 async def test_page_receives_its_view_at_once_and_again_after_each_change(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         stream = await opened(rig)
-        assert (await after(stream)).startswith("event: state\n")
         assert "<b>70</b>" in await after(stream)
+        assert (await after(stream)).startswith("event: state\n")
         assert rig.site.poll.viewers == 1
         next_one = asyncio.create_task(after(stream))
         await asyncio.sleep(0)

@@ -12,7 +12,7 @@ from gateway.web.navigation import TABS
 from gateway.web.page_state import LARGE
 from gateway.web.views import advice
 from gateway.web.views.rates import STALE_S, Rates
-from tests.unit.gateway.web.reports import session, uplink
+from tests.unit.gateway.web.reports import by_role, judged, session, uplink
 from tests.unit.gateway.web.rig import Rig
 
 CONFIG = """
@@ -47,12 +47,14 @@ async def test_guide_is_ticked_by_what_the_gateway_observes(tmp_path):
         rig.site.settings.access_file.write_text('[roles]\nplc = "device"\n')
         assert await done() == ["Add a source"]
         heard(rig, "line/oven/temp")
-        rig.answers["sessions"] = [session("historian", subscriptions=READS, acknowledged=0)]
+        rig.answers["sessions_by_role"] = by_role(
+            historian := session("historian", subscriptions=READS, acknowledged=0)
+        )
         assert await done() == ["Add a source", "See"]
-        rig.answers["sessions"][0]["acknowledged"] = 1
+        historian["acknowledged"] = 1
         assert await done() == ["Add a source", "See", "Add a destination"]
     async with Rig(tmp_path, config="") as rig:  # after a restart, with the collector still offline
-        rig.answers["sessions"] = [session("historian", subscriptions=READS, acknowledged=0, connected=False)]
+        rig.answers["sessions_by_role"] = by_role(historian | {"acknowledged": 0, "connected": False})
         assert "Add a destination" in await done()
 
 
@@ -60,10 +62,10 @@ async def test_overview_has_the_state_and_backlog_of_each_side(tmp_path):
     async with Rig(tmp_path, config=CONFIG) as rig:
         heard(rig, "line/oven/temp", "line/press/force", "line/press/count")
         rig.answers["alarms"] = {"active": [{"alarm": "source_silent", "subject": "oven", "text": ""}]}
-        rig.answers["sessions"] = [
+        rig.answers["sessions_by_role"] = by_role(
             session("historian", connected=False, subscriptions=READS, eta_s=None),
             session("edge", subscriptions=[{"filter": "spBv1.0/g/NCMD/n", "qos": 1}]),
-        ]
+        )
         text = await words(rig, "/")
     assert re.search(r"Coming in.* oven silent .* line/press/# sending .* Queued .* Going out", text)
     assert "historian offline 15 queued, oldest 5.6 s cloud offline 12 queued, oldest 1 min" in text
@@ -76,7 +78,7 @@ async def test_input_is_listed_once_with_the_state_of_its_connection(tmp_path):
         (row,) = rig.site.settings.input
         heard(rig, row.topic)
         running = {"name": "kiln", "topic": row.topic, "tags": 1, "cover": None, "failed_tags": 0, "error": None}
-        rig.answers["sessions"] = [session(row.user_name, user=row.user_name)]
+        rig.answers["sessions_by_role"] = by_role(senders=[session(row.user_name, user=row.user_name)])
         for state, error in (("connected", None), ("disconnected", "connection refused")):
             rig.answers["report"]["status"]["inputs"] = [running | {"state": state, "error": error}]
             await rig.site.poll.ask()
@@ -100,7 +102,8 @@ async def test_declarations_are_listed_without_a_broker_and_offer_only_the_roles
 async def test_markup_stays_text(tmp_path, path):
     async with Rig(tmp_path) as rig:
         heard(rig, MARKUP)
-        rig.answers["sessions"] = [session(MARKUP, subscriptions=[{"filter": MARKUP, "qos": 1}]), session(MARKUP + "2")]
+        reader = session(MARKUP, subscriptions=[{"filter": MARKUP, "qos": 1}])
+        rig.answers["sessions_by_role"] = by_role(reader, senders=[session(MARKUP + "2")])
         rig.answers["report"]["status"]["uplinks"] = [uplink(name=MARKUP, error=MARKUP)]
         text = (await rig.get(path)).text
     assert "&lt;script&gt;" in text
@@ -111,7 +114,20 @@ async def test_large_gateway_does_not_wait_for_its_health_and_claims_none(tmp_pa
     async with Rig(tmp_path) as rig:
         rig.answers["report"]["status"]["sessions"]["total"] = LARGE + 1
         assert (await words(rig, "/")).count("Checking the health") == 2
+        assert "Checking the flows" in await words(rig, "/flows")
         assert "doctor" not in [one["cmd"] for one in rig.asked]
+        rig.answers |= judged()
+        assert "No data is coming in yet" in await rig.site.view("overview")  # as its event stream asks
+        assert "No flows to a collector yet" in (await rig.get("/flows")).text
+        assert [one["cmd"] for one in rig.asked].count("doctor") == 1
+
+
+@pytest.mark.parametrize(("connected", "state"), [(False, "offline, missing data"), (True, "missing data")])
+async def test_alarm_does_not_hide_that_a_collector_is_offline(tmp_path, connected, state):
+    async with Rig(tmp_path, config=CONFIG) as rig:
+        rig.answers["alarms"] = {"active": [{"alarm": "messages_not_queued", "subject": "historian", "text": ""}]}
+        rig.answers["sessions_by_role"] = by_role(session("historian", connected=connected, subscriptions=READS))
+        assert f"historian collector: line/# {state} " in await words(rig, "/destinations")
 
 
 async def test_every_tab_and_next_step_leads_to_a_page(tmp_path):

@@ -1,30 +1,24 @@
 """Views are rendered once for all viewers."""
 
 import asyncio
-import dataclasses
 from pathlib import Path
 
 import pytest
 
-from gateway.doctor.snapshot import Gateway
 from gateway.net.control import CommandError
 from gateway.web.page_state import LOOKED_AT_MAX, VIEWS
-from tests.unit.gateway.web.reports import session
+from tests.unit.gateway.web.reports import judged, session
 from tests.unit.gateway.web.rig import Rig
 from tests.unit.gateway.web.views.test_nodes import row
-
-TOLD = {
-    "gateway": {**dataclasses.asdict(Gateway(durability="os")), "collectors": []}, "clients": [], "keepers": [],
-    "flows": [], "flows_left_out": 0, "nodes": [], "host_id": "", "uplinks": [],
-}  # fmt: skip
 
 
 def all_answers(rig: Rig) -> None:
     rig.answers |= {
         "session": session("s", subscriptions=[{"filter": "t", "qos": 1}]),
         "sparkplug_nodes": [row("g/e")],
+        "sparkplug_online": {"g/e": True},
         "sparkplug_values": {"fresh": True, "number": 1, "said": []},
-        "doctor": TOLD,
+        **judged(durability="os"),
     }
 
 
@@ -40,7 +34,7 @@ async def test_every_view_renders(tmp_path: Path, name: str) -> None:
 @pytest.mark.parametrize("name", ["flows", "session", "sparkplug", "node"])
 async def test_broker_errors_are_shown(tmp_path: Path, name: str) -> None:
     async with Rig(tmp_path) as rig:
-        rig.answers |= dict.fromkeys(("session", "sparkplug_nodes", "doctor"), CommandError("not that one"))
+        rig.answers |= dict.fromkeys(("session", "sparkplug_nodes", "health"), CommandError("not that one"))
         assert "not that one" in await rig.site.view(name, "x")
 
 
@@ -61,6 +55,7 @@ async def test_view_is_rendered_once_per_status_report(tmp_path: Path) -> None:
 async def test_unknown_node_is_reported(tmp_path: Path) -> None:
     async with Rig(tmp_path) as rig:
         all_answers(rig)
+        rig.answers["sparkplug_nodes"] = []
         assert "g/nobody is not a known node" in await rig.site.view("node", "g/nobody")
 
 
@@ -91,11 +86,30 @@ async def test_doctor_runs_in_the_web_process(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("error", ["", "disk I/O error"])
-async def test_page_header_shows_doctor_errors(tmp_path: Path, error: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_page_header_shows_doctor_errors(tmp_path: Path, error: str) -> None:
     async with Rig(tmp_path) as rig:
-        rig.answers["doctor"] = TOLD | {"gateway": TOLD["gateway"] | {"durability": "full", "store_error": error}}
-        rig.answers["health"] = {"alarms": [], "restart_pending": []}
-        monkeypatch.setattr("gateway.manage.operations.report.open_gaps", lambda gateway: [])
+        rig.answers |= judged(store_error=error)
         await rig.site.poll.fresh()
         text = (await rig.get("/")).text
         assert ("failing: the store is failing: disk I/O error" if error else "ok: no alarm") in text
+
+
+async def test_form_makes_the_next_page_ask_the_broker_again(tmp_path: Path) -> None:
+    async with Rig(tmp_path) as rig:
+        rig.answers["report"]["sessions"] = [session("leaver")]
+        assert "leaver" in (await rig.get("/sessions")).text
+        rig.answers["report"]["sessions"] = []
+        rig.site.forget()
+        assert "leaver" not in (await rig.get("/sessions")).text
+
+
+async def test_page_waits_only_once_for_a_frozen_broker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gateway.web.control.ANSWER_S", 0.2)
+    monkeypatch.setattr("gateway.web.poll.TIMED_OUT_S", 0.1)
+    monkeypatch.setattr("gateway.web.poll.IDLE_S", 3600)
+    async with Rig(tmp_path) as rig:
+        rig.answers["report"] = frozen = asyncio.get_running_loop().create_future()
+        for path in ("/", "/sources", "/flows"):
+            assert "No broker: the broker is not responding" in (await rig.get(path)).text
+        assert [one["cmd"] for one in rig.asked] == ["report"]
+        frozen.set_result(None)

@@ -15,9 +15,11 @@ from gateway.status.diagnostics import Client, Session
 from gateway.status.drop_reasons import DROP_REASONS
 from gateway.web.page_state import VIEWS
 from gateway.web.render import HERE
+from gateway.web.views import advice
 from gateway.web.views.history import POINTS, History
+from gateway.web.views.nodes import DEVICES_MAX
 from tests.support.sparkplug import spb_bytes as spb
-from tests.unit.gateway.web.reports import report, session, uplink
+from tests.unit.gateway.web.reports import by_role, judged, report, session, uplink
 from tests.unit.gateway.web.rig import Rig
 from tests.unit.gateway.web.views.test_nodes import row
 
@@ -78,14 +80,21 @@ async def fill(rig: Rig) -> None:
     given["status"]["drops"] = dict.fromkeys(DROP_REASONS, 123_456_789)
     given["status"]["uplinks"] = [uplink(name=name(number), error=topic(number)) for number in range(MANY)]
     filters = [{"filter": topic(number), "qos": 1} for number in range(MANY)]
-    devices = {name(number): {"DDATA": [0, 4, 0]} for number in range(MANY)}
+    devices = {name(number): {"DDATA": [0, 4, 0]} for number in range(10 * DEVICES_MAX)}
+    alarms = [{"alarm": kind, "subject": name(n), "text": topic(n)} for kind in advice.STEPS for n in range(5)]
     rig.answers |= {
         "report": given,
         "session": session("collector", subscriptions=filters, drops=dict.fromkeys(DROP_REASONS, 123_456_789)),
-        "sparkplug_nodes": [row(f"{name(number)}/{name(number)}", devices=devices) for number in range(250)],
+        "sparkplug_nodes": [row(f"{name(number)}/{name(number)}", devices=devices) for number in range(100)],
+        "sparkplug_online": {f"{name(number)}/{name(number)}": True for number in range(MANY)},
         "sparkplug_values": values(),
+        **judged(),
         "doctor": doctor(),
-        "sessions": [session(name(number), subscriptions=filters[: number % 2]) for number in range(MANY)],
+        "health": {"alarms": alarms, "restart_pending": []},
+        "sessions_by_role": by_role(
+            *(session(name(number), subscriptions=filters[:1]) for number in range(MANY)),
+            senders=[session(name(MANY + number)) for number in range(MANY)],
+        ),
     }
     history = History()
     now = asyncio.get_running_loop().time()
@@ -102,16 +111,20 @@ def loaded() -> int:
     return sum(path.stat().st_size for path in (HERE / "static").iterdir() if path.stem != "forms")
 
 
-@pytest.mark.parametrize("view", sorted(VIEWS.keys() - {"overview", "diagnostics", "uplinks"}))
+@pytest.mark.parametrize("view", [*VIEWS, "uplinks"])
 async def test_full_page_stays_small_and_reports_omissions(tmp_path: Path, view: str) -> None:
     query = {"session": "?id=collector", "node": f"?id={urllib.parse.quote(name(7) + '/' + name(7))}"}
     async with Rig(tmp_path) as rig:
         await fill(rig)
-        said = await rig.get(f"/{view}" + query.get(view, ""))
+        if view in ("overview", "flows"):
+            await rig.site.health()  # a page of so large a gateway does not wait for it
+        said = await rig.get(f"/{view}".removesuffix("overview") + query.get(view, ""))
     size = len(said.text.encode()) + loaded()
     assert size < BYTES_MAX
-    assert size > BYTES_MAX // 3, "this page is not full"
-    assert re.search(r"[1-9]\d* (more|earlier lines)([^<]*<code>(forebay|journalctl) |: find them)", said.text)
+    assert size > BYTES_MAX // 3 or view == "diagnostics", "this page is not full"
+    omitted = {"overview": r"of 2,400 destinations", "diagnostics": list(DROP_REASONS)[-1]}  # the latter omits nothing
+    more = r"[1-9]\d* (more|earlier lines)([^<]*<code>(forebay|journalctl) |[ a-z]*: find them)"
+    assert re.search(omitted.get(view, more), said.text)
 
 
 async def test_large_shared_subscription_lists_only_some_members(tmp_path: Path) -> None:

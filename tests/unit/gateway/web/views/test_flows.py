@@ -56,4 +56,11 @@ def test_omitted_findings_and_flows_are_counted() -> None:
     given = Report(28_800, [Flow(**FLOW)] * (FLOWS_MAX + 5), [Finding(**FINDING)] * (FINDINGS_MAX + 3), 20)
     found = flows(given)
     assert (len(found["findings"]), found["more_findings"]) == (FINDINGS_MAX, 3)
-    assert (len(found["flows"]), found["more_flows"]) == (FLOWS_MAX, 25)
+    assert (len(found["flows"]), found["more_flows"], found["left_out"]) == (FLOWS_MAX, 5, 20)
+
+
+def test_omitted_findings_and_flows_can_be_found() -> None:
+    last = Flow(**FLOW | {"publisher": "Kiln"}), Finding(**FINDING | {"publisher": "Kiln"})
+    many = [Flow(**FLOW)] * FLOWS_MAX, [Finding(**FINDING)] * FINDINGS_MAX
+    found = flows(Report(28_800, [*many[0], last[0]], [*many[1], last[1]]), "kiln")
+    assert [row["publisher"] for row in (*found["flows"], *found["findings"])] == ["Kiln", "Kiln"]

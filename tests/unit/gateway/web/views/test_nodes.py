@@ -20,7 +20,8 @@ def row(name: str = "presses/p7", **more: Any) -> dict[str, Any]:
 
 
 def test_node_tree_lists_groups_nodes_and_devices() -> None:
-    found = nodes.tree([row("a/1"), row("a/2", connected=False), row("b/1", born=False)], {}, "")
+    rows = [row("a/1"), row("a/2", connected=False), row("b/1", born=False)]
+    found = nodes.tree(rows, {"a/1": True, "a/2": False, "b/1": False}, "", {}, "")
     assert [(group["group"], [node["edge"] for node in group["nodes"]]) for group in found["groups"]] == [
         ("a", ["1", "2"]),
         ("b", ["1"]),
@@ -32,8 +33,8 @@ def test_node_tree_lists_groups_nodes_and_devices() -> None:
 
 
 def test_long_node_list_is_truncated() -> None:
-    found = nodes.tree([row(f"g/{number}") for number in range(nodes.NODES_MAX + 7)], {}, "")
-    assert found["more"] == 7
+    online = {f"g/{number}": True for number in range(nodes.NODES_MAX + 7)}
+    assert [nodes.tree([], online, text, {}, "")["more"] for text in ("", "G/", "g/10")] == [7, 7, 0]
 
 
 def test_node_shows_loss_risk_and_connection_facts() -> None:

@@ -1,5 +1,6 @@
 import pytest
 
+from gateway.services.report.traffic import row_of
 from gateway.web.views import times
 from gateway.web.views.timeline import COLUMNS, ROWS_MAX, TICKS_MAX, bars, period, report, ticks
 
@@ -19,12 +20,12 @@ def berlin():
     times.use_zone("")
 
 
-def shown(row=ROW, gaps=(), oldest=None):
+def shown(row=ROW, gaps=(), oldest=None, counts=()):
     found = {
         "verdict": "incomplete", "from": 0, "to": 239_999, "running": True, "merged_before": None, "totals_exact": True,
         "destinations": [row], "gaps": list(gaps), "interruptions": [],
     }  # fmt: skip
-    return report(found, 239_999, oldest or {})
+    return report(found, 239_999, oldest or {}, counts)
 
 
 def runs(*spans):
@@ -92,6 +93,17 @@ def test_one_event_is_one_gap_that_its_bar_selects():
 )
 def test_gap_offers_the_actions_that_apply(more, actions):
     assert list(dict(shown(gaps=[GAP | more])["gaps"][0]["actions"])) == [*actions, "Zoom in"]
+
+
+def test_delivery_is_drawn_only_while_messages_have_arrived():
+    row = ROW | {"from": 0, "to": 239_999, "backlog": False, "hours": [TOTALS | {"from": 0, "acknowledged": 30}]}
+    runs = {"a": [(10_000, 19_000, 10, 1000), (200_000, 209_000, 10, 1000)], "b": [(15_000, 24_000, 10, 1000)]}
+
+    def drawn(*counts):
+        return [(bar["x"], bar["width"]) for bar in shown(row, counts=counts)["destinations"][0]["bars"]]
+
+    assert drawn(row_of(1, runs)) == [(10, 15), (200, 10)]
+    assert drawn() == drawn(row_of(9, {"a": [(NOON, NOON, 1, 0)]})) == [(0, COLUMNS)], "without records of that hour"
 
 
 def test_backlog_is_drawn_from_its_oldest_message():
