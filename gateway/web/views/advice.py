@@ -76,6 +76,7 @@ STEPS: Final = {
         "Add a collector or an uplink for these topics, or correct the topics of one.",
         True,
     ),
+    "session_user_removed": _DESTINATIONS._replace(text="Add its account again, or end the session with its queue."),
     "uplink_orphaned": _DESTINATIONS._replace(
         text="Add the uplink again under the same name, or remove it with its backlog."
     ),
@@ -108,9 +109,11 @@ def _reason(reason: Reason, is_admin: bool) -> Values:
         step, subject = step._replace(href="/uplinks/edit?name={}"), subject.removeprefix(SESSION_PREFIX)
     elif reason["code"] == alarm.BUFFER and subject != "the store":
         step = step._replace(href="/settings#set.application_log.max_bytes")
+    elif reason["code"] == alarm.UPLINK and reason["text"].endswith(": paused"):
+        step = Step("Resume the uplink", "/uplinks/resume?name={}", "Resume it before its queue is full.")
     text = step.text or reason["next_step"]
     if reason["code"] == "gap" and "sessions ignore" in reason["next_step"]:
-        text = "If nobody needs that subscriber, end its session under Destinations. Then acknowledge the gap."
+        text = "If Destinations lists that subscriber and nobody needs it, end its session. Then acknowledge the gap."
     elif reason["code"] == "gap" and "resend" not in reason["next_step"]:
         text = "Read the cause. Once it has ended, acknowledge the gap."
     is_offered = is_admin or not step.needs_admin

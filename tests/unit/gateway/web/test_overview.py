@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from gateway.services.alarms.conditions import BUFFER
+from gateway.services.alarms.conditions import BUFFER, UPLINK
 from gateway.services.report.traffic import row_of
 from gateway.util.times import utc_ms
 from gateway.web.navigation import TABS
@@ -144,6 +144,7 @@ async def test_every_tab_and_next_step_leads_to_a_page(tmp_path):
         ("source_silent", "forebay source remove", True, "/sources/edit?name=a%26b"),
         ("source_silent", "forebay source remove", False, ""),
         ("store_full", "store.max_bytes", False, "/settings#set.store.max_bytes"),
+        ("session_user_removed", "forebay sessions reassign", False, "/destinations"),
         ("unheard_of", "forebay doctor", False, "/flows"),
     ],
 )
@@ -165,6 +166,12 @@ def test_next_step_links_to_its_form_and_names_no_command(code, next_step, is_ad
 def test_full_buffer_links_to_its_own_limit(subject, href):
     reason = {"level": "attention", "code": BUFFER, "text": "x", "next_step": "", "subject": subject}
     assert advice.verdict({"verdict": "attention", "reasons": [reason]}, False)["reasons"][0]["href"] == href
+
+
+def test_paused_uplink_is_offered_to_be_resumed():
+    reason = {"level": "attention", "code": UPLINK, "text": "uplink far: paused", "next_step": "", "subject": "far"}
+    (shown,) = advice.verdict({"verdict": "attention", "reasons": [reason]}, False)["reasons"]
+    assert shown["href"] == "/uplinks/resume?name=far"
 
 
 def test_rate_needs_a_recent_sample_and_ignores_a_counter_that_started_over():
