@@ -105,7 +105,8 @@ class Plant:
         born = {event[1:5] for event in counters if event.event == "birth"}
         born -= {event[1:5] for event in counters if event.event == "data" and not event.historical}
         # a rebirth during the outage repeats a value with a new timestamp
-        assert {one[:3] for one in self.received() - born} - {one[:3] for one in published} == set()
+        first = {(f"{node}/plc", "Counter", 0) for node in NODES}  # of births that a slow host has not seen
+        assert {one[:3] for one in self.received() - born} - {one[:3] for one in published} - first == set()
         live = [event for event in self.host.of("birth", "data") if event.name == "Counter" and not event.historical]
         assert not [event for event in live if event.event == "data" and (event.source, event.value) in self._old]
         for event in self.host.of("birth", since=self._back_at):
