@@ -49,8 +49,8 @@ soak-inputs: .venv/.peers .venv/.installed  ## kill and cut off an OPC UA input 
 sweep-settings: .venv/.dev compile  ## give every setting and card key its plausible mistakes, and restart after each
 	SWEEP_ALL=1 FOREBAY_EXPECT=compiled $(PYTEST) -s tests/system/management/test_mistakes.py
 
-sweep-store: .venv/.dev compile  ## destroy each block of a populated store in turn, and count what is delivered
-	FOREBAY_BLOCKS=all FOREBAY_EXPECT=compiled $(PYTEST) -n $(JOBS) tests/crash/test_sweep.py
+sweep-store: .venv/.dev compile  ## cut the power, fail each disk call and destroy each block of a store in turn, and count what is delivered
+	FOREBAY_CUTS=50 FOREBAY_FAILS=200 FOREBAY_WINDOWS=100 FOREBAY_BLOCKS=all FOREBAY_EXPECT=compiled $(PYTEST) -n $(JOBS) tests/crash
 
 lint: .venv/.dev  ## ruff, mypy --strict, import-linter
 	.venv/bin/ruff format --check .

@@ -19,7 +19,7 @@ from gateway.util.files import is_read_only
 _log: Final = logging.getLogger("forebay.store")
 
 _FLUSH_RETRY_S: Final = 1.0
-_BLOCKED_S: Final = 60.0  # commits fail on a bad sector for this long before the database is rebuilt
+_BLOCKED_S = 60.0  # commits fail on a bad sector for this long before the database is rebuilt
 _BLOCKED_GAP_S: Final = 20.0  # failures further apart are unrelated
 _CHECKED_S: Final = 0.001  # the checks after a commit also serve the next one, if it starts this soon
 
@@ -47,8 +47,8 @@ class Commits:
                     self._write(batch)
                     self._blocked.pop(bool(batch.segment_id), None)
                 refusal = self._db.lost() or self._db.unsynced()
-        except ReadError as error:
-            refusal = self._bad_sector(batch) or failure_of(error)
+        except ReadError as unreadable:
+            refusal = self._bad_sector(batch) or failure_of(unreadable)
         except Exception as error:  # the caller must always get a result
             refusal = failure_of(error)
             if not isinstance(error, (sqlite3.Error, OSError)):

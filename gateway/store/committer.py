@@ -21,7 +21,7 @@ _log: Final = logging.getLogger("forebay.store")
 
 PENDING_BYTES: Final = 1024 * 1024  # the most that SQLite may lag behind the journal; fits in the reserve file
 _STEPS_MAX: Final = 256  # limits the statements of a flush, which needs one per step
-_SPAN_ROWS: Final = 1024  # log rows that one transaction summarises
+_SPAN_ROWS = 1024  # log rows that one transaction summarises
 _SPANS_MAX: Final = 100_000  # limit of queued spans; the next start requests the dropped ones again
 
 

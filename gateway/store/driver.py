@@ -1,8 +1,6 @@
 """Pass batches and reads from the core to the store, one commit at a time, and return results on the event loop."""
 
 import asyncio
-import os
-import weakref
 from collections.abc import Callable, Mapping
 from typing import Final, final
 
@@ -11,6 +9,7 @@ from gateway.core.router import Router
 from gateway.store.db.migrations import JOURNALED
 from gateway.store.db.totals import DAMAGE_FOUND, FROM_BACKUP, KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
 from gateway.store.failure import Failure, Fatal
+from gateway.store.jobs import Wakeup
 from gateway.store.read_only import ReadOnlyStore
 from gateway.store.sqlite import Store
 from gateway.system.clock import KEY_WALL_MS, offset_at_start, read_clocks, stamp
@@ -54,8 +53,7 @@ class StoreDriver:
         self._waits: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._result: tuple[int, Failure | None] = STAMP_ALONE, None  # batch number and failure of the last commit
-        self._wakeup = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
-        weakref.finalize(self, os.close, self._wakeup).atexit = False
+        self._wakeup = Wakeup()
 
     def restore(self, meta: Mapping[str, int | str]) -> None:
         """Restore the clock and counters of the previous run."""
@@ -67,7 +65,7 @@ class StoreDriver:
         self._router = router
         self._answered = answered
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._wakeup, self._done)
+        self._loop.add_reader(self._wakeup.descriptor, self._done)
         store.start()
         router.arrivals.set_stored(store.format() >= JOURNALED)
 
@@ -137,12 +135,9 @@ class StoreDriver:
             self._report_usage(now)
 
     def on_done(self, number: int, error: Failure | None) -> None:
-        """Called on the writer thread when a commit succeeds or fails.
-
-        Unlike ``call_soon_threadsafe``, this wakes the loop without holding the GIL, which saves two context switches.
-        """
+        """Called on the writer thread when a commit succeeds or fails."""
         self._result = number, error
-        os.eventfd_write(self._wakeup, 1)
+        self._wakeup.set()
 
     def on_read(self, token: int, rows: list[ReadRow]) -> None:
         """Called on the reader thread with the result of a read."""
@@ -150,7 +145,7 @@ class StoreDriver:
         self._loop.call_soon_threadsafe(self._segments, token, rows)
 
     def _done(self) -> None:
-        os.eventfd_read(self._wakeup)
+        self._wakeup.clear()
         number, error = self._result
         now = self._now()
         stored = 0 if self._flying is None else self._flying.stored
@@ -169,7 +164,7 @@ class StoreDriver:
             self._report_usage(now)
         else:
             self._stamp_at = now + RETRY_MS
-        self._answered()
+            self._answered()
 
     def _segments(self, token: int, rows: list[ReadRow]) -> None:
         self.fatal = self.fatal or self._store.damage()

@@ -16,7 +16,7 @@ from gateway.store.write_connection import WriteConnection
 
 _log: Final = logging.getLogger("forebay.store")
 
-_CHECKPOINT_BYTES: Final = 4 * 1024 * 1024  # write-ahead log size that triggers a checkpoint
+_CHECKPOINT_BYTES = 4 * 1024 * 1024  # write-ahead log size that triggers a checkpoint
 IDLE_S: Final = 1.0
 _VACUUM_PAUSE_S: Final = 0.02
 _VACUUM_PAGES: Final = 512  # pages that one idle vacuum step frees
@@ -28,7 +28,7 @@ _SHRINK_PAUSE_S: Final = 0.1
 _SHRINK_RETRY_S: Final = 60.0
 _MAINTAIN_RETRY_S: Final = 10.0
 _JOURNAL_RETRY_S: Final = 10.0
-_METER_S: Final = 0.01  # interval of write meter readings while commits are small
+_METER_S = 0.01  # interval of write meter readings while commits are small
 _SMALL_BYTES: Final = 64 * 1024
 
 
@@ -55,8 +55,10 @@ class Maintenance:
             self.maintain(idle=False)
         elif self._db.unsettled and self._db.journal.is_open and not self._db.committer.pending.commits:
             self._db.checkpoint()
-        elif now - self._metered_at < _METER_S and len(batch.records) < _SMALL_BYTES and not self._commits.last_error:
-            return
+        elif len(batch.records) < _SMALL_BYTES and not self._commits.last_error:
+            journaled = self._db.committer.pending.commits > 0  # such a commit does not change the size of any file
+            if now - self._metered_at < (_GAUGE_S if journaled else _METER_S):
+                return
         self._metered_at = now
         self._db.meter.read()
         if self._commits.last_error or self._db.upkeep_error or self._db.wal_bytes() >= _CHECKPOINT_BYTES:

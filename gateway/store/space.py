@@ -12,9 +12,8 @@ import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
-from gateway.settings.table import Settings
 from gateway.store.db.connection import DATABASE, beside, file_bytes
 from gateway.util.files import lock_now
 from gateway.util.units import size
@@ -64,7 +63,18 @@ class Room(NamedTuple):
         return (full if self.min_free_bytes + full <= free + expendable else database) - expendable
 
 
-def room_of(settings: Settings) -> Room:
+class _Settings(Protocol):
+    """Importing the real class would make every setting an input of the compiled store."""
+
+    @property
+    def data_dir(self) -> Path: ...
+    @property
+    def store_min_free_bytes(self) -> int: ...
+    @property
+    def store_max_bytes(self) -> int: ...
+
+
+def room_of(settings: _Settings) -> Room:
     return Room(settings.data_dir, settings.store_min_free_bytes, settings.store_max_bytes)
 
 

@@ -5,7 +5,22 @@ from bisect import bisect_left
 from typing import Final, final
 
 # upper bounds in ms; the last bucket is open
-BOUNDS_MS: Final = (0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 4096.0)
+BOUNDS_MS: Final[tuple[float, ...]] = (
+    0.25,
+    0.5,
+    1.0,
+    2.0,
+    4.0,
+    8.0,
+    16.0,
+    32.0,
+    64.0,
+    128.0,
+    256.0,
+    512.0,
+    1024.0,
+    4096.0,
+)
 
 
 @final

@@ -4,7 +4,6 @@ import sqlite3
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from queue import Empty, SimpleQueue
 from typing import final
 
 from gateway.core.base.store_batch import Batch
@@ -13,6 +12,7 @@ from gateway.store.committer import PENDING_BYTES, Committer
 from gateway.store.db.connection import Connect
 from gateway.store.disk_space import DiskSpace
 from gateway.store.failure import Failure
+from gateway.store.jobs import Jobs
 from gateway.store.maintenance import IDLE_S, Maintenance
 from gateway.store.reserve_file import ReserveFile
 from gateway.store.stats import StoreStats
@@ -37,11 +37,12 @@ class Writer:
     ) -> None:
         """Take over the new ``connection``; ``connect`` opens a replacement when needed. Raises sqlite3.Error."""
         self._on_done = on_done
-        self._jobs: SimpleQueue[Batch | Callable[[], None] | None] = SimpleQueue()
-        self._thread: threading.Thread | None = None
+        self._worker: threading.Thread | None = None
         self._db = WriteConnection(connection, connect, path, committer)
         self._space = DiskSpace(self._db, min_free_bytes, spare)
         self._commits = Commits(self._db, self._space)
+        self._jobs = Jobs()
+        self._stopped = False
         self._maintenance = Maintenance(self._db, self._space, self._commits, self._jobs.empty)
         self.damage = self._db.damage
 
@@ -54,8 +55,8 @@ class Writer:
         self._db.committer.pending_bytes_max = min(quota_bytes // 64, PENDING_BYTES) or PENDING_BYTES
 
     def start(self) -> None:
-        self._thread = threading.Thread(target=self._run, name="store-writer", daemon=True)
-        self._thread.start()
+        self._worker = threading.Thread(target=self._run, name="store-writer", daemon=True)
+        self._worker.start()
 
     def submit(self, batch: Batch) -> None:
         """Queue a batch; ``on_done`` is called on the writer thread."""
@@ -71,10 +72,10 @@ class Writer:
 
     def close(self) -> None:
         """Finish pending commits. Closing the last connection checkpoints and removes the write-ahead log."""
-        if self._thread is not None:
-            self._jobs.put(None)
-            self._thread.join()
-            self._thread = None
+        if self._worker is not None:
+            self._jobs.put(self._stop)
+            self._worker.join()
+            self._worker = None
         self._db.journal.close()
         if self._db.connection is not None:
             self._db.connection.close()
@@ -105,24 +106,26 @@ class Writer:
         self._db.meter.attach()
         self._maintenance.open_journal()
         wait: float | None = None
-        while True:
-            try:
-                job = self._jobs.get(timeout=wait)
-            except Empty:
-                wait = self._maintenance.when_idle()
-                continue
+        while not self._stopped:
+            job = self._jobs.get(wait)
             if job is None:
-                self._maintenance.finish()
-                break
-            if not isinstance(job, Batch):
+                wait = self._maintenance.when_idle()
+            elif isinstance(job, Batch):
+                self._commit(job)
+                wait = IDLE_S
+            else:
                 job()
-                continue
-            reason = self._commits.commit(job)
-            self._commits.delete_deferred()
-            if (job.measure or self._db.journal.is_open) and not self._db.committer.pending.commits:
-                self._space.gauge()
-            self._space.estimate()
-            self._on_done(job.number, reason)
-            self._maintenance.after_commit(job)
-            wait = IDLE_S
         self._db.meter.detach()
+
+    def _commit(self, batch: Batch) -> None:
+        reason = self._commits.commit(batch)
+        self._commits.delete_deferred()
+        if (batch.measure or self._db.journal.is_open) and not self._db.committer.pending.commits:
+            self._space.gauge()
+        self._space.estimate()
+        self._on_done(batch.number, reason)
+        self._maintenance.after_commit(batch)
+
+    def _stop(self) -> None:
+        self._maintenance.finish()
+        self._stopped = True

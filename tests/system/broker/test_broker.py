@@ -279,7 +279,7 @@ def test_sigterm_does_not_wait_for_a_peer_that_does_not_read(tmp_path: Path) -> 
 
 
 @pytest.mark.skipif(shutil.which("cc") is None, reason="the shim needs a C compiler")
-def test_sigterm_does_not_wait_forever_for_a_hanging_disk(tmp_path: Path) -> None:
+def test_a_hanging_disk_blocks_neither_other_clients_nor_sigterm(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with Broker(data) as broker:
         assert broker.sigterm() == 0
@@ -288,6 +288,9 @@ def test_sigterm_does_not_wait_forever_for_a_hanging_disk(tmp_path: Path) -> Non
         with Wire.open(broker.port) as waits:
             waits.send(mqtt.connect("kept", 4, clean=False))
             waits.expect_nothing(0.5)  # its session is on the way to the disk
+            with Wire.open(broker.port) as other:  # the event loop does not wait for the disk
+                other.send(mqtt.connect("other", 4) + mqtt.subscribe([("t", 0)], 1) + mqtt.publish("t", b"1"))
+                assert [other.recv_packet().type for _ in range(3)] == [mqtt.CONNACK, mqtt.SUBACK, mqtt.PUBLISH]
             started = time.monotonic()
             assert broker.sigterm(30) == 0
             assert time.monotonic() - started > 5
