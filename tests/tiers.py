@@ -75,8 +75,11 @@ BOTH_BUILDS: Final = (
     "property/test_simulation*",
     "unit/gateway/core/*",
     "unit/gateway/mqtt/*",
+    "unit/gateway/net/test_batched_reads.py*",
     "unit/gateway/net/test_connection.py*",
+    "unit/gateway/net/test_ticker.py*",
     "unit/gateway/services/*",
+    "unit/gateway/store/test_driver.py*",
     "unit/sparkplug/test_scan.py*",
 )
 # Tests that inspect a process, or whose restarts must get a new hash seed.

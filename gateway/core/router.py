@@ -346,6 +346,20 @@ class Router:
             core.tick_at = at
         return at
 
+    def flush_at(self) -> int:
+        """Return when the buffered messages of APPLICATION clients are due; 0 = there are none."""
+        return self.core.buffering_until
+
+    def buffer_ms(self) -> int:
+        return flush_policy.longest_wait(self.core.limits.qos0_delay_ms)
+
+    def buffer_count(self) -> int:
+        return self.core.limits.app_buffered_msg_count
+
+    def set_waited(self, ms: int) -> None:
+        """Say how long the next packets may have waited in their sockets."""
+        self.core.waited_ms = ms
+
     def reload(self, limits: Limits, now: int) -> None:
         if self.core.limits.bridge and not limits.bridge:
             births.forget_births(self.core, now)
@@ -395,6 +409,11 @@ class Router:
 
     def needs_iteration(self) -> bool:
         return len(self.core.sends) > 0 or len(self.core.answering) > 0 or self.core.retry
+
+    def is_settled(self, now: i64) -> bool:
+        """Tell whether the driver has nothing to do, as after a message that was only buffered."""
+        core = self.core
+        return not (self.needs_iteration() or core.resumed or memory_limit.audit_due(core) or self.busy(now))
 
     def must_flush(self) -> bool:
         """Tell whether so much output is buffered that the driver should write it before passing the next packet."""

@@ -1,21 +1,28 @@
 """The asyncio protocol of one connection: feeds packets to the core, and writes once per event-loop iteration."""
 
 import asyncio
+import os
 import time
 from collections.abc import Callable
 from typing import Final, final
 
 from gateway.core.base.fifo import Fifo
 from gateway.core.base.uplink_config import Login
+from gateway.core.model.connection import AWAITED, BUFFERED
 from gateway.core.model.session import Channel
 from gateway.core.router import Router
 from gateway.core.session import probe
 from gateway.mqtt.errors import PacketError
+from gateway.mqtt.packets import PUBLISH
+from gateway.net.batched_reads import BatchedReads
+from gateway.net.ticker import Ticker
 
 CLOSE_MS: Final = 5_000  # how long a peer may take to read its last bytes
 LINGER_MS: Final = 1_000  # how long it may take to close its side after that
 WRITE_BYTES: Final = 65_536  # of a large piece, given to the transport at a time
 READ_BYTES_MAX: Final = 262_144  # per connection and iteration; uvloop would read 8 MB before serving others
+BATCH_AFTER: Final = 8  # buffered messages in a row, after which a connection's reads are batched
+BATCH_BYTES: Final = 16_384  # a connection that sends this much at a time gains nothing from that
 
 
 @final
@@ -52,6 +59,8 @@ class Turn:
         self.now = now
         self.after = after
         self.fault = fault
+        self.ticker: Ticker | None = None  # without one, ``after`` looks after the router's deadlines
+        self.batched: BatchedReads | None = None
         self.open_connections: int = 0
         self.high_water_bytes: int = 65_536
         self.number: int = 0  # of iterations
@@ -76,6 +85,21 @@ class Turn:
             self._scheduled = True
             self._call_soon(self._run)
 
+    def after_read(self, now: int) -> None:
+        """Like touch(), but skip the run if the packets have left nothing to do."""
+        if self._scheduled:
+            return
+        self._follow_deadlines()
+        if self.router.is_settled(now):
+            self._fresh = False
+        else:
+            self.touch()
+
+    def _follow_deadlines(self) -> None:
+        ticker = self.ticker
+        if ticker is not None:
+            ticker.follow()
+
     def flush(self, now: int) -> None:
         for client in self.router.take_sends():
             link = client.link
@@ -98,6 +122,7 @@ class Turn:
             self.resting = []
             for connection in resting:
                 connection.read_on()
+        self._follow_deadlines()
         if self.router.busy(now):
             self.after(now)
         if self.router.needs_iteration():
@@ -124,6 +149,9 @@ class Connection:
         self.peer = peer
         self.anonymous = anonymous
         self.realm: int = 0  # of its listener
+        self.descriptor: int = -1  # of a plain TCP socket whose reads may be batched
+        self._streak: int = 0  # buffered messages in a row
+        self._batched: int = -1  # the descriptor, while its reads are batched
         self._login = login
         self._client: Channel | None = None  # None before connection_made() and once closing
         self._transport: asyncio.Transport | None = None
@@ -147,6 +175,12 @@ class Connection:
         turn.touch()
 
     def data_received(self, data: bytes) -> None:
+        batched = self.turn.batched
+        if batched is not None:
+            batched.catch_up()
+        self._received(data)
+
+    def _received(self, data: bytes) -> None:
         client = self._client
         if client is None:
             if self._cut_off is not None:
@@ -158,21 +192,59 @@ class Connection:
         client.decoder.feed(data)
         now = turn.time()
         self._feed_core(client, now)
-        turn.touch()
         turn.router.received(len(data))
         if turn.number != self._turn_number:
             self._turn_number = turn.number
             self._turn_bytes = 0
         self._turn_bytes += len(data)
+        if self._turn_bytes < READ_BYTES_MAX // 4:
+            turn.after_read(now)
+        else:
+            turn.touch()  # which restarts the count
         if self._turn_bytes >= READ_BYTES_MAX and not self._paused and self._client is not None:
             self._pause(True)
             turn.resting.append(self)
+        if len(data) >= BATCH_BYTES or client.watch is not None:
+            self._streak = 0
+        self._batch(self._streak >= BATCH_AFTER and not self._paused and not client.closing)
+
+    def _note_urgency(self, client: Channel, publish: bool) -> None:
+        self._streak = self._streak + 1 if client.urgency == BUFFERED else 0
+        if publish and client.urgency == AWAITED:
+            self.descriptor = -1  # it may send such a message again
+
+    def _batch(self, wanted: bool) -> None:
+        """Move the socket from the event loop to the batched reads, or back."""
+        batched, transport = self.turn.batched, self._transport
+        if batched is None or transport is None or wanted == (self._batched >= 0):
+            return
+        if not wanted:
+            batched.remove(self._batched)
+            self._batched, self._streak = -1, 0
+            self._pause(self._paused)
+        elif not transport.is_closing():
+            batched.add(self.descriptor, self._read_batched)
+            self._batched = self.descriptor
+            transport.pause_reading()
+
+    def _read_batched(self) -> None:
+        try:
+            data = os.read(self._batched, READ_BYTES_MAX // 4)
+        except OSError:
+            data = b""
+        if data:
+            self._received(data)
+        else:
+            self._batch(False)  # the event loop handles the end of the connection
 
     def eof_received(self) -> bool:
         return False  # nobody half-closes MQTT: let the transport close
 
     def connection_lost(self, exc: Exception | None) -> None:
         turn = self.turn
+        if self._batched >= 0:  # a write has failed, or the gateway has ended the connection
+            self._read_batched()
+            self._batch(False)
         turn.open_connections -= 1
         turn.lingering.pop(self, 0)
         self._transport = None
@@ -279,6 +351,8 @@ class Connection:
 
     def replace_transport(self, transport: asyncio.Transport) -> asyncio.Transport | None:
         """Swap the transport; return the old one, or None if the connection has ended."""
+        self._batch(False)
+        self.descriptor, self._streak = -1, 0
         before = self._transport
         if before is not None:
             self._transport = transport
@@ -294,7 +368,10 @@ class Connection:
                     break
                 if client.watch is not None:
                     probe.packet(client, packet, now)
+                client.urgency = AWAITED
                 router.on_packet(client, packet, now)
+                if self.descriptor >= 0:
+                    self._note_urgency(client, packet.type == PUBLISH)
                 if router.must_flush():
                     self.turn.flush(now)
         except PacketError as bad:
@@ -307,6 +384,9 @@ class Connection:
 
     def _pause(self, pause: bool) -> None:
         self._paused = pause
+        if self._batched >= 0:
+            self._batch(False)
+            return
         transport = self._transport
         if transport is None or transport.is_closing():
             return
@@ -328,6 +408,7 @@ class Connection:
         down only the sending side and discard input until the peer closes.
         """
         turn = self.turn
+        self._batch(False)
         self._client = None
         self._cut_off = client if client.cut_off else None
         turn.lingering[self] = now + CLOSE_MS

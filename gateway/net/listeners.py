@@ -241,6 +241,8 @@ class Listener:
             connection = cast(asyncio.Protocol, mqtt)  # a compiled class cannot inherit from asyncio.Protocol
             if self.kind in (WS, WSS):
                 connection = self._over_websocket(mqtt, peer)
+            elif tls is None:
+                mqtt.descriptor = sock.fileno()
             await self._loop.connect_accepted_socket(lambda: connection, sock, ssl=tls, ssl_handshake_timeout=timeout)
         except (OSError, TimeoutError) as e:  # ssl.SSLError is an OSError
             sock.close()

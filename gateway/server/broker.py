@@ -22,9 +22,11 @@ from gateway.auth.policy import AccessError
 from gateway.core.base.store_batch import Snapshot
 from gateway.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.core.router import Router
+from gateway.net.batched_reads import BatchedReads
 from gateway.net.connection import Clock, Turn
 from gateway.net.control import CommandError, ControlServer
 from gateway.net.listeners import ListenError
+from gateway.net.ticker import Ticker
 from gateway.net.tls import TlsError
 from gateway.server import last_good
 from gateway.server.access_control import AccessControl
@@ -63,9 +65,7 @@ from gateway.util.log import Log, LogHandler
 DRAIN_S: Final = 8.0  # for peers and disk, after SIGTERM
 RESTART_DELAY_S: Final = 2.0  # for the response to the request that asked for a restart
 STORE_CLOSE_S: Final = 1.0
-TICK_MS_MIN: Final = 10  # a timer that waits for the disk must not spin the loop
 CLOCK_READING_MS: Final = 5  # longest time between the readings of two clocks
-CHORES_MS: Final = 250  # minimum interval of housekeeping
 WATERMARK_BYTES_MAX: Final = 32_768  # below the lowest congestion threshold, so that the transport reports its end
 DISK_CHECK_MS: Final = 10_000  # interval of checks whether the disk is writable again
 
@@ -151,10 +151,6 @@ class Broker:
         self._clock = Clock()
         self.now = self._clock.now
         self._driver = StoreDriver(self.now, log, self._stamp_rows)
-        self._timer: asyncio.TimerHandle | None = None
-        self._due = 0  # gateway ms of the next tick
-        self._clock_at = 0  # gateway ms of the next wall clock reading
-        self._chores_at = 0
         self._certificates = CertificateWatch(lambda: self._settings, log)
         self._page = StatusPage(log, self._on_hangup)
         self._faults = SettingsFaults(log, systemd.supervises)
@@ -225,7 +221,8 @@ class Broker:
         for number, action in ((signal.SIGTERM, self._on_stop), (signal.SIGINT, self._on_stop)):
             self._loop.add_signal_handler(number, action)
         self._loop.add_signal_handler(signal.SIGHUP, self._on_hangup)
-        self._tick()
+        self._turn.ticker = self._ticker
+        self._ticker.tick()
         return control
 
     def _open_store(self) -> Snapshot:
@@ -305,6 +302,8 @@ class Broker:
             self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0, self._recorder
         )
         self._turn = Turn(self._router, self.now, self._loop.call_soon, self._after_turn, self._on_fault)
+        self._batched = self._turn.batched = BatchedReads(self._router, self.now)
+        self._ticker = Ticker(self._router, self.now, self._read_wall_clock, self._chores, self._turn.touch)
         held = self._safe_mode.safe or bool(self._read_only)
         context = Context(self._turn, self._log, self._bridge.want_birth, held=held, recorder=self._recorder)
         self._services = Services(context, snapshot.bridge)
@@ -351,44 +350,34 @@ class Broker:
         self._services.run()
         if self._driver.fatal:
             self._stopping.set()
-        wake = self._router.wake_at()
-        if wake and wake < self._due:
-            self._arm(wake, self.now())
+        self._ticker.follow()
         for line in self._router.take_alarms():
             self._log.warning(line)
         for line in self._router.take_log():
             self._log.noise(_kind(line), line)
 
-    def _tick(self) -> None:
-        now = self.now()
-        if now >= self._clock_at:
-            self._read_wall_clock(now)
-        due = now + 1000
-        try:
-            due = self._router.on_tick(now)
-        finally:  # an exception must not stop the timer
-            self._arm(due, now)
-        if now >= self._chores_at:
-            self._chores_at = now + CHORES_MS
-            self._turn.sweep(now)
-            self._bridge.tick(now)
-            self._driver.tick(now)
-            self._access.look(now)
-            self._log.sweep()
-            self._recover(now)
-            self._after_turn(now)
-        self._turn.touch()
+    def _chores(self, now: int) -> None:
+        self._turn.sweep(now)
+        self._bridge.tick(now)
+        self._driver.tick(now)
+        self._access.look(now)
+        self._log.sweep()
+        self._recover(now)
+        self._after_turn(now)
 
-    def _read_wall_clock(self, now: int) -> None:
-        """Pass the wall clock to the core, unless a pause between the readings would look like a step."""
+    def _read_wall_clock(self, now: int) -> int:
+        """Pass the wall clock to the core, unless a pause between the readings would look like a step. Return the time
+        of the next reading.
+        """
         synchronised = ntp_synchronised()  # first: a clock is stepped before it is marked as synchronised
         before, utc_ms = self.now(), time.time_ns() // 1_000_000
-        if self.now() - before <= CLOCK_READING_MS:
-            self._recorder.collect()
-            self._router.bridge.set_utc(utc_ms + now - before, synchronised, now)
-            if self._recorder.tick():
-                self._driver.stamp_now()
-            self._clock_at = now + 1000
+        if self.now() - before > CLOCK_READING_MS:
+            return now
+        self._recorder.collect()
+        self._router.bridge.set_utc(utc_ms + now - before, synchronised, now)
+        if self._recorder.tick():
+            self._driver.stamp_now()
+        return now + 1000
 
     def _recover(self, now: int) -> None:
         """Leave safe mode or read-only mode when its cause has passed."""
@@ -427,14 +416,6 @@ class Broker:
         if not self._read_only:
             self._services.release()
         self._turn.touch()
-
-    def _arm(self, due: int, now: int) -> None:
-        """Schedule the next tick."""
-        if self._timer is not None:
-            self._timer.cancel()
-        wait_ms = min(max(due - now, TICK_MS_MIN), 1000)
-        self._due = now + wait_ms
-        self._timer = self._loop.call_later(wait_ms / 1000, self._tick)
 
     def _on_hangup(self) -> None:
         with contextlib.suppress(CommandError):  # already logged
@@ -498,6 +479,7 @@ class Broker:
         self._commands.close()
         self._services.stop()
         await asyncio.sleep(0.01)  # for those that were accepted just now
+        self._batched.catch_up()
         self._bridge.leave(self.now())
         self._router.shutdown(self.now())
         await self._services.finish()
@@ -510,8 +492,7 @@ class Broker:
             left = "" if self._driver.idle else ", the last commit not on disk"
             self._log.warning(f"stopped with {self._turn.open_connections} connections open{left}")
         self._recorder.stopped()
-        if self._timer is not None:
-            self._timer.cancel()
+        self._ticker.stop()
 
     async def _until(self, true: Callable[[], bool], end: float) -> bool:
         """Run the loop until the condition holds or the loop time reaches ``end``."""

@@ -8,6 +8,7 @@ real_after_turn = Broker._after_turn
 
 
 def after_turn(self: Broker, now: int) -> None:
+    self._turn.ticker = None  # so that each new deadline leads here
     core = self._router.core
     for message in core.log.deferred:
         if message.answers and not message.done:

@@ -6,9 +6,11 @@ from gateway.core.inbound.delivery import deliver_acknowledged, forward_qos0, fo
 from gateway.core.inbound.publisher_acks import acknowledge
 from gateway.core.log.deferred_write import commit_all
 from gateway.core.model.broker_state import Core
+from gateway.core.model.connection import BUFFERED, PROMPT
 from gateway.core.model.message import Message
 from gateway.core.model.session import Channel, Route, Session
 from gateway.core.model.sparkplug_nodes import DBIRTH, NDEATH
+from gateway.core.outbound.flush_policy import only_buffers
 from gateway.core.routing import fanout
 from gateway.core.routing.fanout import deliver_rest, note_state
 from gateway.core.sparkplug.births import store_birth
@@ -44,6 +46,7 @@ def ingest(core: Core, c: Channel, s: Session, route: Route, p: Publish, m: Mess
     elif p.qos:
         deliver_acknowledged(core, c, s, route, p, for_collectors(core, m, late, now) if route.durable else m, m, now)
     else:
+        c.urgency = BUFFERED if only_buffers(core, route) else PROMPT
         _log_upgraded(core, s, route, m, late, now)
         if core.log.next_seq > offset:
             c.qos0_offset = offset

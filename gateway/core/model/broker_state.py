@@ -237,7 +237,8 @@ class Core:
         self.stored_wills: dict[str, int] = {}  # client id -> disk space
         self.sends: list[Channel] = []  # connections that the driver must write or close
         self.buffering: list[Channel] = []  # APPLICATION connections with messages that wait for more
-        self.buffering_until: i64 = 0
+        self.waited_ms: i64 = 0  # how long the present packet may have waited in its socket
+        self.buffering_until: i64 = 0  # none of them is due before; 0 = the list is empty
         self.flush: FlushCache | None = None  # set while writes are coalesced
         self.admission = Admission()
         self.resumed: list[Channel] = []
@@ -400,8 +401,11 @@ class Core:
 
     def qos0_due(self, now: i64) -> i64:
         """Return when a QoS 0 message that arrives now must be committed; 0 = at once."""
-        delay_ms: i64 = self.limits.qos0_delay_ms
-        return now + delay_ms if delay_ms else 0
+        return self.due_after(self.limits.qos0_delay_ms, now)
+
+    def due_after(self, delay_ms: i64, now: i64) -> i64:
+        """Return the end of a commit delay, which includes the time that the message has waited in its socket."""
+        return now + delay_ms - self.waited_ms if delay_ms > self.waited_ms else 0
 
     def dirty_session(self, s: Session) -> None:
         if not s.dirty:

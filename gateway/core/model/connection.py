@@ -31,6 +31,11 @@ RESPONSES_PENDING: Final = 8
 
 PENDING_MAX: Final = 2048  # responses of one connection that may wait for a commit
 
+# how soon a packet has to be read
+AWAITED: Final = 0  # someone may wait for it
+PROMPT: Final = 1  # a Sparkplug node's QoS 0 message
+BUFFERED: Final = 2  # such a message, which all receivers buffer
+
 
 @final
 class ReadGate:
@@ -120,7 +125,7 @@ class Flush:
         self.coalesces: bool = False  # a PUBLISH may wait for a later write
         self.buffer: i64 = 0  # PUBLISHes coalesced per write, 0 = write in every loop iteration
         self.waiting: i64 = 0  # unflushed PUBLISHes
-        self.listed: bool = False  # in ``Core.buffering``
+        self.until: i64 = 0  # when the first of them is due; 0 = not in ``Core.buffering``
         self.in_batch: bool = False
         self.batch: i64 = 0  # packets batched in this loop iteration
         self.more: bool = False  # the batch is full: continue after the write
@@ -159,6 +164,7 @@ class Connection:
         self.gate = ReadGate()
         self.paused: Paused | None = None  # set under backpressure
         self.read_at: i64 = 0  # arrival time of the buffered PUBLISH that is being processed, 0 = none
+        self.urgency: i64 = AWAITED  # of the last packet; the driver resets it before each one
         self.cut_off: bool = False  # the connection ended under backpressure, so further input counts as dropped
         self.routed: i64 = 0  # deliveries caused since the last pause
         self.meter: Meter | None = None  # publish rate limit

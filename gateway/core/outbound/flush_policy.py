@@ -14,7 +14,7 @@ from gateway.core.model.backlog import Backlog, Delivery
 from gateway.core.model.broker_state import Core
 from gateway.core.model.connection import APPLICATION, DEVICE, DIRECT
 from gateway.core.model.message import Message
-from gateway.core.model.session import Channel, Session, session_of
+from gateway.core.model.session import Channel, Route, Session, session_of
 from gateway.core.model.write_coalescer import EVICTED, FlushCache
 from gateway.core.outbound.permissions import apply_login, of_session
 from gateway.status.drop_reasons import EXPIRED, QUEUE_FULL
@@ -79,11 +79,29 @@ def coalesce(core: Core, c: Channel, d: Delivery, now: i64) -> None:
         delay_flush(core, c, now)
 
 
-def flush_time(due: i64, now: i64) -> i64:
-    """Return how long a message may be buffered. Most of the time until its commit is ``due`` stays for the
-    acknowledgement, which saves the write.
+def longest_wait(commit_delay_ms: i64) -> i64:
+    """Return how long a message may be buffered. Most of its commit delay stays for the acknowledgement, which saves
+    the write.
     """
-    return now + min((due - now) // 3, BUFFER_MS)
+    return min(commit_delay_ms // 3, BUFFER_MS)
+
+
+def only_buffers(core: Core, route: Route) -> bool:
+    """Tell whether a node's QoS 0 message has connected receivers, and all of them would buffer it."""
+    limits = core.limits
+    if limits.app_write_and_flush or limits.app_buffered_msg_count <= 1 or route.groups:
+        return False
+    found = False
+    for t in route.targets:
+        s = t.owner
+        if s is None or not t.kept or s.policy.internal:
+            return False
+        c = s.client
+        if c is not None:
+            if c.flush.path != APPLICATION:
+                return False
+            found = True
+    return found and longest_wait(limits.qos0_delay_ms) > 0
 
 
 def buffer(core: Core, c: Channel, until: i64) -> None:
@@ -93,20 +111,27 @@ def buffer(core: Core, c: Channel, until: i64) -> None:
     if limits.app_write_and_flush or c.flush.waiting >= limits.app_buffered_msg_count or c.congested:
         core.touch(c)
     elif not c.in_sends:
-        if not core.buffering or until < core.buffering_until:
+        if not c.flush.until:
+            core.buffering.append(c)
+        if c.flush.waiting == 1 or not c.flush.until or until < c.flush.until:
+            c.flush.until = until
+        if not core.buffering_until or until < core.buffering_until:
             core.buffering_until = until
             core.wake(until)
-        if not c.flush.listed:
-            c.flush.listed = True
-            core.buffering.append(c)
 
 
 def flush_buffering(core: Core, due: i64, now: i64) -> i64:
     """Flush all APPLICATION connections once one is due; return the next wake-up time, at most ``due``."""
-    if now < core.buffering_until:
-        return min(due, core.buffering_until)
+    first: i64 = 0
     for c in core.buffering:
-        c.flush.listed = False
+        if c.flush.waiting and (not first or c.flush.until < first):
+            first = c.flush.until
+    if now < first:
+        core.buffering_until = first
+        return min(due, first)
+    core.buffering_until = 0
+    for c in core.buffering:
+        c.flush.until = 0
         if c.flush.waiting and not c.closing:
             core.touch(c)
     core.buffering = []

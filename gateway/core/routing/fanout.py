@@ -16,7 +16,7 @@ from gateway.core.model.broker_state import Core
 from gateway.core.model.message import NO_TIME, Message
 from gateway.core.model.record_format import pack_message
 from gateway.core.model.session import Route, Session, Target, targets_of
-from gateway.core.outbound.flush_policy import flush_time
+from gateway.core.outbound.flush_policy import longest_wait
 from gateway.core.outbound.memory_queue import deliver0, offer
 from gateway.core.outbound.scheduler import pump
 from gateway.core.outbound.send import drop, send_directly
@@ -60,8 +60,7 @@ def upgrade(core: Core, route: Route, m: Message, s: Session | None, now: i64) -
             core.arrivals.date(m, now)
         copy = inherit(core, Message(m.topic, m.payload, 1, m.retain, m.props, m.deadline), m)
         copy.promised = m.promised
-        delay_ms: i64 = core.limits.plain_qos0_delay_ms
-        deliver_upgraded(core, route, copy, s, now + delay_ms if delay_ms else 0, True, now)
+        deliver_upgraded(core, route, copy, s, core.due_after(core.limits.plain_qos0_delay_ms, now), True, now)
 
 
 def has_room(core: Core, route: Route, m: Message, s: Session | None) -> bool:
@@ -77,7 +76,8 @@ def deliver_upgraded(core: Core, route: Route, m: Message, s: Session | None, du
     if not m.promised:
         m.due = due
         if due and not route.is_command:
-            m.flush_by = flush_time(due, now)
+            arrived = now - core.waited_ms
+            m.flush_by = arrived + longest_wait(due - arrived)
         outcomes.expose_targets(core, route.durable)
     deliver_durable(core, route, m, s, defer and not m.promised and may_defer(core, route.durable), now)
 

@@ -80,7 +80,6 @@ class Transport:
         self.aborted = True
 
 
-@final
 class Loop:
     """Runs one event-loop iteration at a time, with instant commits."""
 

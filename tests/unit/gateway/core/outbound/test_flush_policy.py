@@ -479,6 +479,18 @@ def test_a_buffered_message_leaves_time_for_its_acknowledgement_and_is_not_writt
     assert core_of(b).commit.number == stored and not core_of(b).commit.messages
 
 
+def test_a_flush_by_count_restarts_the_wait() -> None:
+    b, app, node = buffering(**{APP + "buffered-msg-count": 2})
+    node.publish(DATA, b"1", 0)
+    b.advance(15)
+    node.publish(DATA, b"2", 0)
+    node.publish(DATA, b"3", 0)
+    b.advance(19)
+    assert app.take() == [b"1", b"2"]
+    b.advance(1)
+    assert app.take() == [b"3"]
+
+
 @pytest.mark.parametrize(("topic", "qos"), [("spBv1.0/g/NCMD/n", 0), ("spBv1.0/g/NCMD/n", 1), ("plain", 1), (DATA, 1)])
 def test_a_command_or_a_waiting_publisher_flushes_at_once(topic: str, qos: int) -> None:
     _, app, node = buffering()
