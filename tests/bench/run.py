@@ -198,7 +198,7 @@ def plant_rows(chosen: argparse.Namespace) -> int:
     with tempfile.TemporaryDirectory(prefix="forebay-bench-", dir=chosen.dir) as name:
         brokers = plant.contestants(chosen.broker)
         figures = plant.run(names, brokers, Path(name), chosen.quick, chosen.rounds, chosen.seconds)
-    print(plant_report.markdown(figures))
+    print(plant_report.markdown(figures), plant_report.judged(figures), sep="\n")
     keep(figures, chosen.json)
     if chosen.update_docs:
         plant_report.update_docs(figures, REPO)

@@ -40,13 +40,15 @@ class Target(NamedTuple):
     bound: float | None  # None: the figure is only reported
     least: bool = False
     binding: bool = True  # otherwise it depends on the machine, and a miss does not fail the run
+    in_table: bool = False  # the table of rows shows the figure
 
     def held(self, found: float) -> bool:
         return self.bound is None or (found >= self.bound if self.least else found <= self.bound)
 
 
 def _limit(row: str, key: str, bound: float, *brokers: str) -> Target:
-    return Target(f"{row}: {UNITS[key]}", lambda f: max(value(f, row, one, key) for one in brokers), bound)
+    text = f"{row}: {UNITS[key]}"
+    return Target(text, lambda f: max(value(f, row, one, key) for one in brokers), bound, in_table=True)
 
 
 def _prediction(row: str) -> Target:
@@ -73,11 +75,11 @@ TARGETS: Final = (
     _limit("retained-1", "written", 5500, FOREBAY),
     _limit("retained-100", "day_gb", 1, INTERVAL),
     Target("away-1: rate on pi-4 over no board", lambda f: ratio(f, "away-1", "rate", PI, FOREBAY), 0.8, True),
-    _versus("json", "cpu_us", MOSQUITTO, None),
+    _versus("json", "cpu_us", MOSQUITTO, 1.15),
     _versus("spb", "cpu_us", MOSQUITTO, None),
-    _versus("spb-declared", "cpu_us", MOSQUITTO, None),
-    _versus("away-1", "rate", NATS, None),
-    _versus("away-50", "rate", NATS, None),
+    _versus("spb-declared", "cpu_us", MOSQUITTO, 1.0),
+    _versus("away-1", "rate", NATS, 1.2),
+    _versus("away-50", "rate", NATS, 13),
     Target("logins: CPU s for 1,000 after a restart", lambda f: f["logins"], 5),
     Target("status: CPU s of `forebay status`", lambda f: f["status"], None),
 )
@@ -100,14 +102,22 @@ def number(found: float) -> str:
     return f"{found:,.0f}" if found >= 100 else f"{found:.3g}" if found >= 10 else f"{round(found, 2):g}"
 
 
-def markdown(figures: Figures) -> str:
-    lines = [textwrap.fill(figures["title"], 130), "", "| Figure | Result | Target | |", "|---|--:|--:|---|"]
+def judged(figures: Figures) -> str:
+    """Return the table of targets, for the terminal."""
+    lines = ["| Figure | Result | Target | |", "|---|--:|--:|---|"]
     for target, found in verdicts(figures):
         if target.bound is None:
             lines.append(f"| {target.text} | {number(found)} | | |")
             continue
         bound = f"{'≥' if target.least else '≤'} {number(target.bound)}"
         lines.append(f"| {target.text} | {number(found)} | {bound} | {'met' if target.held(found) else 'missed'} |")
+    return "\n".join(lines) + "\n"
+
+
+def markdown(figures: Figures) -> str:
+    """Return the results, without targets."""
+    lines = [textwrap.fill(figures["title"], 130), "", "| Figure | Result |", "|---|--:|"]
+    lines += [f"| {target.text} | {number(found)} |" for target, found in verdicts(figures) if not target.in_table]
     lines += ["", f"| Row | Figure | {' | '.join(BROKERS)} |", "|---|---|" + "--:|" * len(BROKERS)]
     for row in ROWS:
         runs = figures["runs"].get(row.name, {})
@@ -135,7 +145,7 @@ def headline(figures: Figures) -> str:
         f"A Sparkplug message of {shown('spb', 'payload')} bytes takes {shown('spb-away', 'stored')} bytes on disk. "
         f"With the collector online, {shown('spb', 'written')} bytes per message are written.",
         f"CPU per message is {versus('json', 'cpu_us', MOSQUITTO)} times mosquitto's for JSON, and "
-        f"{versus('spb', 'cpu_us', MOSQUITTO)} times for Sparkplug.",
+        f"{versus('spb-declared', 'cpu_us', MOSQUITTO)} times for Sparkplug with a declared collector.",
     ]
     return "".join(textwrap.fill(item, 130, initial_indent="- ", subsequent_indent="  ") + "\n" for item in items)
 

@@ -48,8 +48,8 @@ _ALL: Final = (FOREBAY, PI, MOSQUITTO, NATS)
 _BESIDE: Final = (FOREBAY, MOSQUITTO)
 _BATCHING: Final = Shape(10, 100, declared=True, batch_s=10)
 ROWS: Final = (
-    Row("spb", _SPARKPLUG, (FOREBAY, PI, MOSQUITTO), ("written", "cpu_us"), 8, 3),
-    Row("spb-declared", _SPARKPLUG._replace(declared=True), _BESIDE, ("written", "cpu_us", "delay_ms"), 8, 3),
+    Row("spb", _SPARKPLUG, (FOREBAY, PI, MOSQUITTO), ("written", "cpu_us"), 8, 5),
+    Row("spb-declared", _SPARKPLUG._replace(declared=True), _BESIDE, ("written", "cpu_us", "delay_ms"), 8, 5),
     Row("spb-slow", Shape(20, 10, sparkplug=True), (PI,), ("day_gb",), 62, warm_s=4),
     Row("spb-away", _SPARKPLUG._replace(away=True), (FOREBAY, PI, MOSQUITTO), ("stored", "written", "cpu_us"), 20),
     # These start once a new store has made its first dictionaries. spb-batch fills the journal twice.
@@ -58,11 +58,11 @@ ROWS: Final = (
     Row("retained", Shape(100, 1000, 20, retain=True), (SPENT, MOSQUITTO), ("written", "cpu_us"), 30, warm_s=3),
     Row("retained-1", Shape(1, topics=2000, retain=True), (FOREBAY,), ("written",), 5),
     Row("retained-100", Shape(100, 100, 20, retain=True), (INTERVAL,), ("day_gb",), 60, warm_s=3),
-    Row("away-1", Shape(1, away=True), (*_ALL, SPENT), ("rate", "written"), 2, 3, 0.3),
-    Row("away-50", Shape(50, away=True), _ALL, ("rate",), 2, 3, 0.3),
-    Row("drain", Shape(50, away=True), _BESIDE, ("drain",), 2, 3, 0.3),
-    Row("json", _JSON, (FOREBAY, MOSQUITTO, NATS), ("rate", "cpu_us"), 5, 3),
-    Row("tls", _JSON._replace(tls=True), _BESIDE, ("cpu_us",), 5, 3),
+    Row("away-1", Shape(1, away=True), (*_ALL, SPENT), ("rate", "written"), 2, 5, 0.3),
+    Row("away-50", Shape(50, away=True), _ALL, ("rate",), 2, 5, 0.3),
+    Row("drain", Shape(50, away=True), _BESIDE, ("drain",), 2, 5, 0.3),
+    Row("json", _JSON, (FOREBAY, MOSQUITTO, NATS), ("rate", "cpu_us"), 5, 5),
+    Row("tls", _JSON._replace(tls=True), _BESIDE, ("cpu_us",), 5, 5),
 )
 
 

@@ -54,8 +54,9 @@ def test_cpu_time_of_logins_and_status_requests_is_measured(tmp_path: Path) -> N
 def test_report_checks_the_targets_and_updates_the_docs(tmp_path: Path) -> None:
     runs = {row.name: {broker: [RUN] for broker in BROKERS} for row in ROWS}
     figures = {"title": "A run.", "interpreted": [], "runs": runs}
-    assert "| away-1: rate over nats-server | 1 | | |" in report.markdown(figures)
-    assert "| json: CPU over mosquitto | 1 | | |" in report.markdown(figures)
+    assert "| away-1: rate over nats-server | 1 | ≥ 1.2 | missed |" in report.judged(figures)
+    assert "| json: CPU over mosquitto | 1 | ≤ 1.15 | met |" in report.judged(figures)
+    assert "| json: CPU over mosquitto | 1 |\n" in report.markdown(figures)
     assert report.passes(figures)
     assert not report.passes({**figures, "logins": 50})
     (tmp_path / "docs/reference").mkdir(parents=True)
