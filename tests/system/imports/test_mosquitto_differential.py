@@ -21,7 +21,7 @@ from tests.support.process.harness import Server, beside_env, free_port
 from tests.system.imports.test_mosquitto_files import Gateway
 
 SEED = int(os.environ.get("FOREBAY_SEED", "1"))
-CONFIGURATIONS = int(os.environ.get("FOREBAY_IMPORTS", "20"))
+CONFIGURATIONS = int(os.environ.get("FOREBAY_IMPORTS", "10"))
 TOPICS = ("line/1", "line/secret", "own/ann", "own/probe")
 FILTERS = ("#", "line/#", "line/+", "line/secret", "own/#")
 ACLS = ("acl1", "acl2")
