@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, final
 
+from gateway.core.base.identity import MONITOR_PREFIX
+
 # what a setting is about; ``Product.words`` has them
 QOS: Final = "qos"
 CLEAN: Final = "clean"  # a session that outlives the connection
@@ -132,6 +134,7 @@ PRODUCTS: Final = (
     Product("mosquitto", "mosquitto_sub", {CLIENT_ID: "-i ID"}, ids=r"mosq-.*", random=r"mosq-\w{18}", tool=True),
     Product("forebay", "forebay sub", ids=r"forebay-[0-9a-f]{16}", random=r"forebay-[0-9a-f]{16}", tool=True),
     Product("input", "input", ids=r"input:.*", offline=KEEPS),  # it records its own gaps
+    Product("browser", "the web UI", ids=MONITOR_PREFIX + "[0-9a-f]{16}", tool=True),
     Product("republish-rate", "forebay sparkplug republish", ids=r"forebay-republish-.*-rate", tool=True),
     Product("paho", "paho", {CLIENT_ID: "client_id"}, ids=r"paho.*", random=r"paho\d{10,}|paho/[0-9A-F]{16,}"),
 )

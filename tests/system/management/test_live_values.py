@@ -2,7 +2,7 @@
 
 from gateway.auth.tokens import OPERATOR
 from gateway.manage.gateway import Caller, Gateway
-from gateway.manage.operations import values
+from gateway.manage.operations import health, values
 from gateway.settings.table import Sources
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
@@ -27,3 +27,13 @@ def test_retained_values_are_marked_as_stored_however_late_they_are_read(tmp_pat
         plc.publish_done("line/7", b"2", qos=1, retain=True)
         wait_for(lambda: not read()["line/7"], "a new retained message is not live")
         values.unwatch.function(gateway, id)
+
+
+def test_watching_is_not_taken_for_a_collector_that_loses_messages(tmp_path):
+    with Broker(tmp_path / "data") as broker:
+        gateway = Gateway(Sources(None, (f"data_dir={broker.data_dir}",)), Caller("test", OPERATOR), print)
+        id = values.watch.function(gateway, "#")["id"]
+        verdict, doctor = health.examine(gateway)
+        values.unwatch.function(gateway, id)
+    assert verdict == {"verdict": "ok", "reasons": []}
+    assert [one.code for one in doctor.findings if one.collector] == []
