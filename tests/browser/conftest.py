@@ -1,4 +1,4 @@
-"""Fixtures: one gateway with simulated traffic, one browser, and a new browser context for each test."""
+"""Fixtures: one gateway with simulated traffic, one browser, and a tab that tests share."""
 
 import re
 from collections.abc import Iterator
@@ -39,6 +39,22 @@ class Stand(NamedTuple):
         return f"http://127.0.0.1:{self.page.port}"
 
 
+class Tab(NamedTuple):
+    page: Any
+    wrong: list[str]
+
+    def check(self) -> None:
+        """Fail on any error, blocked resource or external request, except for the refusals that tests provoke."""
+        found = [text for text in self.wrong if not re.search(r"status of 4\d\d", text)]
+        self.wrong.clear()
+        assert found == []
+
+    def reset(self) -> None:
+        self.page.goto("about:blank")
+        self.page.context.clear_cookies()
+        self.check()
+
+
 @pytest.fixture(scope="package")
 def browser() -> Iterator[Any]:
     why = chromium.missing()
@@ -70,13 +86,20 @@ def stand(browser: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[St
 
 
 @pytest.fixture(scope="package")
-def login(stand: Stand, browser: Any) -> Any:
+def tab(browser: Any) -> Iterator[Tab]:
+    """Opening a browser context takes longer than most tests."""
+    opened = open_tab(browser, max(WIDTHS), None)
+    yield opened
+    opened.page.context.close()
+
+
+@pytest.fixture(scope="package")
+def login(stand: Stand, tab: Tab) -> Any:
     """The browser's storage state after a login."""
-    context = browser.new_context()
-    visitor = context.new_page()
-    sign_in(visitor, stand)
-    kept = context.storage_state()
-    context.close()
+    sign_in(tab.page, stand)
+    tab.page.get_by_role("heading", name="Overview").wait_for()
+    kept = tab.page.context.storage_state()
+    tab.reset()
     return kept
 
 
@@ -87,30 +110,39 @@ def width(request: pytest.FixtureRequest) -> int:
 
 
 @pytest.fixture
-def stranger(browser: Any, width: int) -> Iterator[Any]:
-    """A page in a new browser context, not logged in."""
-    yield from visit(browser, width, None)
+def stranger(tab: Tab, width: int) -> Iterator[Any]:
+    """A page without cookies."""
+    tab.page.set_viewport_size({"width": width, "height": 800})
+    yield tab.page
+    tab.reset()
 
 
 @pytest.fixture
-def visitor(browser: Any, width: int, login: Any) -> Iterator[Any]:
+def visitor(login: Any, stranger: Any) -> Any:
     """A page of a logged-in user."""
-    yield from visit(browser, width, login)
+    stranger.context.add_cookies(login["cookies"])
+    return stranger
 
 
-def visit(browser: Any, width: int, login: Any, **more: Any) -> Iterator[Any]:
-    """Open a page, and fail on any error, blocked resource or external request."""
-    context = browser.new_context(viewport={"width": width, "height": 800}, storage_state=login, **more)
+def open_tab(browser: Any, width: int, login: Any, **more: Any) -> Tab:
+    # Without a graphics card, the tank's animation keeps a core busy.
+    size = {"width": width, "height": 800}
+    context = browser.new_context(viewport=size, storage_state=login, reduced_motion="reduce", **more)
     context.set_default_timeout(30_000)
     page = context.new_page()
     wrong: list[str] = []
     page.on("console", lambda message: wrong.append(message.text) if message.type in ("error", "warning") else None)
     page.on("pageerror", lambda error: wrong.append(str(error)))
     page.on("request", lambda request: wrong.append(request.url) if not own(request.url) else None)
-    yield page
-    context.close()
-    # the browser tells of each refusal that a test provokes
-    assert [text for text in wrong if not re.search(r"status of 4\d\d", text)] == []
+    return Tab(page, wrong)
+
+
+def visit(browser: Any, width: int, login: Any, **more: Any) -> Iterator[Any]:
+    """Open a page in a browser context of its own."""
+    opened = open_tab(browser, width, login, **more)
+    yield opened.page
+    opened.page.context.close()
+    opened.check()
 
 
 def own(url: str) -> bool:

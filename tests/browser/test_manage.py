@@ -81,8 +81,8 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
             assert [wire.take(1)[0]["payload"] for wire in (far, historian)] == [b"<b>hello</b>"] * 2
             submit("Watch", {"Topic filter": "line/#"}, "Watching line/#")
             page.get_by_role("row", name="line/test retained <b>hello</b>").wait_for()
-            live = page.get_by_role("row", name="line/speed 1200")
-            wait_for(lambda: (plc.publish_done("line/speed", b"1200", qos=1), live.count())[1], "no live row")
+            plc.publish_done("line/speed", b"1200", qos=1)
+            page.get_by_role("row", name="line/speed 1200").wait_for()
 
         leave_for("/uplinks/remove?name=central")
         wait_for(lambda: not any(row["queue_messages"] + row["inflight"] for row in uplinks()), "it does not drain")

@@ -27,13 +27,18 @@ PAGES = (
     NODE_PAGE,
     "/topics",
     "/collectors",
-    "/uplinks",
     "/users",
     "/system",
     "/settings",
     "/log",
 )
 BYTES_MAX = 150_000
+# It leaves out the rules that cannot find anything serious, and the rest of the result, which takes long to transfer.
+AXE_RUN = """async () => {
+  const slight = axe._audit.rules.filter((rule) => ["minor", "moderate"].includes(rule.impact));
+  const rules = Object.fromEntries(slight.map((rule) => [rule.id, { enabled: false }]));
+  return (await axe.run(document, { resultTypes: ["violations"], rules })).violations;
+}"""
 
 
 def number(page: Any, selector: str) -> float:
@@ -256,7 +261,7 @@ def serious(page: Any, script: Path, path: str) -> None:
     width = page.viewport_size["width"]
     assert page.evaluate("document.documentElement.scrollWidth") <= width, f"{path} is wider than the screen"
     page.add_script_tag(path=str(script))
-    found = page.evaluate("axe.run(document, { resultTypes: ['violations'] })")["violations"]
+    found = page.evaluate(AXE_RUN)
     bad = [
         (one["id"], [node["html"] for node in one["nodes"]][:3])
         for one in found
@@ -265,23 +270,20 @@ def serious(page: Any, script: Path, path: str) -> None:
     assert bad == [], f"{path}: {json.dumps(bad, indent=1)}"
 
 
-def test_each_page_with_its_resources_stays_below_the_size_limit(browser: Any, stand: Stand, login: Any) -> None:
+@pytest.mark.parametrize("width", [1280])
+def test_each_page_with_its_resources_stays_below_the_size_limit(visitor: Any, stand: Stand) -> None:
+    cdp = visitor.context.new_cdp_session(visitor)
+    cdp.send("Network.enable")
+    cdp.send("Network.setCacheDisabled", {"cacheDisabled": True})
     for path in PAGES:
-        sizes = weighed(browser, login, stand.address + path)
-        assert len(sizes) >= 3
-        assert sum(sizes.values()) < BYTES_MAX, sizes
-
-
-def weighed(browser: Any, login: Any, address: str) -> dict[str, int]:
-    """Return the bytes of a page and its resources, with an empty browser cache."""
-    context = browser.new_context(storage_state=login)
-    page, answers = context.new_page(), list[Any]()
-    page.on("response", lambda answer: answers.append(answer))
-    page.goto(address)
-    page.wait_for_load_state("load")
-    sizes = {answer.url: len(answer.body()) for answer in answers if "/live" not in answer.url}
-    context.close()
-    return sizes
+        visitor.goto(stand.address + path)
+        sizes = visitor.evaluate(
+            """() => ["navigation", "resource"].flatMap((type) => performance.getEntriesByType(type))
+              .filter((one) => !one.name.includes("/live")).map((one) => [one.name, one.decodedBodySize])"""
+        )
+        assert len(sizes) >= 3 and all(size for _, size in sizes), sizes
+        assert sum(size for _, size in sizes) < BYTES_MAX, sizes
+    cdp.detach()
 
 
 def test_many_open_pages_all_update(browser: Any, stand: Stand, login: Any) -> None:

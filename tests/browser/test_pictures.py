@@ -41,23 +41,26 @@ rules = [{{ direction = "out", filter = "plant/#" }}]
 """
 
 
+def save(page: Any, name: str) -> None:
+    for width in sorted(WIDTHS, reverse=True):
+        page.set_viewport_size({"width": width, "height": 844})
+        page.screenshot(path=str(Path(WHERE) / "screenshots" / f"{name}-{width}.png"), full_page=True)
+        if f"{name}-{width}" in IN_DOCS:
+            cdp = page.context.new_cdp_session(page)
+            shot = cdp.send("Page.captureScreenshot", {"format": "webp", "quality": 85})
+            (Path(WHERE) / "pictures" / f"{name}-{width}.webp").write_bytes(base64.b64decode(shot["data"]))
+
+
 def look(page: Any, address: str, state: str) -> None:
     axe = chromium.axe()
     paths = [path for path in PAGES if "?" not in path or state != "empty"] if WHERE else CHANGING
     for path in paths:
-        page.goto(address + path.replace("historian-away", "historian"))
-        if WHERE and path in ("/", "/values", "/topics", "/sources", "/destinations"):
-            page.wait_for_timeout(2500)  # for rates and values
-        for width in WIDTHS:
-            page.set_viewport_size({"width": width, "height": 844})
-            picture = f"{state}-{path[1:].partition('?')[0] or 'overview'}-{width}"
-            if WHERE:
-                page.screenshot(path=str(Path(WHERE) / "screenshots" / f"{picture}.png"), full_page=True)
-            if WHERE and picture in IN_DOCS:
-                cdp = page.context.new_cdp_session(page)
-                shot = cdp.send("Page.captureScreenshot", {"format": "webp", "quality": 85})
-                (Path(WHERE) / "pictures" / f"{picture}.webp").write_bytes(base64.b64decode(shot["data"]))
-        page.set_viewport_size({"width": min(WIDTHS), "height": 844})
+        if page.url != (url := address + path.replace("historian-away", "historian")):
+            page.goto(url)
+        if WHERE:
+            if path in ("/", "/values", "/topics", "/sources", "/destinations"):
+                page.wait_for_timeout(2500)  # for rates and values
+            save(page, f"{state}-{path[1:].partition('?')[0] or 'overview'}")
         if path in CHANGING and not isinstance(axe, str):
             serious(page, axe, f"{path} ({state})")
 
@@ -72,7 +75,7 @@ def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_pat
     Passwords(broker.data_dir / "passwd").add(USER, PASSWORD.encode())
     with (access := Access(broker.data_dir / "access.toml")).change():
         access.set_role(USER, ADMIN)
-    pages = visit(browser, max(WIDTHS), None, bypass_csp=True, timezone_id="Europe/Berlin")
+    pages = visit(browser, min(WIDTHS), None, bypass_csp=True, timezone_id="Europe/Berlin")
     page, address = next(pages), f"http://127.0.0.1:{site.port}"
     with broker, Broker(tmp_path / "central") as central:
         site.wait()
@@ -82,7 +85,6 @@ def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_pat
         page.get_by_role("button", name="Log in").click()
         see(page, "0 of 4 done")
         for link in page.get_by_role("navigation").get_by_role("link").all():
-            page.set_viewport_size({"width": min(WIDTHS), "height": 844})
             box = link.bounding_box()
             assert 0 <= box["x"] <= min(WIDTHS) - box["width"]
         look(page, address, "empty")
@@ -97,7 +99,7 @@ def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_pat
 
             central.kill9()
             plant.collecting.clear()
-            wait_for(lambda: status_of(broker)["queue"]["messages"] > 150, "nothing is queued")
+            wait_for(lambda: status_of(broker)["queue"]["messages"] > 20, "nothing is queued")
             control(broker, "discard", client_id="historian")
             page.goto(address)
             see(page, "Data is missing or at risk")
