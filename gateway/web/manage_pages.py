@@ -63,7 +63,7 @@ class ManagePages:
         return HTMLResponse(self._state.pages.page("system", frame), status)
 
     async def topics(self, _: Request, visitor: Visitor, __: Form) -> Response:
-        return HTMLResponse(self._state.pages.page("topics", self._pages.frame(visitor, "Topics", "/topics")))
+        return HTMLResponse(self._state.pages.page("topics", self._pages.frame(visitor, "Raw messages", "/topics")))
 
     async def ca(self, request: Request, visitor: Visitor, _: Form) -> Response:
         found = await self._read(certificates.ca, self._state.callers.of_visitor(request, visitor))

@@ -17,6 +17,7 @@ from gateway.web.forms.fields import SECRET, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job, Note, Printed
 from gateway.web.forms.paging import ROWS, Paging, turned
 from gateway.web.forms.typed_passwords import TypedPasswords
+from gateway.web.navigation import tab_of
 from gateway.web.page_state import PageState
 from gateway.web.pages import Page, PageHandlers
 from gateway.web.views.times import zone_at
@@ -59,8 +60,9 @@ class FormPages:
             view = await self._view(form, job, visitor.session, posted if request.method == "POST" else None)
             warnings = [Note(wording.reworded(line, form.fields)) for line in dict.fromkeys(job.warnings)]
             paging = Paging(form.path, job.query, posted.get(ROWS, job.query.get(ROWS, "")), job.step)
+            here = form.path if form.path in dict(tab_of(form.path).within) else form.back
             frame = self._pages.frame(
-                visitor, form.title.format(name=job.name), form.back, form=form, view=view, warnings=warnings,
+                visitor, form.title.format(name=job.name), here, form=form, view=view, warnings=warnings,
                 sections=_sections(form), paging=paging, was=json.dumps(view.was), zone=zone_at(utc_ms()),
                 action=form.path + (f"?{request.url.query}" if request.url.query else ""),
             )  # fmt: skip

@@ -62,7 +62,11 @@
   if (!watch) return;
   const body = document.querySelector(".topics tbody");
   const watching = document.getElementById("watching");
+  const showAll = document.getElementById("all");
+  // A browser takes long to lay out hundreds of rows.
+  let most = 50;
   let run = 0;
+  let address = "";
 
   const cell = (row, tag, text, label) => {
     const element = row.appendChild(document.createElement(tag));
@@ -72,7 +76,7 @@
   };
 
   const draw = (topics) => {
-    const rows = [...topics.keys()].sort().map((topic) => {
+    const rows = [...topics.keys()].sort().slice(0, most).map((topic) => {
       const found = topics.get(topic);
       const row = document.createElement("tr");
       const name = Object.assign(cell(row, "th", `${topic} `), { scope: "row" });
@@ -84,6 +88,11 @@
       return row;
     });
     body.replaceChildren(...rows);
+    showAll.hidden = topics.size <= most;
+    showAll.onclick = () => {
+      most = Infinity;
+      draw(topics);
+    };
   };
 
   const follow = async (filter) => {
@@ -93,7 +102,7 @@
     draw(topics);
     try {
       const { id } = await call("POST", "/api/v1/topics/watch", JSON.stringify({ filter }));
-      const url = `/api/v1/topics/watch?id=${id}`;
+      const url = (address = `/api/v1/topics/watch?id=${id}`);
       for (let seconds = 0.1; ; seconds = Math.min(2 * seconds, 1)) {
         const result = await call("GET", `${url}&seconds=${seconds}`);
         if (mine !== run) return await call("DELETE", url);
@@ -115,6 +124,9 @@
   watch.addEventListener("submit", (event) => {
     event.preventDefault();
     follow(watch.elements.filter.value);
+  });
+  addEventListener("pagehide", () => {
+    if (address) fetch(address, { method: "DELETE", headers: { "X-CSRF-Token": token }, keepalive: true }).catch(() => {});
   });
   follow("#");
 
