@@ -1,7 +1,7 @@
 """Measure how long each page takes to load in Chromium, with 2,000 declared sources and 10,000 topics.
 
 ``python -m tests.bench.large_site [--sparkplug]`` prints a line of JSON for each page. ``first_s`` is its first load
-after a pause, ``again_s`` the median of five more, and ``cpu_s`` the CPU time of the broker and the web process in the
+after a pause, ``again_s`` the median of three more, and ``cpu_s`` the CPU time of the broker and the web process in the
 first. ``verdict_s`` is the time until it has the health verdict, which it does not wait for. Each source is a connected
 client with five retained topics, or a node with four devices. The collector is offline. Exit status 1 when a first load
 takes a second.
@@ -9,7 +9,6 @@ takes a second.
 
 import contextlib
 import json
-import re
 import resource
 import statistics
 import sys
@@ -17,6 +16,7 @@ import tempfile
 import time
 from pathlib import Path
 from typing import Any, Final, NamedTuple
+from urllib.parse import urljoin
 
 from gateway.auth.passwords import Passwords
 from gateway.auth.policy import ADMIN, Access
@@ -32,11 +32,21 @@ SOURCES: Final = 2000
 TOPICS: Final = 5  # of each source
 MOST_S: Final = 1.0
 PAUSE_S: Final = 5.0
+IDLE_PAGE: Final = "/static/icon.svg"
 PAGES: Final = (
     *dict.fromkeys(path for tab in TABS for path in (tab.path, *dict(tab.within))),
     "/session?id=historian", "/sources/add", "/sources/edit?name=m0", "/collectors/add", "/resend",
 )  # fmt: skip
-FILLED_BY_SCRIPT: Final = ("/values", "/topics")
+# Wait for a frame in which a condition holds, and return the seconds since the navigation began.
+WHEN: Final = """async () => {{
+  do await new Promise(requestAnimationFrame); while (!({}));
+  await new Promise((painted) => setTimeout(painted));
+  return performance.now() / 1000;
+}}"""
+LOADED: Final = (  # a page that watches topics must have its first rows
+    'document.readyState === "complete" && (!document.getElementById("watching") || document.querySelector("tbody tr"))'
+)
+JUDGED: Final = '!document.querySelector(".checking")'
 
 
 class Load(NamedTuple):
@@ -46,14 +56,11 @@ class Load(NamedTuple):
 
 
 def load(page: Any, address: str, pids: list[int]) -> Load:
-    began, cpu_s = time.monotonic(), sum(map(process_cpu_s, pids))
-    assert page.goto(address).status == 200
-    if address.endswith(FILLED_BY_SCRIPT):
-        page.locator("#watching", has_text=re.compile(r"\d")).wait_for()
-    took, cpu_s = time.monotonic() - began, sum(map(process_cpu_s, pids)) - cpu_s
-    page.locator(".checking").first.wait_for(state="detached", timeout=120_000)
-    verdict_s = time.monotonic() - began
-    page.goto("about:blank")
+    cpu_s = sum(map(process_cpu_s, pids))
+    assert page.goto(address, wait_until="commit").status == 200
+    took, cpu_s = page.evaluate(WHEN.format(LOADED)), sum(map(process_cpu_s, pids)) - cpu_s
+    verdict_s = page.evaluate(WHEN.format(JUDGED))
+    page.goto(urljoin(address, IDLE_PAGE))
     return Load(took, cpu_s, verdict_s)
 
 
@@ -93,16 +100,16 @@ def main(is_sparkplug: bool) -> int:
         for n in range(SOURCES):
             send(stack.enter_context(Wire.connect(broker.port, f"m{n}", keepalive=0)), f"m{n}")
         page, address = stack.enter_context(chromium.running()).new_page(), f"http://127.0.0.1:{site.port}"
-        page.goto(f"{address}/login?to=/static/icon.svg")  # so that the first page finds nothing cached
+        page.goto(f"{address}/login?to={IDLE_PAGE}")  # so that the first page finds nothing cached
         page.get_by_label("User").fill("ann")
         page.get_by_label("Password").fill("correct horse")
         page.get_by_role("button", name="Log in").click()
-        page.wait_for_url("**/icon.svg")
+        page.wait_for_url(address + IDLE_PAGE)
         children = Path(f"/proc/{broker.pid}/task/{broker.pid}/children").read_text()
         pids = [broker.pid, *map(int, children.split())]
         for path in PAGES:
             time.sleep(PAUSE_S)
-            first, *others = (load(page, address + path, pids) for _ in range(6))
+            first, *others = (load(page, address + path, pids) for _ in range(4))
             row = {
                 "first_s": first.seconds, "again_s": statistics.median(one.seconds for one in others),
                 "cpu_s": first.cpu_s, "verdict_s": first.verdict_s,
