@@ -23,6 +23,8 @@ WRITE_BYTES: Final = 65_536  # of a large piece, given to the transport at a tim
 READ_BYTES_MAX: Final = 262_144  # per connection and iteration; uvloop would read 8 MB before serving others
 BATCH_AFTER: Final = 8  # buffered messages in a row, after which a connection's reads are batched
 BATCH_BYTES: Final = 16_384  # a connection that sends this much at a time gains nothing from that
+# Nor does one that sends more often than this. Nagle's algorithm would also hold its next message until the read.
+BATCH_GAP_MS: Final = 40
 
 
 @final
@@ -151,6 +153,7 @@ class Connection:
         self.realm: int = 0  # of its listener
         self.descriptor: int = -1  # of a plain TCP socket whose reads may be batched
         self._streak: int = 0  # buffered messages in a row
+        self._read_at: int = 0
         self._batched: int = -1  # the descriptor, while its reads are batched
         self._login = login
         self._client: Channel | None = None  # None before connection_made() and once closing
@@ -204,8 +207,9 @@ class Connection:
         if self._turn_bytes >= READ_BYTES_MAX and not self._paused and self._client is not None:
             self._pause(True)
             turn.resting.append(self)
-        if len(data) >= BATCH_BYTES or client.watch is not None:
+        if len(data) >= BATCH_BYTES or now - self._read_at < BATCH_GAP_MS or client.watch is not None:
             self._streak = 0
+        self._read_at = now
         self._batch(self._streak >= BATCH_AFTER and not self._paused and not client.closing)
 
     def _note_urgency(self, client: Channel, publish: bool) -> None:

@@ -399,3 +399,26 @@ def test_buffered_messages_are_not_yet_written_to_the_socket(broker: Broker) -> 
     taker.wire.sock.setblocking(False)
     with pytest.raises(BlockingIOError):
         taker.wire.sock.recv(1, socket.MSG_PEEK)
+
+
+def test_batched_reads_lose_nothing_when_nodes_reconnect_or_the_broker_stops(tmp_path: Path) -> None:
+    with Broker(tmp_path / "data", {"client_type": "app-*=application"}) as started:
+        app = Wire.connect(started.port, "app-1", clean=False)
+        app.subscribe("spBv1.0/#", qos=1)
+        nodes = [Wire.connect(started.port, f"n{at}") for at in range(3)]
+        WIRES.extend([app, *nodes])
+        sent: list[bytes] = []
+        for turn in range(24):
+            time.sleep(0.065)  # faster senders are not batched
+            for at, node in enumerate(nodes):
+                sent.append(b"%d %d" % (at, turn))
+                node.publish(f"spBv1.0/g/NDATA/n{at}", sent[-1])
+            if turn == 11:
+                nodes[0].close()
+                nodes[:2] = [Wire.connect(started.port, f"n{at}") for at in range(2)]  # the second is taken over
+                WIRES.extend(nodes[:2])
+        assert started.sigterm() == 0
+        started.restart()
+        with Wire.connect(started.port, "app-1", clean=False) as again:
+            got = [packet["payload"] for packet in again.take(len(sent))]
+        assert sorted(got, key=lambda payload: payload[0]) == sorted(sent, key=lambda payload: payload[0])

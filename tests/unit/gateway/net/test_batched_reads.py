@@ -10,7 +10,7 @@ import pytest
 import uvloop
 
 from gateway.net.batched_reads import BatchedReads
-from gateway.net.connection import BATCH_AFTER, BATCH_BYTES, Connection, Turn
+from gateway.net.connection import BATCH_AFTER, BATCH_BYTES, BATCH_GAP_MS, Connection, Turn
 from gateway.settings.table import Sources, load
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.net.test_connection import PING, PONG, Loop
@@ -65,9 +65,10 @@ class Plant(Loop):
         return near, connection, transport
 
     def warm_up(self) -> None:
-        for _ in range(BATCH_AFTER + 1):
+        for _ in range(BATCH_AFTER + 2):
             self.publish(b"warm")
-        self.flush()
+            self.flush()
+            self.flush()
         self.collected.writes.clear()
 
     def publish(self, payload: bytes, topic: str = DATA, qos: int = 0) -> None:
@@ -106,7 +107,8 @@ def test_a_batch_is_sent_in_one_write_and_its_wait_counts_towards_the_commit_del
     assert not plant.collected.writes
     plant.end_period()
     assert plant.now == began + 20 and len(plant.collected.writes) == 1 and plant.got(b"second")
-    assert {m.due for m in plant.router.core.log.deferred if m.payload != b"warm"} == {began + 70}
+    core = plant.router.core
+    assert {m.due for m in (*core.log.deferred, *core.commit.messages) if m.payload != b"warm"} == {began + 70}
 
 
 def test_the_timer_stops_without_data_and_the_next_message_starts_it(plant: Plant) -> None:
@@ -156,9 +158,12 @@ def test_a_connection_that_sends_other_messages_is_not_batched_again(plant: Plan
     assert plant.transport.is_reading()
 
 
-@pytest.mark.parametrize("cause", ["ping", "bulk"])
-def test_a_ping_or_bulk_data_suspends_batching(plant: Plant, cause: str) -> None:
-    plant.node.sendall(PING if cause == "ping" else mqtt.publish(DATA, bytes(BATCH_BYTES)))
+@pytest.mark.parametrize("cause", ["ping", "bulk", "haste"])
+def test_a_ping_or_heavy_traffic_suspends_batching(plant: Plant, cause: str) -> None:
+    if cause == "haste":
+        plant.publish(b"first")
+        plant.end_period()
+    plant.node.sendall(PING if cause == "ping" else mqtt.publish(DATA, bytes(BATCH_BYTES if cause == "bulk" else 1)))
     plant.end_period()
     assert plant.transport.is_reading() and (cause != "ping" or plant.node.recv(2) == PONG)
     plant.warm_up()
@@ -176,6 +181,7 @@ def test_a_subscriber_that_does_not_buffer_suspends_batching(plant: Plant) -> No
 
 def test_the_period_shrinks_to_keep_batches_near_the_buffered_message_count(plant: Plant) -> None:
     for _ in range(40):
+        plant.now += BATCH_GAP_MS
         plant.publish(b"many")
         plant.app.data_received(PING)
     plant.end_period()
