@@ -32,7 +32,7 @@ CHECK_S: Final = 5.0
 STEPS: Final = 5  # the declared sources' silence is checked so many times as often
 RETRY_S, RETRY_S_MAX = 2.0, 60.0
 DELIVERY_ALARMS: Final = (STALLED, BEHIND, WAITING)  # after a restart, they last until the first periodic check
-LISTED_MAX: Final = 50  # active alarms in a notice that another one follows at once; a whole plant may fall silent
+LISTED_MAX: Final = 100_000  # active alarms in all notices of one check together; a whole plant may fall silent
 PENDING_MAX: Final = 200  # notices that wait for the webhook
 
 
@@ -142,7 +142,7 @@ class Alarms(Service):
         changes = self._conditions.update(seen, settings, now)
         rows = self._active() if changes else []
         for number, (key, active, text) in enumerate(changes, 1):
-            listed = rows if number == len(changes) else rows[:LISTED_MAX]
+            listed = rows if number == len(changes) else rows[: LISTED_MAX // len(changes)]
             self._tell(key, "alarm" if active else "recovered", text, listed)
         backlogs = [name for name, found in own.items() if any(s.owed() for s in found)]
         self._imminent = self._conditions.imminent(seen, backlogs)

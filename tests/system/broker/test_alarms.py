@@ -81,8 +81,9 @@ def test_a_filling_buffer_gives_one_alarm_and_one_recovery(tmp_path: Path, foreb
     assert notices[0]["id"] == raised["id"]
 
 
-def test_many_alarms_at_once_are_all_listed_only_by_the_last_notice(tmp_path: Path) -> None:
-    config, count = tmp_path / "forebay.toml", LISTED_MAX + 10
+@pytest.mark.parametrize(("count", "listed"), [(100, 100), (320, LISTED_MAX // 320)])
+def test_notices_list_all_active_alarms_unless_hundreds_change_at_once(tmp_path: Path, count: int, listed: int) -> None:
+    config = tmp_path / "forebay.toml"
     config.write_text("")
     with Broker(tmp_path / "data", arguments=["--config", str(config)]) as broker:
         with Wire.connect(broker.port, "watcher", timeout=PATIENCE_S) as watcher:
@@ -92,7 +93,7 @@ def test_many_alarms_at_once_are_all_listed_only_by_the_last_notice(tmp_path: Pa
             control(broker, "health")
             notices = [json.loads(watcher.expect(mqtt.PUBLISH)["payload"]) for _ in range(count)]
     assert {one["subject"] for one in notices} == {f"m{n}" for n in range(count)}
-    assert [len(one["active"]) for one in notices] == [LISTED_MAX] * (count - 1) + [count]
+    assert [len(one["active"]) for one in notices] == [listed] * (count - 1) + [count]
 
 
 def test_offline_collector_and_uplink_alarms_reach_a_webhook_url_kept_secret(tmp_path: Path, forebay: Forebay) -> None:
