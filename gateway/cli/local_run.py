@@ -106,8 +106,13 @@ def _summary(settings: Settings, taken: list[str]) -> str:
 
 def _command(settings: Settings, words: str) -> str:
     """Return a command line for this gateway."""
-    config = settings.sources.config
-    return f"{_program()} {words}" + ("" if config == LOCAL_FILE else f" --config {shlex.quote(str(config))}")
+    config, options = settings.sources.config, []
+    elsewhere = settings.data_dir.resolve() != load(Sources(config)).data_dir.resolve()
+    if config != LOCAL_FILE or elsewhere:
+        options += ["--config", str(config)]
+    if elsewhere:
+        options += ["--data-dir", str(settings.data_dir)]
+    return " ".join([_program(), words, *map(shlex.quote, options)])
 
 
 def _program() -> str:

@@ -51,6 +51,12 @@ def test_first_run_creates_the_settings_and_later_ones_keep_edits(forebay: Foreb
     assert [one.config for one in started] == [FILE, FILE, FILE, None]
 
 
+def test_printed_admin_command_follows_the_data_directory(forebay: Forebay, started: list[Sources]) -> None:
+    (words,) = re.findall(r"forebay (user add .*?) +#", forebay("run", "--local", "--data-dir", "other").out)
+    assert forebay(*words.split(), "--generate").code == 0
+    assert "user add" not in forebay("run", "--local", "--data-dir", "other").out
+
+
 def test_settings_in_the_working_directory_stay_in_use(forebay: Forebay, started: list[Sources]) -> None:
     Path("forebay.toml").write_text('store.when_full = "block"\n')
     assert forebay("run", "--local").code == 0
