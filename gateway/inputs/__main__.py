@@ -17,19 +17,15 @@ from gateway.services.inputs.job import Job
 async def _run(job: Job) -> None:
     loop, runner = asyncio.get_running_loop(), Runner(job.row, job.data_dir, job.since)
     assert job.control_socket is not None
-    task = asyncio.create_task(runner.run(job.control_socket))
 
     def stop(is_removed: bool) -> None:
         loop.remove_reader(sys.stdin)
-        runner.is_removed |= is_removed
-        if not task.cancelling():
-            task.cancel()
+        runner.stop(is_removed)
 
     loop.add_signal_handler(signal.SIGTERM, stop, False)
     loop.add_signal_handler(signal.SIGUSR1, stop, True)
     loop.add_reader(sys.stdin, stop, False)  # the broker was killed
-    with contextlib.suppress(asyncio.CancelledError):
-        await task
+    await runner.run(job.control_socket)
 
 
 def main() -> None:

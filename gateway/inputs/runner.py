@@ -16,6 +16,7 @@ from gateway.util.backoff import backoff
 
 REPORT_S: Final = 1.0
 BLOCKED_S: Final = 10.0
+STOP_WAIT_S: Final = 3.0  # for the broker's signal, after the connection to it has ended
 RETRY_S, RETRY_S_MAX = 0.5, 10.0
 _TEXT_CHARS_MAX: Final = 600  # keeps a report within the control socket's limit
 
@@ -72,30 +73,43 @@ async def probe(row: InputRow, data_dir: Path, node: str | None, recursive: bool
 @final
 class Runner:
     def __init__(self, row: InputRow, data_dir: Path, since: int) -> None:
-        self.is_removed = False
+        self._is_removed = False
         self._row, self._data_dir = row, data_dir
         self._device = device_of(row, data_dir, True, since)
         self._link = BrokerLink(row)
         self._state = STARTING
         self._error: InputError | None = None
         self._failures = 0  # in a row
-        self._changed, self._retry = asyncio.Event(), asyncio.Event()
+        self._changed, self._retry, self._stopped = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+    def stop(self, is_removed: bool) -> None:
+        self._is_removed |= is_removed
+        self._stopped.set()
 
     async def run(self, control_socket: Path) -> None:
-        """Run until cancelled. Raises BrokerLostError in a group."""
+        """Run until stopped. Raises BrokerLostError, perhaps in a group."""
+        work, stopped = asyncio.create_task(self._work(control_socket)), asyncio.create_task(self._stopped.wait())
+        await asyncio.wait([work, stopped], return_when=asyncio.FIRST_COMPLETED)
+        # The broker disconnects a removed input before it stops it, and only then may the PLC's session be closed.
+        await asyncio.wait([stopped], timeout=STOP_WAIT_S)
+        work.cancel()
+        try:
+            with contextlib.suppress(asyncio.CancelledError):
+                await work
+        finally:
+            await self._device.disconnect(self._is_removed)
+
+    async def _work(self, control_socket: Path) -> None:
         with contextlib.ExitStack() as stack:
             with contextlib.suppress(OSError):  # a test then opens its own connection
                 (self._data_dir / FOLDER).mkdir(0o700, exist_ok=True)
                 path = socket_of(self._data_dir, self._row.name)
                 stack.callback((await ControlServer.start(path, self._request)).close)
             await self._link.open(control_socket)
-            try:
-                async with asyncio.TaskGroup() as tasks:
-                    tasks.create_task(self._report())
-                    tasks.create_task(self._read())
-                    tasks.create_task(self._link.keep_alive())
-            finally:
-                await self._device.disconnect(self.is_removed)
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._report())
+                tasks.create_task(self._read())
+                tasks.create_task(self._link.keep_alive())
 
     async def _read(self) -> None:
         while True:
