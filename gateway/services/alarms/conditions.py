@@ -3,13 +3,12 @@
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Final, NamedTuple, TypedDict, final
+from typing import Final, NamedTuple, final
 
 from gateway.auth.certificates import WARN_S, kind_of
 from gateway.core.base.uplink_config import SESSION_PREFIX, dead_queue_of
 from gateway.services.alarms.collectors import CollectorSession
 from gateway.settings.groups.alarms import AlarmSettings
-from gateway.status.alarms import AlarmRow
 from gateway.status.broker import Status
 from gateway.status.drop_reasons import drop_reason
 from gateway.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text
@@ -77,19 +76,6 @@ QUIET_MS: Final = {
 _RANGE: Final = re.compile(r"; the gaps are between (\S+Z) and (\S+Z) ")
 CLOCK_S_MAX: Final = 300  # between a PLC's clock and the gateway's
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
-
-
-class Notice(TypedDict):
-    """The JSON document that announces an alarm or its recovery."""
-
-    id: str
-    time: int  # UTC ms
-    gateway: str
-    alarm: str
-    subject: str
-    state: str
-    text: str
-    active: list[AlarmRow]
 
 
 class Key(NamedTuple):

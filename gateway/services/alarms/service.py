@@ -5,15 +5,13 @@ import contextlib
 import functools
 import itertools
 import json
-import os
-import socket
-import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, cast, final
+from typing import TYPE_CHECKING, Final, final
 
 from gateway.services.alarms.collectors import sessions_by_collector, summary
-from gateway.services.alarms.conditions import BEHIND, RECOVERED, STALLED, WAITING, Conditions, Key, Notice, Observed
+from gateway.services.alarms.conditions import BEHIND, RECOVERED, STALLED, WAITING, Conditions, Key, Observed
 from gateway.services.alarms.delivery import DeliveryWatch
+from gateway.services.alarms.notices import Change, Notice, notices
 from gateway.services.alarms.sources import SourceWatch
 from gateway.services.base import Context, Request, Service
 from gateway.settings.table import Settings
@@ -32,8 +30,8 @@ CHECK_S: Final = 5.0
 STEPS: Final = 5  # the declared sources' silence is checked so many times as often
 RETRY_S, RETRY_S_MAX = 2.0, 60.0
 DELIVERY_ALARMS: Final = (STALLED, BEHIND, WAITING)  # after a restart, they last until the first periodic check
-LISTED_MAX: Final = 100_000  # active alarms in all notices of one check together; a whole plant may fall silent
 PENDING_MAX: Final = 200  # notices that wait for the webhook
+PENDING_BYTES_MAX: Final = 8 * 2**20  # of those, since each may list thousands of alarms
 
 
 @final
@@ -97,7 +95,7 @@ class Alarms(Service):
             return {"alarms": _rows(self._conditions.active | self._imminent), "restart_pending": pending}
         if name == "alarms":
             return self.status()
-        self._tell(Key("test", ""), "test", "this is a test notice", self._active())
+        self._tell([Change(Key("test", ""), "test", "this is a test notice")])
         return None
 
     def _has_webhook(self) -> bool:
@@ -139,31 +137,31 @@ class Alarms(Service):
         sources = () if watch is None else tuple(watch.check(settings, sessions, now).items())
         dropped = recorder and recorder.take_dropped_range()
         seen = Observed(status, collectors, dropped, delivery, sources)
-        changes = self._conditions.update(seen, settings, now)
-        rows = self._active() if changes else []
-        for number, (key, active, text) in enumerate(changes, 1):
-            listed = rows if number == len(changes) else rows[: LISTED_MAX // len(changes)]
-            self._tell(key, "alarm" if active else "recovered", text, listed)
+        if changes := self._conditions.update(seen, settings, now):
+            self._tell([Change(key, "alarm" if active else "recovered", text) for key, active, text in changes])
         backlogs = [name for name, found in own.items() if any(s.owed() for s in found)]
         self._imminent = self._conditions.imminent(seen, backlogs)
 
-    def _tell(self, key: Key, state: str, text: str, active: list[AlarmRow]) -> None:
-        gateway = socket.gethostname()
-        (self._log.warning if state == "alarm" else self._log.info)(f"{state}: {text}")
-        notice: Notice = {
-            "id": os.urandom(8).hex(), "time": time.time_ns() // 1_000_000, "gateway": gateway, "alarm": key.alarm,
-            "subject": key.subject, "state": state, "text": f"{gateway}: {state}: {text}", "active": active,
-        }  # fmt: skip
-        if topic := self._settings.alarms_topic:
-            self._turn.router.publish_own(topic, json.dumps(notice).encode(), self._turn.now())
-            self._turn.touch()
-        if self._has_webhook():
-            self._pending.append(notice)
-            if len(self._pending) > PENDING_MAX:
-                self._undelivered += 1
-                self._log.noise("webhook", f"the webhook misses the notice: {self._pending.pop(0)['text']}")
-            self._due.set()
+    def _tell(self, changes: list[Change]) -> None:
+        for one in changes:
+            (self._log.warning if one.state == "alarm" else self._log.info)(f"{one.state}: {one.text}")
+        for notice in notices(changes, self._active()):
+            if topic := self._settings.alarms_topic:
+                self._turn.router.publish_own(topic, notice.document, self._turn.now())
+                self._turn.touch()
+            if self._has_webhook():
+                self._queue(notice)
         self._changed.set()
+
+    def _queue(self, notice: Notice) -> None:
+        room = PENDING_BYTES_MAX - len(notice.document) - sum(len(one.document) for one in self._pending)
+        while self._pending and (len(self._pending) >= PENDING_MAX or room < 0):
+            oldest = self._pending.pop(0)
+            room += len(oldest.document)
+            self._undelivered += 1
+            self._log.noise("webhook", f"the webhook misses the notice: {oldest.text}")
+        self._pending.append(notice)
+        self._due.set()
 
     async def _deliver(self) -> None:
         """Post the notices in order, retrying each until it is accepted.
@@ -205,14 +203,15 @@ class Alarms(Service):
         from gateway.services.alarms.webhook import Webhook  # urllib takes memory that most gateways do not need
 
         self._webhook = self._webhook or Webhook()
-        return self._webhook.post(settings, notice) if notice else self._webhook.preload(settings)
+        return self._webhook.post(settings, notice.document) if notice else self._webhook.preload(settings)
 
     async def _save(self) -> None:
         while True:
             await self._changed.wait()
             self._changed.clear()
-            state = {"active": self._active(), "dropped": self._conditions.dropped, "pending": self._pending}
-            data, self._saving = json.dumps(state).encode(), True
+            state = json.dumps({"active": self._active(), "dropped": self._conditions.dropped}).encode()
+            pending = b", ".join(one.document for one in self._pending)
+            data, self._saving = b'%s, "pending": [%s]}' % (state.removesuffix(b"}"), pending), True
             try:
                 await in_thread(functools.partial(replace, self._path, data))
             except (OSError, RuntimeError) as error:  # the latter if no thread can be started
@@ -232,7 +231,7 @@ def _read(path: Path, log: Log) -> tuple[dict[Key, str], dict[str, int] | None, 
         state = json.loads(path.read_bytes())
         active = {Key(row["alarm"], str(row["subject"])): str(row["text"]) for row in state["active"]}
         dropped = state["dropped"] and {str(reason): int(count) for reason, count in state["dropped"].items()}
-        pending = [cast(Notice, {**notice, "text": str(notice["text"])}) for notice in state["pending"]]
+        pending = [Notice(str(notice["text"]), json.dumps(notice).encode()) for notice in state["pending"]]
     except FileNotFoundError:
         return {}, None, []
     except (OSError, ValueError, TypeError, KeyError, AttributeError) as error:

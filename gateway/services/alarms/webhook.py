@@ -3,7 +3,6 @@
 import base64
 import errno
 import http.client
-import json
 import ssl
 import urllib.error
 import urllib.request
@@ -14,7 +13,6 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 from gateway import __version__
 from gateway.net.tls import TlsError, trusting
-from gateway.services.alarms.conditions import Notice
 from gateway.settings.groups.alarms import AlarmSettings, is_webhook
 from gateway.util.text import decode
 
@@ -67,14 +65,14 @@ class Webhook:
             return str(error)
         return ""
 
-    def post(self, settings: AlarmSettings, notice: Notice) -> str:
+    def post(self, settings: AlarmSettings, notice: bytes) -> str:
         try:
             parts, context = self._target(settings)
             headers = {"Content-Type": "application/json", "User-Agent": f"forebay/{__version__}"}
             login, _, host = parts.netloc.rpartition("@")
             if login:
                 headers["Authorization"] = f"Basic {base64.b64encode(unquote(login).encode()).decode()}"
-            request = urllib.request.Request(parts._replace(netloc=host).geturl(), json.dumps(notice).encode(), headers)
+            request = urllib.request.Request(parts._replace(netloc=host).geturl(), notice, headers)
             opener = urllib.request.build_opener(_NoRedirects, urllib.request.HTTPSHandler(context=context))
             opener.open(request, timeout=TIMEOUT_S).close()
         except urllib.error.HTTPError as error:

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 import trustme
 
-from gateway.services.alarms.service import LISTED_MAX
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay
@@ -81,8 +80,8 @@ def test_a_filling_buffer_gives_one_alarm_and_one_recovery(tmp_path: Path, foreb
     assert notices[0]["id"] == raised["id"]
 
 
-@pytest.mark.parametrize(("count", "listed"), [(100, 100), (320, LISTED_MAX // 320)])
-def test_notices_list_all_active_alarms_unless_hundreds_change_at_once(tmp_path: Path, count: int, listed: int) -> None:
+@pytest.mark.parametrize(("count", "sent"), [(100, 100), (2000, 1)])
+def test_each_notice_lists_all_active_alarms_however_many_change(tmp_path: Path, count: int, sent: int) -> None:
     config = tmp_path / "forebay.toml"
     config.write_text("")
     with Broker(tmp_path / "data", arguments=["--config", str(config)]) as broker:
@@ -91,9 +90,10 @@ def test_notices_list_all_active_alarms_unless_hundreds_change_at_once(tmp_path:
             config.write_text("".join(f'[[source]]\nname = "m{n}"\ntopic = "m{n}/#"\n' for n in range(count)))
             control(broker, "reload")
             control(broker, "health")
-            notices = [json.loads(watcher.expect(mqtt.PUBLISH)["payload"]) for _ in range(count)]
-    assert {one["subject"] for one in notices} == {f"m{n}" for n in range(count)}
-    assert [len(one["active"]) for one in notices] == [listed] * (count - 1) + [count]
+            notices = [json.loads(watcher.expect(mqtt.PUBLISH)["payload"]) for _ in range(sent)]
+    named = [subject for one in notices for subject in one.get("subjects", [one["subject"]])]
+    assert named == [f"m{n}" for n in range(count)]
+    assert [[row["subject"] for row in one["active"]] for one in notices] == [named] * sent
 
 
 def test_offline_collector_and_uplink_alarms_reach_a_webhook_url_kept_secret(tmp_path: Path, forebay: Forebay) -> None:
