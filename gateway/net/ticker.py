@@ -9,6 +9,7 @@ from gateway.core.router import Router
 WAIT_MS_MIN: Final = 10  # a timer that waits for the disk must not spin the loop
 WAIT_MS_MAX: Final = 1000
 CHORES_MS: Final = 250  # minimum interval of housekeeping
+STALL_MS: Final = 100  # a tick this late means that the process has stood still
 
 
 @final
@@ -38,11 +39,17 @@ class Ticker:
         self._tick: Callable[[], None] = self.tick
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0
+        self._postponed = False
         self._clock_at = 0
         self._chores_at = 0
 
     def tick(self) -> None:
         now = self._now()
+        self._postponed = not self._postponed and 0 < self._due <= now - STALL_MS
+        if self._postponed:  # read the sockets first, or clients that went on sending would seem silent
+            self.stop()
+            self._timer = self._call_later(0.001, self._tick)
+            return
         due = now + WAIT_MS_MAX
         try:
             if now >= self._clock_at:
@@ -57,7 +64,7 @@ class Ticker:
 
     def follow(self) -> None:
         """Tick sooner if the core has a new deadline."""
-        wake = self._router.wake_at()
+        wake = self._router.wake_at() or self._router.flush_at()  # the core cannot know that _limited() delays a tick
         if wake and wake < self._due:
             now = self._now()
             if self._limited(wake, now) < self._due:

@@ -77,6 +77,27 @@ def test_other_ticks_do_not_delay_a_buffered_message(plant: Plant, before_check_
     assert len(plant.received.writes) == 1
 
 
+def test_a_message_that_has_waited_in_its_socket_is_not_held_until_a_postponed_tick(plant: Plant) -> None:
+    plant.advance(plant.router.core.checked_at + 1000 - plant.now - 2)
+    plant.turn.ticker.tick()  # the check is due in 2 ms, and gets a tick in 10 ms
+    plant.run()
+    plant.router.set_waited(15)
+    plant.publish()
+    plant.advance(5)
+    assert len(plant.received.writes) == 1
+
+
+@pytest.mark.parametrize("sends", [True, False])
+def test_after_a_stall_the_sockets_are_read_before_the_keep_alive_is_checked(plant: Plant, sends: bool) -> None:
+    plant.now += 100_000
+    plant.advance(1)
+    if sends:
+        plant.publish()
+    plant.now += 1000  # a loop that stays late still ticks
+    plant.advance(1)
+    assert ("node" in plant.router.core.sessions) == sends
+
+
 def test_the_timer_survives_an_exception(plant: Plant) -> None:
     broken = Ticker(plant.router, lambda: plant.now, lambda now: 1 // 0, plant.chores.append, plant.turn.touch)
     plant.turn.ticker.stop()
