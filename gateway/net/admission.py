@@ -193,6 +193,7 @@ class Admission:
         self._turn.touch()
 
     def _answer(self, client: Channel, ok: bool) -> None:
+        self._turn.catch_up()  # it may take over a connection that has sent more since the CONNECT
         if ok and self.flapping is not None and not client.closed and not client.closing:
             if self._ban_if_flapping(self.flapping, client):
                 return

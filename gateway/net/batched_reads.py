@@ -8,9 +8,11 @@ from the earliest time at which the message can have arrived.
 import asyncio
 import select
 from collections.abc import Callable
-from typing import final
+from typing import Final, final
 
 from gateway.core.router import Router
+
+_DATA: Final[int] = select.EPOLLIN
 
 
 @final
@@ -22,7 +24,7 @@ class BatchedReads:
         self._now = now
         self._loop = asyncio.get_running_loop()
         self._poll = select.epoll()
-        self._readers: dict[int, Callable[[], None]] = {}
+        self._readers: dict[int, Callable[[bool], None]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._period_ms = router.buffer_ms()
         self._began = 0  # time at which the period began
@@ -30,9 +32,9 @@ class BatchedReads:
         self._reading = False
         self._loop.add_reader(self._poll.fileno(), self._begin)
 
-    def add(self, descriptor: int, read: Callable[[], None]) -> None:
-        """Call ``read`` when the socket has data, or has ended. The event loop must not watch it meanwhile."""
-        self._poll.register(descriptor, select.EPOLLIN)
+    def add(self, descriptor: int, read: Callable[[bool], None]) -> None:
+        """Call ``read(ended)`` when the socket has data, or has ended. The event loop must not watch it meanwhile."""
+        self._poll.register(descriptor, _DATA | select.EPOLLRDHUP)
         self._readers[descriptor] = read
 
     def remove(self, descriptor: int) -> None:
@@ -74,11 +76,11 @@ class BatchedReads:
         self._reading = True
         self._router.set_waited(waited_ms)
         try:
-            for descriptor, _ in self._poll.poll(0, len(self._readers)):
+            for descriptor, events in self._poll.poll(0, len(self._readers)):
                 read = self._readers.get(descriptor)
                 if read is not None:
                     self._reads += 1
-                    read()
+                    read(events != _DATA)
         finally:
             self._reading = False
             self._router.set_waited(0)

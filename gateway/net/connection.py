@@ -87,6 +87,12 @@ class Turn:
             self._scheduled = True
             self._call_soon(self._run)
 
+    def catch_up(self) -> None:
+        """Handle the data that waits in batched sockets. Call before an event that must not overtake it."""
+        batched = self.batched
+        if batched is not None:
+            batched.catch_up()
+
     def after_read(self, now: int) -> None:
         """Like touch(), but skip the run if the packets have left nothing to do."""
         if self._scheduled:
@@ -178,9 +184,7 @@ class Connection:
         turn.touch()
 
     def data_received(self, data: bytes) -> None:
-        batched = self.turn.batched
-        if batched is not None:
-            batched.catch_up()
+        self.turn.catch_up()
         self._received(data)
 
     def _received(self, data: bytes) -> None:
@@ -231,31 +235,45 @@ class Connection:
             self._batched = self.descriptor
             transport.pause_reading()
 
-    def _read_batched(self) -> None:
-        try:
-            data = os.read(self._batched, READ_BYTES_MAX // 4)
-        except OSError:
-            data = b""
-        if data:
+    def _read_batched(self, ended: bool) -> None:
+        """Read once. An ``ended`` connection is read to its end and closed now, or its successor would seem to take
+        it over.
+        """
+        descriptor = self._batched
+        while not self._paused and self._client is not None:
+            try:
+                data = os.read(descriptor, READ_BYTES_MAX // 4)
+            except BlockingIOError:
+                return
+            except OSError:
+                data = b""
+            if not data:
+                self._end()
+                self.abort()
+                return
             self._received(data)
-        else:
-            self._batch(False)  # the event loop handles the end of the connection
+            if not ended:
+                return
+
+    def _end(self) -> None:
+        self._batch(False)
+        client = self._client
+        if client is not None:
+            self._client = None
+            self.turn.router.on_closed(client, self.turn.now())
 
     def eof_received(self) -> bool:
         return False  # nobody half-closes MQTT: let the transport close
 
     def connection_lost(self, exc: Exception | None) -> None:
         turn = self.turn
+        turn.catch_up()
         if self._batched >= 0:  # a write has failed, or the gateway has ended the connection
-            self._read_batched()
-            self._batch(False)
+            self._read_batched(True)
+        self._end()
         turn.open_connections -= 1
         turn.lingering.pop(self, 0)
         self._transport = None
-        client = self._client
-        if client is not None:
-            self._client = None
-            turn.router.on_closed(client, turn.now())
         turn.touch()
 
     def pause_writing(self) -> None:

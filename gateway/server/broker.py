@@ -302,7 +302,7 @@ class Broker:
             self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0, self._recorder
         )
         self._turn = Turn(self._router, self.now, self._loop.call_soon, self._after_turn, self._on_fault)
-        self._batched = self._turn.batched = BatchedReads(self._router, self.now)
+        self._turn.batched = BatchedReads(self._router, self.now)
         self._ticker = Ticker(self._router, self.now, self._read_wall_clock, self._chores, self._turn.touch)
         held = self._safe_mode.safe or bool(self._read_only)
         context = Context(self._turn, self._log, self._bridge.want_birth, held=held, recorder=self._recorder)
@@ -452,6 +452,7 @@ class Broker:
         return later
 
     def _reload_limits(self, settings: Settings) -> None:
+        self._turn.catch_up()
         self._recorder.collect()
         self._router.reload(self._access.limits(settings), self.now())
         self._recorder.reloaded()
@@ -479,7 +480,7 @@ class Broker:
         self._commands.close()
         self._services.stop()
         await asyncio.sleep(0.01)  # for those that were accepted just now
-        self._batched.catch_up()
+        self._turn.catch_up()
         self._bridge.leave(self.now())
         self._router.shutdown(self.now())
         await self._services.finish()

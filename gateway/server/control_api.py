@@ -84,6 +84,7 @@ class Commands:
 
     def answer(self, command: dict[str, Any], peer: ControlProtocol) -> Any:
         """Run a command and return a JSON value. Raises CommandError."""
+        self._turn.catch_up()
         name = str(command.get("cmd"))
         if name == "mqtt":  # like a probe, it lasts as long as the caller's connection
             who = VOUCHED if command.get("vouched") else "control socket"

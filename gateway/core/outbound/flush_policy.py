@@ -87,7 +87,10 @@ def longest_wait(commit_delay_ms: i64) -> i64:
 
 
 def only_buffers(core: Core, route: Route) -> bool:
-    """Tell whether a node's QoS 0 message has connected receivers, and all of them would buffer it."""
+    """Tell whether a node's QoS 0 message has connected receivers, and all of them would buffer it.
+
+    Such messages are read in batches. An inflight window must hold two of those, or the excess would be committed.
+    """
     limits = core.limits
     if limits.app_write_and_flush or limits.app_buffered_msg_count <= 1 or route.groups:
         return False
@@ -98,7 +101,7 @@ def only_buffers(core: Core, route: Route) -> bool:
             return False
         c = s.client
         if c is not None:
-            if c.flush.path != APPLICATION:
+            if c.flush.path != APPLICATION or c.window < 2 * limits.app_buffered_msg_count:
                 return False
             found = True
     return found and longest_wait(limits.qos0_delay_ms) > 0

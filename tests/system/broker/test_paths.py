@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from gateway.net.connection import BATCH_AFTER, BATCH_GAP_MS
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.mqtt.wire_format import Packet
-from tests.support.process.harness import Broker
+from tests.support.process.harness import Broker, running_first
+from tests.support.sparkplug.replay_rig import control
 
 LONG_MS, IDLE_MS, INTERVAL_MS = 120_000, 1500, 100
 SOON_S = 30.0  # "at once" is before the long idle time, however busy the machine is
@@ -401,24 +403,44 @@ def test_buffered_messages_are_not_yet_written_to_the_socket(broker: Broker) -> 
         taker.wire.sock.recv(1, socket.MSG_PEEK)
 
 
-def test_batched_reads_lose_nothing_when_nodes_reconnect_or_the_broker_stops(tmp_path: Path) -> None:
-    with Broker(tmp_path / "data", {"client_type": "app-*=application"}) as started:
+ENDLESS_BATCH = """
+import asyncio, types, unittest.mock
+from gateway.net import batched_reads, connection
+
+def endless(*arguments, real=batched_reads.BatchedReads):
+    loop = asyncio.get_running_loop()
+    still = types.SimpleNamespace(
+        add_reader=loop.add_reader, remove_reader=loop.remove_reader, call_later=lambda _, f: loop.call_later(600, f)
+    )
+    with unittest.mock.patch("asyncio.get_running_loop", lambda: still):
+        return real(*arguments)
+
+batched_reads.BatchedReads = endless
+"""
+
+
+def test_a_batch_is_read_before_a_takeover_a_removal_or_a_stop(tmp_path: Path) -> None:
+    """The timer of the batches never fires here, so only these events make the broker read."""
+    env = running_first(tmp_path, ENDLESS_BATCH)
+    with Broker(tmp_path / "data", {"client_type": "app-*=application"}, env) as started:
         app = Wire.connect(started.port, "app-1", clean=False)
+        WIRES.append(app)
         app.subscribe("spBv1.0/#", qos=1)
-        nodes = [Wire.connect(started.port, f"n{at}") for at in range(3)]
-        WIRES.extend([app, *nodes])
         sent: list[bytes] = []
-        for turn in range(24):
-            time.sleep(0.065)  # faster senders are not batched
-            for at, node in enumerate(nodes):
-                sent.append(b"%d %d" % (at, turn))
-                node.publish(f"spBv1.0/g/NDATA/n{at}", sent[-1])
-            if turn == 11:
-                nodes[0].close()
-                nodes[:2] = [Wire.connect(started.port, f"n{at}") for at in range(2)]  # the second is taken over
-                WIRES.extend(nodes[:2])
+
+        def run_node() -> None:
+            node = Wire.connect(started.port, "node")
+            WIRES.append(node)
+            for _ in range(BATCH_AFTER + 4):
+                time.sleep(1.5 * BATCH_GAP_MS / 1000)  # faster senders are not batched
+                sent.append(b"%d" % len(sent))
+                node.publish("spBv1.0/g/NDATA/n", sent[-1])
+
+        run_node()
+        run_node()
+        control(started, "remove", client_id="node")
+        run_node()
         assert started.sigterm() == 0
         started.restart()
         with Wire.connect(started.port, "app-1", clean=False) as again:
-            got = [packet["payload"] for packet in again.take(len(sent))]
-        assert sorted(got, key=lambda payload: payload[0]) == sorted(sent, key=lambda payload: payload[0])
+            assert [packet["payload"] for packet in again.take(len(sent))] == sent

@@ -150,6 +150,37 @@ def test_waiting_data_survives_the_end_of_its_connection(plant: Plant, end: str)
     assert not plant.transport.is_reading()
 
 
+@pytest.mark.parametrize("data", [b"", mqtt.publish(DATA, b"last")], ids=["idle", "data"])
+def test_a_node_that_closes_and_reconnects_within_a_batch_is_not_taken_over(plant: Plant, data: bytes) -> None:
+    session = plant.router.core.sessions["node"]
+    plant.node.sendall(data)
+    plant.node.close()
+    plant.open()[0].data_received(mqtt.connect("node"))
+    assert session.client is None
+    plant.run()
+    plant.flush()
+    assert plant.transport.is_closing() and plant.got(b"last") == bool(data)
+
+
+def test_the_will_of_another_client_does_not_overtake_waiting_data(plant: Plant) -> None:
+    other, _ = plant.open()
+    other.data_received(mqtt.connect("other", will=mqtt.Will("gone", b"second", 1)))
+    plant.run()
+    plant.publish(b"first")
+    plant.lose(other)
+    sent = b"".join(plant.collected.writes)
+    assert sent.index(b"first") < sent.index(b"second")
+
+
+@pytest.mark.parametrize(("window", "batched"), [(19, False), (20, True)])
+def test_a_batch_must_fit_twice_into_the_inflight_window(plant: Plant, window: int, batched: bool) -> None:
+    plant.router.core.sessions["app"].client.window = window
+    plant.publish(b"next")
+    plant.end_period()
+    plant.warm_up()
+    assert plant.transport.is_reading() != batched
+
+
 @pytest.mark.parametrize(("topic", "qos"), [(DATA, 1), ("spBv1.0/g/NCMD/m", 0), ("plain", 0)])
 def test_a_connection_that_sends_other_messages_is_not_batched_again(plant: Plant, topic: str, qos: int) -> None:
     plant.publish(b"awaited", topic, qos)
