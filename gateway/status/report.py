@@ -27,6 +27,7 @@ CRASH: Final = "crash"
 RESTORE: Final = "restore"
 NO_RECORDS: Final = "no_records"
 NO_SESSION: Final = "no_session"
+REMOVED: Final = "removed"
 UNSUBSCRIBED: Final = "unsubscribed"
 UNREPEATED: Final = "unrepeated"
 CLOCK: Final = "clock"
@@ -49,6 +50,7 @@ _DESCRIPTIONS: Final = {
     RESTORE: "the database was replaced by an older one, such as a backup",
     NO_RECORDS: "there are no records of this period",
     NO_SESSION: "the destination had no persistent session",
+    REMOVED: "the destination had been removed from the settings",
     UNSUBSCRIBED: "the collector had unsubscribed from a declared topic, or the host did not subscribe to a node",
     UNREPEATED: "the host kept asking for rebirths, and may have missed messages",
     CLOCK: "the clock was wrong, so the records of this period have other times",

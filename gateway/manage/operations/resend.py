@@ -17,12 +17,13 @@ from gateway.services.report.sources import ANY, concerns, node_of
 from gateway.services.report.state import SPARKPLUG_HOST
 from gateway.services.report.summary import Stored
 from gateway.status.drop_reasons import ACL, CONGESTED, DISK, QOS0_OFFLINE
-from gateway.status.report import CRASH, NO_SESSION, RESTORE, UNSUBSCRIBED
+from gateway.status.report import CRASH, NO_SESSION, REMOVED, RESTORE, UNSUBSCRIBED
 from gateway.status.resend import Resend
 
 _POLL_S: Final = 0.05
 _GAPS_MAX: Final = 100
-OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, UNSUBSCRIBED, CRASH, RESTORE)  # causes of gaps
+# The causes of gaps whose messages the log need not have had.
+OUTSIDE_LOG: Final = (QOS0_OFFLINE, CONGESTED, DISK, ACL, NO_SESSION, REMOVED, UNSUBSCRIBED, CRASH, RESTORE)
 
 
 @operation("POST", "/resend", OPERATOR, slow=True)

@@ -10,9 +10,9 @@ from gateway.core.model.outcomes import JOIN_MS, LATE_MS, UNCERTAIN, Ended
 from gateway.core.status.outcome_port import REVOKED, OutcomePort, Subscriber, permitted
 from gateway.services.report import sources
 from gateway.services.report.records import Key, Step
-from gateway.services.report.state import DEAD_LETTERS, SERVICE, Destination, Taken, kind_of, pack
+from gateway.services.report.state import DEAD_LETTERS, SERVICE, SPARKPLUG_HOST, Destination, Taken, kind_of, pack
 from gateway.status.drop_reasons import ACL, DAMAGED, SESSION_END
-from gateway.status.report import ENGINE, NO_RECORDS, NO_SESSION, UNSUBSCRIBED
+from gateway.status.report import ENGINE, NO_RECORDS, NO_SESSION, REMOVED, UNSUBSCRIBED
 
 TOPICS_MAX: Final = 8  # filters of one destination; more are replaced by their common prefix
 RESTRICTIONS_MAX: Final = 32  # likewise
@@ -93,9 +93,8 @@ class Destinations:
         one = self.by_sid.get(sid)
         if one is None and not found.filters and not has_traffic:
             return
-        digest = hash(
-            (found.name, found.user, found.declared, found.qos, found.name in self._ignored, *found.filters.items())
-        )
+        roles = found.declared, self._port.is_collector(found.name), found.name in self._ignored
+        digest = hash((found.name, found.user, found.qos, roles, *found.filters.items()))
         if one is not None and not one.missing and self._checked.get(sid) == digest:
             return
         self._checked[sid] = digest
@@ -125,6 +124,7 @@ class Destinations:
                     one.missing[filter] = (ACL, self._denied_since(one, filter, now))
                 current[filter] = accepted
         self._follow_declaration(one, found, current, was_missing - one.missing.keys(), now)
+        self._follow_removal(one, now)
         # A withdrawn subscription keeps its entry, so that it can be recognised as restored.
         one.restrictions = {source: one.restrictions.get(source, "") for source in one.missing} | current
         self._save(one)
@@ -142,6 +142,17 @@ class Destinations:
                     one.missing[filter] = (UNSUBSCRIBED, self._backdate(filter, now))
             elif filter in one.missing and one.missing[filter][0] == UNSUBSCRIBED:
                 self._close(one, filter, now)
+
+    def _follow_removal(self, one: Destination, now: int) -> None:
+        """Give their own cause to the gaps that the removal of a collector opens, until it is added again."""
+        was_collector, one.collector = one.collector, self._port.is_collector(one.name)
+        one.removed = 0 if one.collector else now if was_collector else one.removed
+        for source, (cause, since) in list(one.missing.items()):
+            if cause == REMOVED and one.collector:
+                self._close(one, source, now)
+                one.missing[source] = (ACL, now)
+            elif one.removed and abs(since - one.removed) <= REMOVAL_MS:
+                one.missing[source] = (REMOVED, since)
 
     def follow_engine(self, sid: int, behind: Callable[[], bool], now: int) -> None:
         """Note since when an engine may hold a session's messages, which are lost if it stops reading from there."""
@@ -212,6 +223,8 @@ class Destinations:
         if (one := self.by_sid.pop(ended.sid, None)) is not None:
             if ended.sid in self._readers and appended >= (since := self.unread_since(one, ended.utc_ms)):
                 one.behind = since
+            if one.kind in ("uplink", SPARKPLUG_HOST):  # their sessions last as long as their settings
+                one.removed = ended.utc_ms
             self._end(one, ended.utc_ms)
 
     def check_ended(self, now: int) -> None:
@@ -219,6 +232,16 @@ class Destinations:
         for one in self._ended.values():
             if one.missing and not self._port.lacks_session(one.name):
                 self._close_all(one, now)
+                self._save(one)
+            if one.collector and not self._port.is_collector(one.name):
+                one.collector, one.removed = False, now
+                self._save(one)
+            elif one.removed and one.kind == "session" and self._port.is_collector(one.name):
+                # It was added again, and has no session yet: only the time from now on counts against it.
+                self._add_gap((one.id, sources.common(one.topics), REMOVED, UNCERTAIN), one.end, max(now, one.end))
+                one.collector, one.removed, one.end = True, 0, max(now, one.end)
+                if self._port.lacks_session(one.name):
+                    one.missing[sources.common(one.topics)] = (NO_SESSION, one.end)
                 self._save(one)
 
     def forget(self, before: int, most_bytes: int) -> int:
@@ -285,8 +308,9 @@ class Destinations:
             since = min([one.end, now, *(since for _, since in one.missing.values())])
             idle = self.active.get(one.id, 0) < since - JOIN_MS
             if declared or not idle or now - since > RESUBSCRIBE_MS:  # otherwise, it has only chosen a clean start
-                self._add_gap((one.id, sources.common(one.topics), NO_SESSION, UNCERTAIN), since, max(now, one.end))
-            one.end, one.missing = 0, {}
+                cause = REMOVED if one.removed else NO_SESSION
+                self._add_gap((one.id, sources.common(one.topics), cause, UNCERTAIN), since, max(now, one.end))
+            one.end, one.removed, one.missing = 0, 0, {}
         one.sid, self.by_sid[sid] = sid, one
         if self._port.reads_engine(sid):
             self._caught_up[sid] = (now, now)
@@ -294,6 +318,9 @@ class Destinations:
 
     def _end(self, one: Destination, now: int) -> None:
         self._leave_engine(one, SESSION_END, now)
+        self._follow_removal(one, now)
+        if now - one.removed > REMOVAL_MS and all(cause != REMOVED for cause, _ in one.missing.values()):
+            one.removed = 0  # it has gone on as an undeclared subscriber
         now = self._close_all(one, now)
         source = sources.common(one.topics)
         since = min((self._backdate(topic, now) for topic in one.topics), default=now)

@@ -67,6 +67,8 @@ class Destination:
     restrictions: dict[str, str] = field(default_factory=dict)  # by subscription, as first accepted
     missing: dict[str, tuple[str, int]] = field(default_factory=dict)  # open gaps by source: cause and start
     declared: bool = False  # by the settings
+    collector: bool = False  # the settings have its client id as a collector's
+    removed: int = 0  # when it was removed from the settings
     qos: int = 0  # one more than the highest QoS of its subscriptions so far; 0 = unknown
     behind: int = 0  # an engine may hold unread messages for it that arrived since then
     local: bool = False  # it has never read from an engine

@@ -58,6 +58,7 @@ from gateway.status.report import (
     NO_RECORDS,
     NO_SESSION,
     PENDING,
+    REMOVED,
     RESTORE,
     SENT,
     SERVER_RESTART,
@@ -75,7 +76,8 @@ NO_END: Final = NEVER
 RESTART_MS: Final = 900_000  # the longest downtime that is only an interruption
 # After these, not even the lifetimes of the destinations are known.
 _UNRECORDED: Final = (NO_RECORDS, RESTORE, DAMAGED)
-_NOTHING_TO_DO: Final = (GATEWAY_DOWN, SERVER_RESTART, INPUT_OFFLINE)  # or an alarm says what; health ignores these
+# Health ignores these: there is nothing to do, or an alarm says what.
+_NOTHING_TO_DO: Final = (GATEWAY_DOWN, SERVER_RESTART, INPUT_OFFLINE, REMOVED)
 _QUEUED: Final = 4  # the index after the stored totals
 _DECLARED_ID: Final = 2**53  # above those of all stored destinations
 

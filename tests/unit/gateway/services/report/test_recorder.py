@@ -320,6 +320,49 @@ def test_a_declared_collector_without_a_session_is_unknown_until_it_is_removed()
     assert site.report(site.utc - MINUTE)["gaps"] == []
 
 
+@pytest.mark.parametrize("ends", ["at once", "later", "never"])
+def test_the_time_in_which_a_collector_was_removed_is_unknown_but_no_open_gap(ends):
+    site = Site(collectors=["historian"], acl=acl())
+    site.collector().disconnect()
+    site.wait(HOUR)
+    site.b.limits.collectors, site.b.limits.acl = [], acl("line/#")
+    site.reload()
+    for when in ("at once", "later"):
+        if ends == when:
+            remove(site)
+        site.wait(HOUR)
+    site.stop()
+    site.restart()
+    site.b.limits.collectors, site.b.limits.acl = ["historian"], acl()
+    site.reload()
+    added = site.utc
+    site.collector().disconnect()
+    report = site.report(last=added - MINUTE)
+    assert report["verdict"] == "unknown"
+    assert {(gap["cause"], gap["open"]) for gap in report["gaps"]} == {("removed", False)}
+    remove(site)
+    site.wait(HOUR)
+    until_subscribed = ["acl"] * (ends == "never")
+    assert [gap["cause"] for gap in site.report()["gaps"] if gap["open"]] == [*until_subscribed, "no_session"]
+
+
+def test_a_collector_that_is_added_again_lacks_its_session_only_from_then_on():
+    site = Site(collectors=["historian"])
+    site.collector().disconnect()
+    site.b.limits.collectors = []
+    site.reload()
+    remove(site)
+    site.wait(HOUR)
+    site.b.limits.collectors = ["historian"]
+    site.reload()
+    added = site.utc
+    site.wait(HOUR)
+    for _ in ("before it connects", "afterwards"):
+        [gap] = [gap for gap in site.report()["gaps"] if gap["open"]]
+        assert gap["cause"] == "no_session" and spans(gap, added, site.utc)
+        site.collector().disconnect()
+
+
 def acl(*denied):
     rules = [Rule(False, READ, topic) for topic in denied]
     return Acl([*rules, Rule(True, READ | WRITE, "#")], [], {})
