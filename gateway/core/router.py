@@ -77,7 +77,7 @@ from gateway.mqtt.reasons import (
 )
 from gateway.status.broker import CoreStatus
 from gateway.status.diagnostics import CoreFacts
-from gateway.status.sessions import SessionRow
+from gateway.status.sessions import RefusedLogin, SessionRow
 
 Port = TypeVar("Port")
 READS_MAX: Final = 8  # reads in progress at a time, since their results wait in RAM
@@ -535,6 +535,9 @@ class Router:
     def longest(self, most: int, now: int) -> list[SessionRow]:
         """Summarize up to ``most`` sessions and groups, longest queue first."""
         return report.longest(self.core, most, now)
+
+    def refused_logins(self, now: int) -> list[RefusedLogin]:
+        return self.core.refused_logins.recent(now)
 
     def facts(self, now: int) -> CoreFacts:
         """Return the client and flow data for the doctor."""

@@ -46,6 +46,7 @@ def collect(
         ),
         "flows_left_out": facts.routes_left_out,
         "revoked": ({"client_id": name, "user": user} for name, user in facts.revoked),
+        "refused_logins": iter(facts.refused_logins),
         "ignored": iter(ignored),
         "nodes": iter(nodes),
         "host_id": settings.bridge_host_id,

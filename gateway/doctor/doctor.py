@@ -4,7 +4,7 @@ import dataclasses
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
-from gateway.doctor import arrival_time, collectors, limits, publishers, sparkplug_flows
+from gateway.doctor import arrival_time, collectors, generated_ids, limits, publishers, sparkplug_flows
 from gateway.doctor.finding import (
     ALWAYS,
     COLLECTOR_AWAY,
@@ -29,6 +29,7 @@ WORST: Final = (NO, ONLY_WHILE, YES)
 
 
 def examine(snapshot: Snapshot, ask: Ask) -> Report:
+    snapshot = generated_ids.merged(snapshot)
     case = Case(snapshot, ask)
     findings = _findings(case)
     # Subscribers such as dashboards need no buffering: their flows get a verdict, but raise no findings.

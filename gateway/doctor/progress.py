@@ -6,6 +6,7 @@ from typing import Final
 
 from gateway.doctor.finding import COLLECTOR, ERROR, GATEWAY, PUBLISHER, WARNING, Finding
 from gateway.doctor.snapshot_index import Case
+from gateway.status.sessions import WRONG_PASSWORD, RefusedLogin
 from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import span
 
@@ -22,6 +23,20 @@ def check(case: Case) -> Iterator[Finding]:
         yield from _state(uplink, machine)
         yield from _losses(uplink, machine)
     yield from _clients(case)
+    for login in case.snapshot.refused_logins:
+        yield _refused(login, any(rule.name == login["user"] for rule in case.gateway.collectors))
+
+
+def _refused(login: RefusedLogin, is_collector: bool) -> Finding:
+    user, host, why = login["user"], login["host"], login["why"]
+    return Finding(
+        "login_refused", ERROR, f"the login of {user} from {host} is refused: {why}",
+        "it can neither send nor receive",
+        "correct its password, or give its account a new one" if why == WRONG_PASSWORD
+        else "correct its client id or will, or the gateway's rules",
+        COLLECTOR if is_collector else PUBLISHER, host, publisher=user * (not is_collector),
+        collector=user * is_collector,
+    )  # fmt: skip
 
 
 def _operation(uplink: UplinkStatus) -> Iterator[Finding]:

@@ -26,6 +26,7 @@ from gateway.services.nodes.facts import DATA
 from gateway.status.diagnostics import Client, Route
 
 TOPICS_SHOWN: Final = 3
+RECENT_MS: Final = 900_000  # a device may connect only to publish
 
 
 def check(case: Case) -> Iterator[Finding]:
@@ -54,11 +55,21 @@ def _denied(case: Case) -> Iterator[Finding]:
             by_publisher.setdefault(route.publisher, []).append(route)
     for name, routes in by_publisher.items():
         yield Finding(
-            "publish_denied", WARNING, f"{name} may not publish on {_topics(routes)}",
+            "publish_denied", ERROR if _is_shut_out(case, name, routes) else WARNING,
+            f"{name} may not publish on {_topics(routes)}",
             "these messages are discarded, and an MQTT 3.1.1 client is not told",
             "its topics, or the rules that forebay acl list shows", GATEWAY, "this gateway", publisher=name,
             topic=_topics(routes),
         )  # fmt: skip
+
+
+def _is_shut_out(case: Case, name: str, denied: list[Route]) -> bool:
+    """Tell whether all that a device sends is discarded. Single topics may be denied on purpose."""
+    client = case.clients.get(name)
+    if client is None or not client.all_denied or name in case.names:
+        return False
+    has_data = not all(is_command(route.topic.encode()) for route in denied)
+    return has_data and (client.connected or client.since_ms < RECENT_MS)
 
 
 def _published(case: Case, client: Client, routes: list[Route], unqueued: dict[str, list[str]]) -> Iterator[Finding]:

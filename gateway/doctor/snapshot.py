@@ -9,6 +9,7 @@ from gateway.status.alarms import WebhookStatus
 from gateway.status.diagnostics import Client, Route, Session
 from gateway.status.engine import EngineStatus, LocalEngine
 from gateway.status.process import CertificateRow, SettingsFault
+from gateway.status.sessions import RefusedLogin
 from gateway.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
 from gateway.status.store import StoreStatus
 from gateway.status.uplinks import UplinkStatus
@@ -70,6 +71,7 @@ class Snapshot:
     routes: tuple[Route, ...] = ()
     routes_left_out: int = 0
     revoked: Mapping[str, str] = field(default_factory=dict)  # persistent session -> its removed user
+    refused_logins: tuple[RefusedLogin, ...] = ()
     ignored: frozenset[str] = frozenset()  # the client ids that the report leaves out of its verdict
     nodes: tuple[Node, ...] = ()
     certificates: tuple[CertificateRow, ...] = ()

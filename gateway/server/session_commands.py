@@ -26,8 +26,11 @@ def show(context: Context, request: Request) -> SessionRow:
     return session
 
 
-def by_role(context: Context, collectors: Sequence[CollectorRule]) -> dict[str, Iterator[SenderRow | SessionRow]]:
-    """List the ``senders`` briefly, and then all other sessions and groups in full, as ``receivers``."""
+def by_role(context: Context, collectors: Sequence[CollectorRule]) -> dict[str, Iterator[object]]:
+    """List the ``senders`` briefly, and then all other sessions and groups in full, as ``receivers``.
+
+    ``refused`` has the users who cannot log in.
+    """
     turn, senders = context.turn, set[str]()
     users, client_ids = {rule.name for rule in collectors}, {rule.client_id for rule in collectors}
 
@@ -41,7 +44,8 @@ def by_role(context: Context, collectors: Sequence[CollectorRule]) -> dict[str, 
                     "peer": None if one.client is None else one.client.peer,
                 }  # fmt: skip
 
-    return {"senders": brief(), "receivers": turn.router.sessions(turn.now(), senders)}
+    refused = iter(turn.router.refused_logins(turn.now()))
+    return {"senders": brief(), "receivers": turn.router.sessions(turn.now(), senders), "refused": refused}
 
 
 def remove(context: Context, request: Request) -> bool:

@@ -4,6 +4,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, final
 
+from gateway.status.sessions import RefusedLogin
+
 
 @final
 @dataclass(frozen=True, kw_only=True)
@@ -31,6 +33,7 @@ class Client:
     asked_more: bool = False  # it requested more filters than are listed
     publishes: bool = False
     topics_more: bool = False
+    all_denied: bool = False  # on each of its topics outside $
     largest: int = 0  # the size of its largest message, in bytes
     message_expiry_s: int | None = None
 
@@ -103,3 +106,4 @@ class CoreFacts(NamedTuple):
     routes_left_out: int
     revoked: Iterator[tuple[str, str]]  # a persistent session and its removed user
     flush_evicted: int
+    refused_logins: list[RefusedLogin]

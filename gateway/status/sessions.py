@@ -1,6 +1,6 @@
 """The rows of ``forebay sessions``."""
 
-from typing import Literal, NotRequired, TypedDict
+from typing import Final, Literal, NotRequired, TypedDict
 
 
 class SubscriptionRow(TypedDict):
@@ -52,6 +52,15 @@ class SessionRow(SessionFields):
     kind: Literal["session", "group"]
     connected: bool
     peer: str | None
+
+
+class RefusedLogin(TypedDict):
+    user: str
+    host: str
+    why: str
+
+
+WRONG_PASSWORD: Final = "wrong password"  # a value of ``why``
 
 
 class SenderRow(TypedDict):

@@ -27,6 +27,7 @@ from gateway.core.model.outcomes import Outcomes
 from gateway.core.model.policy import Policy
 from gateway.core.model.probe_capture import Watch
 from gateway.core.model.quota import Quota, row_cost
+from gateway.core.model.refused_logins import RefusedLogins
 from gateway.core.model.retained import Retained
 from gateway.core.model.session import Channel, Group, Route, Session, session_of
 from gateway.core.model.session_queue import Memory
@@ -233,6 +234,7 @@ class Core:
         self.group_by_sid: dict[int, Group] = {}
         self.clients: dict[Channel, bool] = {}
         self.seen: dict[str, ClientHistory] = {}  # by client id, most recently connected last
+        self.refused_logins = RefusedLogins()
         self.routes = RouteCache()
         self.stored_wills: dict[str, int] = {}  # client id -> disk space
         self.sends: list[Channel] = []  # connections that the driver must write or close

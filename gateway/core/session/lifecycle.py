@@ -2,8 +2,8 @@
 
 from mypy_extensions import i64
 
-from gateway.core.base.identity import MONITOR_PREFIX, UNVERIFIED, VOUCHED, describe, quoted
-from gateway.core.base.limits import NEVER, UNSET
+from gateway.core.base.identity import MONITOR_PREFIX, PASSWORD, UNVERIFIED, VOUCHED, describe, quoted
+from gateway.core.base.limits import NEVER, UNSET, users_of
 from gateway.core.base.loop_prevention import ORIGIN, first_mark
 from gateway.core.base.name_patterns import matches
 from gateway.core.base.stamp import REQUEST
@@ -51,6 +51,7 @@ from gateway.mqtt.reasons import (
     to_server,
 )
 from gateway.status.drop_reasons import QOS0_OFFLINE, SESSION_END
+from gateway.status.sessions import WRONG_PASSWORD
 
 
 def on_connect(core: Core, c: Channel, p: Connect) -> None:
@@ -157,15 +158,27 @@ def on_authenticated(core: Core, c: Channel, ok: bool, now: i64) -> None:
         failover.redirect(core, c, p)
         why = connect_refusal(core, p, c.proof, c.realm)
         if why:
+            note_refusal(core, c, p, why, now)
             turn_away(core, c, NOT_AUTHORIZED, why)
         elif not quota_shares.admits_connect(core, p, expiry_of(core, p)[0] > 0):
-            turn_away(core, c, QUOTA_EXCEEDED, "its session or will exceeds their share of store.max_bytes")
+            why = "its session or will exceeds their share of store.max_bytes"
+            note_refusal(core, c, p, why, now)
+            turn_away(core, c, QUOTA_EXCEEDED, why)
         else:
+            core.refused_logins.admitted(p.username or "", c.peer)
             admit(core, c, p, now)
     elif p.username is None:
         turn_away(core, c, NOT_AUTHORIZED, "this listener does not allow anonymous clients")
     else:
+        note_refusal(core, c, p, WRONG_PASSWORD, now)
         turn_away(core, c, BAD_USER_NAME_OR_PASSWORD, "unknown user or wrong password")
+
+
+def note_refusal(core: Core, c: Channel, p: Connect, why: str, now: i64) -> None:
+    user = p.username or ""
+    users = users_of(core.limits, c.realm)
+    if (c.proof != UNVERIFIED or users.proof_for(user) == PASSWORD) and not users.is_removed(user, c.proof):
+        core.refused_logins.refused(user, c.peer, why, now)
 
 
 def expiry_of(core: Core, p: Connect) -> tuple[int, int]:

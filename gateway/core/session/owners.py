@@ -16,6 +16,7 @@ from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION, NOT_AUTHORIZED
 def disconnect_unauthorized(core: Core, now: i64) -> None:
     """Close the connections that are no longer authorized after a change of users or rules."""
     core.trie.generation += 1  # their wills must not take routes of the old rules
+    core.refused_logins.clear()  # the next attempt shows whether they still are
     for s in list(core.by_sid.values()):
         c = s.client
         rights = s.rights

@@ -30,6 +30,7 @@ def facts(core: Core, now: i64) -> diagnostics.CoreFacts:
         left_out,
         revoked_rows(core),
         flush.evicted if flush is not None else 0,
+        core.refused_logins.recent(now),
     )
 
 
@@ -80,9 +81,20 @@ def client_row(seen: ClientHistory, now: i64) -> diagnostics.Client:
         asked_more=seen.asked_more,
         publishes=seen.topics is not None,
         topics_more=seen.topics_more,
+        all_denied=all_denied(seen),
         largest=seen.largest,
         message_expiry_s=seen.message_expiry_s if seen.message_expiry_s >= 0 else None,
     )
+
+
+def all_denied(seen: ClientHistory) -> bool:
+    topics = seen.topics
+    if topics is None or seen.topics_more:
+        return False
+    for topic, bits in topics.items():
+        if not bits & DENIED and not topic.startswith("$"):
+            return False
+    return True
 
 
 def session_row(core: Core, s: Session, now: i64) -> diagnostics.Session:

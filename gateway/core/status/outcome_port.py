@@ -81,6 +81,9 @@ class OutcomePort:
             topic for one in self._core.limits.declared if matches(s.client_id, one.client_id) for topic in one.filters
         ]
 
+    def is_collector(self, name: str) -> bool:
+        return any(matches(name, pattern) for pattern in self._core.limits.collectors)
+
     def lacks_session(self, name: str) -> bool:
         """Tell whether a client id is that of a declared collector which has no persistent session."""
         sessions = self._core.sessions

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from gateway.status.diagnostics import Route
+from gateway.status.diagnostics import Client, Route
 from tests.unit.gateway.doctor.scene import HISTORIAN, codes, only, report, scene
 
 V5 = {"version": "5.0", "expiry_s": 0xFFFFFFFF}
@@ -102,3 +102,16 @@ def test_topic_without_subscribers_gives_a_finding_of_severity_note() -> None:
     found = report(scene(routes=(other,)))
     assert [(f.code, f.severity) for f in found.findings] == [("no_subscriber", "note")]
     assert found.flows[0].buffered == "yes"
+
+
+def test_ended_connections_with_assigned_ids_count_as_the_latest() -> None:
+    clients = {
+        name: Client(
+            client_id=name, peer=f"{host}:1", assigned=True, clean=True, publishes=True, connected=False, since_ms=age
+        )
+        for name, host, age in (("a", "10.0.0.7", 3), ("b", "10.0.0.7", 1), ("c", "10.0.0.7", 2), ("d", "10.0.0.8", 5))
+    }
+    routes = [Route(publisher=name, topic=f"line/{name}", qos=(1,), targets={HISTORIAN: 1}) for name in clients]
+    found = report(scene(clients=clients, routes=routes))
+    assert [one.publisher for one in found.findings] == ["b", "d"]
+    assert {flow.publisher: flow.topic_count for flow in found.flows} == {"b": 3, "d": 1, "plc": 1}

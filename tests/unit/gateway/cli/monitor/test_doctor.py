@@ -94,6 +94,24 @@ def test_sessions_of_a_removed_user_are_named_and_reported(forebay: Forebay, tmp
         assert forebay("doctor").out.count("[session_user_removed]") == 2
 
 
+def test_a_device_whose_every_message_is_denied_needs_attention(forebay: Forebay, tmp_path: Path) -> None:
+    data = ("--data-dir", str(tmp_path / "data"))
+
+    def reasons() -> list[tuple[str, str]]:
+        found = json.loads(forebay("status", "--json", *data).out)["health"]["reasons"]
+        return [(one["code"], one["level"]) for one in found]
+
+    with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "historian", clean=False) as reader:
+        reader.subscribe("line/#", qos=1)
+        for rule in ("allow read #", "allow write line/#"):
+            assert forebay("acl", *rule.split(), *data).code == 0
+        with Wire.connect(broker.port, "plc", clean=False) as plc:
+            plc.publish_done("lime/1")
+            assert reasons() == [("publish_denied", "attention")]
+            plc.publish_done("line/1")
+            assert reasons() == []
+
+
 def test_denied_topic_is_reported_as_a_finding_and_not_as_a_flow(forebay: Forebay, tmp_path: Path) -> None:
     data = ("--data-dir", str(tmp_path / "data"))
     with Broker(tmp_path / "data") as broker, Wire.connect(broker.port, "historian", clean=False) as reader:
