@@ -174,7 +174,9 @@ class PageHandlers:
                 return RedirectResponse("/sessions", 303)
         except (NoBrokerError, RefusedError, HttpError) as error:
             return self._message(visitor, "End a session", "/sessions", str(error), 409)
-        values = self.frame(visitor, "End this session?", "/sessions", id=client_id, row=row)
+        rules = (await self._state.saved.last_valid()).collector
+        keeper = next((rule.name for rule in rules if rule.keep_queue and rule.client_id == client_id), "")
+        values = self.frame(visitor, "End this session?", "/sessions", id=client_id, row=row, keeper=keeper)
         return HTMLResponse(self._state.pages.page("end", values))
 
     async def flows(self, request: Request, visitor: Visitor, _: Form) -> Response:

@@ -4,12 +4,14 @@ import asyncio
 import base64
 import contextlib
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol, TypeVar, final
 
 from gateway.auth.policy import Access, AccessError
 from gateway.core.base.acl import DEVICE
 from gateway.services.report import traffic
+from gateway.services.report.traffic_summary import machine_of
+from gateway.settings.groups.input import InputRow
 from gateway.status.alarms import AlarmRow
 from gateway.status.broker import Status
 from gateway.util.files import FileVersion, file_version
@@ -23,7 +25,8 @@ from gateway.web.views.rows import Row
 from gateway.web.views.sources import Machines
 
 T = TypeVar("T")
-_NO_QUEUES: Final = Queues((), (), {})
+STOP_MS: Final = 5000  # in which a removed input may still publish
+_NO_QUEUES: Final = Queues((), (), {}, {})
 
 
 class Ask(Protocol):
@@ -47,6 +50,8 @@ class Plant:
         self._ask = ask
         self._accounts: tuple[FileVersion, list[str]] = (None, [])
         self._source_rates, self._queue_rates = Rates(), Rates()
+        self._inputs: set[str] = set()  # as machines
+        self._removed: dict[str, int] = {}  # former inputs, and by when they had stopped
 
     async def accounts(self) -> list[str]:
         """Return the users with the role of a device."""
@@ -60,7 +65,9 @@ class Plant:
     async def queues(self) -> Queues:
         def made(answer: dict[str, Any]) -> Queues:
             totals = {row["client_id"]: row["acknowledged"] for row in answer["receivers"] if "acknowledged" in row}
-            return Queues(answer["receivers"], answer["senders"], self._queue_rates.take(totals, time.monotonic()))
+            rates = self._queue_rates.take(totals, time.monotonic())
+            refused = {row["user"]: row for row in answer.get("refused", ())}
+            return Queues(answer["receivers"], answer["senders"], rates, refused)
 
         return await self._answer("sessions_by_role", made, _NO_QUEUES)
 
@@ -84,7 +91,14 @@ class Plant:
         declared, of_inputs = expected[: len(settings.source)], expected[len(settings.source) :]
         running = [] if status is None else status.get("inputs", [])
         inputs = sources.inputs(settings.input, running, {row.name: row for row in of_inputs})
-        return Sources(inputs, declared, sources.others(found, nodes, now), bool(found.declared or found.others))
+        others = sources.others(found, nodes, self._removed_inputs(settings.input, now), now)
+        return Sources(inputs, declared, others, bool(found.declared or found.others))
+
+    def _removed_inputs(self, inputs: Iterable[InputRow], now: int) -> dict[str, int]:
+        before, self._inputs = self._inputs, {machine_of(one.topic) for one in inputs}
+        self._removed = {name: at for name, at in self._removed.items() if now - at < sources.QUIET_MS}
+        self._removed |= dict.fromkeys(before - self._inputs, now + STOP_MS)
+        return self._removed
 
     async def destinations(self, status: Status | None) -> Destinations:
         alarms: dict[str, set[str]] = {}

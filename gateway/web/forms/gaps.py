@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from gateway.core.base.uplink_config import SESSION_PREFIX
 from gateway.manage.operations import report, resend
 from gateway.services.report.state import DEAD_LETTERS, ENGINE, SERVICE
 from gateway.status.report import GapRow, describe
@@ -13,6 +12,8 @@ from gateway.web.forms import storage
 from gateway.web.forms.fields import CHOICE, END_TIME, SWITCH, TIME, Field
 from gateway.web.forms.form import Content, Form, Job, Note, Table, link
 from gateway.web.render import Values
+from gateway.web.views.names import named
+from gateway.web.views.timeline import grouped
 from gateway.web.views.times import clock_of
 
 _SELECTION: Final = ("since", "until", "destination", "source")
@@ -22,7 +23,7 @@ _KEEP_FIRST: Final = "The gateway keeps no delivered messages, so there is nothi
 def _gaps(title: str, gaps: list[GapRow]) -> Table:
     rows = [
         (
-            gap["destination"] or "all", gap["source"], clock_of(gap["from"]), clock_of(gap["to"]),
+            named(gap["destination"] or "all"), gap["source"], clock_of(gap["from"]), clock_of(gap["to"]),
             "unknown" if gap["messages"] is None else count(gap["messages"]), describe(gap["cause"]),
         )
         for gap in gaps
@@ -38,10 +39,11 @@ async def _open_gaps(job: Job) -> Content:
     gaps = [gap for gap in (await job.run(report.report, **_selection(job)))["gaps"] if gap["open"]]
     if not gaps:
         raise HttpError(404, "This period has no gap that is still open.")
-    return Content(tables=[_gaps("Gaps to acknowledge", gaps)])
+    return Content(tables=[_gaps("Gaps to acknowledge", gaps)], values={"gaps": len(grouped(gaps))})
 
 
-async def _acknowledged(_: Job, gaps: int) -> Content:
+async def _acknowledged(job: Job, _: int) -> Content:
+    gaps = job.start.values["gaps"]  # as the report's page counts them; the operation counts each source
     return Content([Note(f"Gaps acknowledged: {gaps}. They stay in the report, and no longer count against health.")])
 
 
@@ -57,7 +59,7 @@ async def _destinations(job: Job) -> Content:
         options={
             "to": (
                 ("", "Choose one"),
-                *((name, name.replace(SESSION_PREFIX, "uplink ")) for name in dict.fromkeys(names)),
+                *((name, named(name)) for name in dict.fromkeys(names)),
             )
         },
     )
@@ -77,7 +79,7 @@ def _period(job: Job) -> Values:
 
 async def _resent(job: Job, found: Resend) -> Content:
     period = f"from {clock_of(found['from'])} to {clock_of(found['to'])}"
-    notes = [Note(f"{count(found['messages'])} messages are queued again for {job.given['to']}, {period}.")]
+    notes = [Note(f"{count(found['messages'])} messages are queued again for {named(job.given['to'])}, {period}.")]
     left_out = (
         (found["pending"], "are still in its queue", False),
         (found["own"], "may have come from the destination itself", False),

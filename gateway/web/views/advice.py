@@ -10,6 +10,7 @@ from gateway.settings.groups.input import USER_PREFIX
 from gateway.settings.table import TABLE
 from gateway.status.health import ATTENTION, FAILING, OK, Health, Reason
 from gateway.web.render import Values
+from gateway.web.views.names import named
 from gateway.web.views.rows import BAD, GOOD, WARN
 from gateway.web.views.times import localized
 
@@ -76,6 +77,8 @@ STEPS: Final = {
         "Add a collector or an uplink for these topics, or correct the topics of one.",
         True,
     ),
+    "login_refused": Step("Show the accounts", "/users", needs_admin=True),
+    "publish_denied": _EXPLAIN._replace(text="Correct the topics of the device, or the ACL rules that deny them."),
     "session_user_removed": _DESTINATIONS._replace(text="Add its account again, or end the session with its queue."),
     "uplink_orphaned": _DESTINATIONS._replace(
         text="Add the uplink again under the same name, or remove it with its backlog."
@@ -88,7 +91,7 @@ def header(health: Health | None, error: str) -> Values:
     if health is None:
         return {"level": BAD, "text": f"No broker: {error}"} if error else {"level": "checking", "text": CHECKING}
     verdict, reasons = health["verdict"], health["reasons"]
-    why = localized(reasons[0]["text"]) if reasons else "no alarm, error or open gap"
+    why = named(localized(reasons[0]["text"])) if reasons else "no alarm, error or open gap"
     more = f" (and {len(reasons) - 1} more)" * (len(reasons) > 1)
     return {"level": LEVELS[verdict], "text": f"{verdict}: {why}{more}"}
 
@@ -118,7 +121,7 @@ def _reason(reason: Reason, is_admin: bool) -> Values:
         text = "Read the cause. Once it has ended, acknowledge the gap."
     is_offered = is_admin or not step.needs_admin
     return {
-        "level": LEVELS[reason["level"]], "text": _capitalized(localized(reason["text"])), "step": text,
+        "level": LEVELS[reason["level"]], "text": _capitalized(named(localized(reason["text"]))), "step": text,
         "label": step.label, "href": step.href.format(quote(subject, safe="")) * is_offered,
     }  # fmt: skip
 

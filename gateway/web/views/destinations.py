@@ -11,7 +11,7 @@ from gateway.settings.groups.collector import CollectorRule, is_sparkplug
 from gateway.settings.table import Settings
 from gateway.status.broker import Status
 from gateway.status.drop_reasons import drop_reason
-from gateway.status.sessions import SenderRow, SessionRow, subscriptions_of
+from gateway.status.sessions import WRONG_PASSWORD, RefusedLogin, SenderRow, SessionRow, subscriptions_of
 from gateway.status.sparkplug import MappingStatus, ReplayRow
 from gateway.status.uplinks import UplinkStatus
 from gateway.util.units import count, size, span
@@ -30,6 +30,7 @@ class Queues(NamedTuple):
     sessions: Sequence[SessionRow]
     senders: Sequence[SenderRow]  # the other sessions
     rates: Mapping[str, float]  # of acknowledgements, by client id
+    refused: Mapping[str, RefusedLogin]  # the latest, by user
 
 
 class Destinations(NamedTuple):
@@ -42,6 +43,19 @@ class Destinations(NamedTuple):
 def is_reader(session: SessionRow) -> bool:
     """Tell whether a client subscribes to more than the commands that an edge node listens for."""
     return any(not is_from_host(one["filter"]) for one in subscriptions_of(session))
+
+
+def with_refusal(row: Row, login: RefusedLogin | None, is_connected: bool) -> Row:
+    """Say why an account's login is refused. Another of its clients may be connected meanwhile."""
+    if login is None:
+        return row
+    is_password = login["why"] == WRONG_PASSWORD
+    step = (
+        "Enter the right one there, or give the account a new one under Users." if is_password
+        else "Correct its client id or will, or the gateway's rules."
+    )  # fmt: skip
+    row = row._replace(error=f"Its login from {login['host']} is refused: {login['why']}. {step}")
+    return row if is_connected else row._replace(state=WRONG_PASSWORD if is_password else "refused", level=BAD)
 
 
 def losses(drops: Mapping[str, int]) -> int:
@@ -71,7 +85,8 @@ def destinations(
         local = [one for one in local if one is not host]
         row = _collector(rule, own, host, queues, status is not None)
         subjects = (rule.name, *(one["client_id"] for one in own))
-        collectors.append(_alarmed(row, {name for subject in subjects for name in alarms.get(subject, ())}))
+        row = _alarmed(row, {name for subject in subjects for name in alarms.get(subject, ())})
+        collectors.append(with_refusal(row, queues.refused.get(rule.name), any(one["connected"] for one in own)))
     running = {} if status is None else {row["name"]: row for row in status.get("uplinks", [])}
     remote = {host["uplink"]: host for host in hosts}
     uplinks = [_uplink(row, remote.get(name), queues) for name, row in running.items()]

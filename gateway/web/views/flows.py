@@ -6,6 +6,7 @@ from typing import Final
 from gateway.doctor.finding import Finding, Flow, Report
 from gateway.util.units import span
 from gateway.web.render import Values
+from gateway.web.views.names import named
 
 LEVELS: Final = {"error": "bad", "warning": "warn", "note": ""}
 BUFFERED: Final = {
@@ -24,7 +25,7 @@ def flows(report: Report, text: str = "") -> Values:
         return text.casefold() in " ".join(words).casefold()
 
     findings = [one for one in report.findings if has(one.severity, one.what, one.publisher, one.collector, one.topic)]
-    found = [one for one in report.flows if has(one.publisher, one.collector, *one.topics, BUFFERED[one.buffered][0])]
+    found = [one for one in report.flows if has(*_words(one))]
     counts = report.counts()
     outage = span(report.outage_s * 1000)
     if not report.flows:
@@ -46,9 +47,13 @@ def flows(report: Report, text: str = "") -> Values:
     }
 
 
+def _words(flow: Flow) -> list[str]:
+    return [flow.publisher, flow.collector, named(flow.collector), *flow.topics, BUFFERED[flow.buffered][0]]
+
+
 def _finding(finding: Finding) -> Values:
     key = "/".join((finding.code, finding.publisher, finding.topic, finding.collector, finding.machine))
-    return {**asdict(finding), "key": key, "level": LEVELS.get(finding.severity, "")}
+    return {**asdict(finding), "what": named(finding.what), "key": key, "level": LEVELS.get(finding.severity, "")}
 
 
 def _flow(flow: Flow) -> Values:
@@ -57,8 +62,8 @@ def _flow(flow: Flow) -> Values:
     published = "/".join(map(str, flow.publish_qos))
     return {
         "key": f"{flow.publisher}/{flow.collector}/{flow.topics[0]}",
-        "publisher": flow.publisher or "(no name)", "collector": flow.collector or "(no name)",
+        "publisher": named(flow.publisher) or "(no name)", "collector": named(flow.collector) or "(no name)",
         "topics": flow.topics[0] + (f" and {more} more" if more else ""),
         "qos": f"published at QoS {published}, delivered at {flow.qos}",
-        "buffered": words, "level": level, "because": flow.because,
+        "buffered": words, "level": level, "because": named(flow.because),
     }  # fmt: skip

@@ -16,7 +16,7 @@ from gateway.status.alarms import AlarmRow
 from gateway.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text
 from gateway.status.sessions import SenderRow
 from gateway.util.units import count, span
-from gateway.web.views.destinations import Queues, is_reader
+from gateway.web.views.destinations import Queues, is_reader, with_refusal
 from gateway.web.views.rates import Rates
 from gateway.web.views.rows import BAD, GOOD, WARN, Row, link, per_second
 
@@ -93,9 +93,13 @@ def inputs(declared: Iterable[InputRow], running: Iterable[InputStatus], as_sour
     return rows
 
 
-def others(found: Machines, nodes: Mapping[str, bool], now: int) -> list[Row]:
-    recent = ((name, heard) for name, heard in found.others.items() if now - heard.last < LISTED_MS)
-    return [_machine(name, heard, QUIET_MS, nodes, now) for name, heard in recent]
+def others(found: Machines, nodes: Mapping[str, bool], ended: Mapping[str, int], now: int) -> list[Row]:
+    """``ended`` has the time by which the input of a machine had stopped for good."""
+    return [
+        _machine(name, heard, -1 if heard.last <= ended.get(name, 0) else QUIET_MS, nodes, now)
+        for name, heard in found.others.items()
+        if now - heard.last < LISTED_MS
+    ]
 
 
 def _machine(filter: str, heard: Heard | None, quiet_ms: int, nodes: Mapping[str, bool], now: int) -> Row:
@@ -130,7 +134,9 @@ def devices(accounts: Iterable[str], queues: Queues, elsewhere: Collection[str])
             by_user[user].append(one)
         elif not (client_id.startswith(("$", MONITOR_PREFIX)) or user in elsewhere or client_id in readers):
             rows.append(_device(client_id or "(no name)", f"user {user}" if user else "no login", [one]))
-    return [_device(name, "device", own)._replace(key=name) for name, own in by_user.items()] + rows
+    known = [_device(name, "device", own)._replace(key=name) for name, own in by_user.items()]
+    known += [_device(name, "account", []) for name in queues.refused if name not in by_user and name not in elsewhere]
+    return [with_refusal(row, queues.refused.get(row.name), row.level == GOOD) for row in known] + rows
 
 
 def _device(name: str, kind: str, sessions: list[SenderRow]) -> Row:

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from gateway.core.base.uplink_config import SESSION_PREFIX, dead_queue_of
+from gateway.core.base.uplink_config import dead_queue_of
 from gateway.manage.operations.resend import OUTSIDE_LOG
 from gateway.services.report import traffic
 from gateway.services.report.coverage import Span
@@ -25,6 +25,7 @@ from gateway.status.report import (
 )
 from gateway.util.units import count
 from gateway.web.render import Values
+from gateway.web.views.names import named
 from gateway.web.views.rows import link
 from gateway.web.views.times import clock_of, local, range_of, zone
 
@@ -150,7 +151,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
     )
     sources = sorted(found.get("sources", []), key=lambda row: (row["declared"] is None, row["collected"]))
     upstream = {None, *(row["name"] for row in destinations if row["kind"] in ("service", "engine"))}
-    gaps = _grouped(found["gaps"])
+    gaps = grouped(found["gaps"])
     return {
         "verdict": found["verdict"], "meaning": MEANINGS[found["verdict"]], "level": _level(found["verdict"]),
         "period": range_of(since, until), "ticks": ticks(since, until), "legend": list(STATES.items()),
@@ -184,7 +185,7 @@ def report(found: Report, now_ms: int, oldest_ms: Mapping[str, int], counts: Seq
     }  # fmt: skip
 
 
-def _grouped(rows: list[GapRow]) -> list[Gap]:
+def grouped(rows: list[GapRow]) -> list[Gap]:
     """Join the gaps that differ only in their source. The open ones come first, and then the latest."""
     found: list[Gap] = []
     latest: dict[tuple[object, ...], int] = {}
@@ -233,7 +234,7 @@ def _destination(
     }  # fmt: skip
     parts = [f"{count(row['received'])} received", *(f"{count(n)} {name}" for name, n in totals.items() if n)]
     return {
-        "name": _name(row["name"]), "ended": row["ended"], "ignored": row.get("ignored"),
+        "name": named(row["name"]), "ended": row["ended"], "ignored": row.get("ignored"),
         "verdict": row["verdict"], "level": _level(row["verdict"]),
         "totals": ", ".join(parts), "bars": drawn,
     }  # fmt: skip
@@ -257,12 +258,6 @@ def bars(spans: Iterable[tuple[str, int, int]], since: int, until: int) -> list[
     return found
 
 
-def _name(destination: str) -> str:
-    return (
-        f"uplink {destination.removeprefix(SESSION_PREFIX)}" if destination.startswith(SESSION_PREFIX) else destination
-    )
-
-
 def _gap(gap: Gap) -> Values:
     row, actions = gap.rows[0], []
     to, seen = row["destination"] or "", row.get("acknowledged")
@@ -280,7 +275,7 @@ def _gap(gap: Gap) -> Values:
         "Messages may be" if row["messages"] is None else f"{count(total)} message{' is' if total == 1 else 's are'}"
     )
     return {
-        "number": gap.number, "title": f"{amount} missing" + f" for {_name(to)}" * bool(to), "open": row["open"],
+        "number": gap.number, "title": f"{amount} missing" + f" for {named(to)}" * bool(to), "open": row["open"],
         "seen": f"Acknowledged by {seen['by']} at {clock_of(seen['at'])}: {seen['note']}" if seen else "",
         "sources": names[:SOURCES_NAMED], "more_sources": max(0, len(names) - SOURCES_NAMED), "cause": row["cause"],
         "why": describe(row["cause"]) + ", kept as dead letters" * row["dead_lettered"],

@@ -85,6 +85,8 @@ async def test_input_is_listed_once_with_the_state_of_its_connection(tmp_path):
             text = await words(rig, "/sources")
             assert re.search(rf"kiln input: opc.tcp://127.0.0.1\S* {state} .*{error or ''}", text)
             assert row.user_name not in text and "Other sources" not in text
+        rig.config.write_text("")
+        assert f"{row.topic} MQTT quiet" in await words(rig, "/sources")
 
 
 async def test_declarations_are_listed_without_a_broker_and_offer_only_the_roles_actions(tmp_path):
