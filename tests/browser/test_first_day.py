@@ -164,6 +164,7 @@ def test_plant_is_set_up_and_recovers_from_an_outage_in_the_browser(engineer, tm
         engineer.waits_for("no backlog", "Destinations")
         central.sigterm()
         publish(range(11, 211))
+        engineer.waits_for(re.compile("^Acknowledge$"), "Report")  # a queue is trimmed once a second
         central.start()
         with far() as remote, historian() as local, scada() as decoded:
             assert receive(local, 210) == list(range(11, 211))
