@@ -25,6 +25,8 @@ def test_data_that_waits_for_a_birth_survives(tmp_path: Path) -> None:
     early = [("spBv1.0/g/NDATA/e", b"\xff", 5), ("spBv1.0/g/NDATA/e", b"", None)]
     save(tmp_path / "state", SavedState(early=[StoredData(*one) for one in early]))
     assert [(one.topic, one.data, one.received) for one in load(tmp_path / "state").early] == early
+    save(tmp_path / "state", SavedState())
+    assert [one.name for one in tmp_path.iterdir()] == ["state"]
 
 
 @pytest.mark.parametrize(
