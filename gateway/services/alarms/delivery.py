@@ -22,6 +22,7 @@ PERIODS: Final = 3  # in which a backlog must have grown
 HELD_MS: Final = 30_000  # for all of them, if a full window that cannot grow is the cause
 NAMES_MAX: Final = 3
 FRUITLESS_MAX: Final = 3  # the first may have ended right after its progress
+REPUBLISH: Final = "forebay-republish-"  # it acknowledges a message only after its destination has read it
 GROW: Final = ("grow_window", "max_inflight=0")
 UPGRADE_QOS: Final = "forebay config set mqtt.upgrade_qos=true"
 
@@ -209,7 +210,13 @@ def _behind(rule: CollectorRule, s: Session) -> str:
 
 
 def _undeclared(settings: Settings, others: list[Session], behind: set[int], losing: set[int]) -> Found:
-    if held := [s for s in others if s.sid in behind and _is_held(s)]:
+    full = [s for s in others if s.sid in behind and _is_held(s)]
+    if waiting := [s.client_id for s in full if s.client_id.startswith(REPUBLISH)]:
+        yield Key(BEHIND, ""), (
+            f"the backlog of {_some(waiting)} keeps growing: it is sent when the destination and its primary host are "
+            "online; if they are, the link or mqtt.max_inflight limits it"
+        )  # fmt: skip
+    if held := [s for s in full if s.client_id not in waiting]:
         window = max(s.client.window for s in held if s.client is not None)
         yield Key(BEHIND, ""), (
             f"the backlog of {_some([s.client_id for s in held])} keeps growing behind a full inflight window of "

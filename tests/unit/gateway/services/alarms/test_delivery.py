@@ -82,6 +82,13 @@ def test_window_that_holds_a_subscriber_back_raises_an_alarm_unless_it_grows(col
     assert cure in found["collector_behind"] if cure else found == {}
 
 
+def test_republish_that_waits_for_its_host_is_not_told_to_widen_its_window():
+    plant = Watched(None)
+    plant.subscribed(name="forebay-republish-Plant-gateway")
+    text = plant.alarms(9, lambda: plant.publish(qos=1, count=50))["collector_behind"]
+    assert "primary host" in text and "config set" not in text
+
+
 def test_backlog_that_shrinks_raises_no_alarm():
     plant = Watched(OLD)
     client = plant.subscribed()
