@@ -25,7 +25,7 @@ from sparkplug.republish import Republisher
 from sparkplug.topic import NAMESPACE, NodeId, TopicError, check_id
 
 FIRST_RETRY_S: Final = 60.0  # for the gateway at the start, so that a wrong address ends in an error
-PAUSE_MS: Final = 500
+PAUSE_MS: Final = 2000  # a busy host takes up to a second from the first births to its rebirth request
 REPORT_S: Final = 10.0
 
 ToOption = Annotated[str | None, typer.Option("--to", help="The destination broker.", show_default=False)]
