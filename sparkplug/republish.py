@@ -312,7 +312,8 @@ class Republisher:
                 elif not (kept or repeated):
                     actions += self._late_birth(key, topic, sequence.sources[topic.device], now, received)
             case MessageType.NDATA | MessageType.DDATA:
-                if sequence.unseen and self._early.hold(Early(key, topic, data, received, sequence, now)):
+                waits = sequence.unseen or (not in_order and self._expects_first_birth(topic))
+                if waits and self._early.hold(Early(key, topic, data, received, sequence, now)):
                     self._out.postpone(key)
                     for before, stored in self._early.store():
                         self._out.begin(stored)
@@ -325,6 +326,11 @@ class Republisher:
             case _:
                 return []
         return [*actions, *self._out.advance(now)]
+
+    def _expects_first_birth(self, topic: Topic) -> bool:
+        """Tell whether a source has no birth yet, and its node has not been asked for one in vain."""
+        node = self._node(topic.id)
+        return node.asked_at is None and not node.epochs.sources(topic.device)
 
     def _take_early(self, messages: list[Early], now: int) -> list[Output]:
         actions: list[Output] = []
@@ -512,7 +518,7 @@ class Republisher:
             dated = node.epochs.then(topic.device, decode(data).timestamp)
             source = sequence.sources.get(topic.device)
             if source is None or dated is None:
-                source, rivals = source or dated, node.epochs.sources(topic.device)
+                source, rivals = source or dated or node.epochs.first(topic.device), node.epochs.sources(topic.device)
             else:  # one matching seq proves nothing, and a node's own history may use its current aliases
                 current = node.epochs.then(topic.device, None) if self._scan.historical else None
                 rivals = [one for one in (dated, current) if one is not None]

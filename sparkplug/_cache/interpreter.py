@@ -2,6 +2,7 @@
 whether it is live.
 """
 
+from contextlib import suppress
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
@@ -16,6 +17,7 @@ from sparkplug.topic import MessageType
 
 BIRTHS: Final = frozenset({MessageType.NBIRTH, MessageType.DBIRTH})
 DEATHS: Final = frozenset({MessageType.NDEATH, MessageType.DDEATH})
+DATA: Final = frozenset({MessageType.NDATA, MessageType.DDATA})
 
 
 class Kind(Enum):
@@ -55,6 +57,7 @@ def take(cache: NodeCache, record: Record, type: MessageType, device: str | None
     late = record.late and is_late(record, message)
     if type in DEATHS:
         return _death(cache, device, message, late)
+    _take_first_births(cache, record)
     source = cache.sources.get(device)
     if type in BIRTHS and not record.payload:
         return Interpreted(Kind.NOTHING, fault="the birth is empty")
@@ -118,6 +121,14 @@ def describe(unknown: list[str]) -> str:
         return AMBIGUOUS
     more = f" and {len(unknown) - 1} more" if len(unknown) > 1 else ""
     return f"the birth does not define {unknown[0]}{more}"
+
+
+def _take_first_births(cache: NodeCache, record: Record) -> None:
+    for device, offset, payload in record.first_births:
+        if device not in cache.sources and (device is None or None in cache.sources):
+            with suppress(PayloadError):  # it is refused in its turn
+                birth = Birth(compression.read(payload), offset, device is None, record.received)
+                cache.born_ahead(device, birth, record.offset)
 
 
 def _doubt(source: SourceCache, birth: Birth, topic: str) -> str:

@@ -253,6 +253,11 @@ class NodeCache:
         self.died(device)
         self.changed_at = changed_at
 
+    def born_ahead(self, device: str | None, birth: Birth, offset: int) -> None:
+        """Let a source's first birth define its metrics from an earlier offset. It is dead until that birth is read."""
+        source = self.sources[device] = SourceCache(birth, self._budget)
+        source.epochs, source.last, source.alive = [(offset, birth)], offset, False
+
     def born_late(self, device: str | None, birth: Birth) -> None:
         """Remember a birth that is not the current one, for the late data that follows it."""
         self._add_epoch(self.sources[device], birth)

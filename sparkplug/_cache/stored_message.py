@@ -16,6 +16,13 @@ class Origin(Enum):
 
 
 UNCERTAIN: Final = (Origin.UNSURE, Origin.UNSEEN)
+FIRST_BIRTH_MS: Final = 5000  # a source's first birth also names the data that arrived this long before it
+
+
+class FirstBirth(NamedTuple):
+    device: str | None
+    offset: int
+    payload: bytes
 
 
 class Record(NamedTuple):
@@ -36,3 +43,4 @@ class Record(NamedTuple):
     qos: int = 1
     next_birth: bytes = b""  # the source's first birth after an ``UNSEEN`` message, if the reader has found it
     unborn_until: int = 0  # for a device without a birth at ``since``: its next birth's offset, at most ``offset``
+    first_births: tuple[FirstBirth, ...] = ()  # of its node and device, as far as they had no birth before it

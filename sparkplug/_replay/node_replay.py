@@ -14,10 +14,10 @@ from collections.abc import Callable
 from typing import Final, final
 
 from sparkplug._cache import interpreter
-from sparkplug._cache.interpreter import BIRTHS, DEATHS, Kind
+from sparkplug._cache.interpreter import BIRTHS, DATA, DEATHS, Kind
 from sparkplug._cache.last_values import NodeCache, SourceCache
 from sparkplug._cache.late_messages import AMBIGUOUS
-from sparkplug._cache.stored_message import Origin, Record
+from sparkplug._cache.stored_message import FIRST_BIRTH_MS, UNCERTAIN, Origin, Record
 from sparkplug._codec import compression
 from sparkplug._metrics.birth import SESSION, Birth, as_data, as_offline, keep_metrics
 from sparkplug._metrics.metric_table import REBIRTH
@@ -36,6 +36,7 @@ from sparkplug.topic import MessageType, NodeId
 LIVE_MS: Final = 5000  # a message that has waited longer in the gateway is history
 HOLD_MS: Final = 3000  # a new node's first messages wait this long for its session
 HOLD_BYTES: Final = 262_144
+EARLY_BYTES: Final = 1_048_576  # of the messages that wait for a source's first birth
 BIRTH_WAIT_MS: Final = 15_000  # data that came before a new birth waits this long for it
 REWINDS_MAX: Final = 3  # for rebirth requests, without progress in between
 RESTATE_MS: Final = 1000  # between two repeats of the current values, while the node itself sends history
@@ -59,7 +60,7 @@ class NodeReplay:
     ``host_missed`` is set by a rebirth request. ``unrepeated`` counts the data messages that the host may have missed
     and that are not resent. ``next_server`` is set by the Next Server command. ``doubts`` has warnings to log.
     ``delayed`` counts the live messages that had to join the backlog. The caller resets all seven. For ``pinned``, see
-    ``saved``.
+    ``saved``. ``with_next_birth`` completes a record that has waited for its source's first birth.
     """
 
     def __init__(self, id: NodeId, live_first: bool, window_ms: int, cache: NodeCache | None = None) -> None:
@@ -78,6 +79,7 @@ class NodeReplay:
         self.rewound = 0  # how often
         self.next_server = False
         self.keep_timestamps = False
+        self.with_next_birth: Callable[[Record], Record] = lambda record: record
         self.pinned: int | None = None
         self.tally = MessageCount()
         self.downtime = Downtime()
@@ -97,6 +99,9 @@ class NodeReplay:
         self._sent_before = 0  # data messages up to the last rewind or rebirth request
         self._held: list[Input] = []
         self._held_bytes = 0
+        self._early: list[Input] = []  # data that precedes a source's first birth, and the messages behind it
+        self._early_bytes = self._early_at = 0
+        self._awaited: set[str | None] = set()  # those sources
         self._asked_count = 0
         self._overtaken = Overtaken()
         self._restate_at = 0
@@ -150,7 +155,7 @@ class NodeReplay:
             return self.pinned
         if self.safe < self.last:
             return self.safe
-        return self._held[0][0].offset - 1 if self._held else None
+        return (self._held or self._early)[0][0].offset - 1 if self.holding else None
 
     @property
     def outdated(self) -> bool:
@@ -166,7 +171,7 @@ class NodeReplay:
 
     @property
     def holding(self) -> bool:
-        return bool(self._held)
+        return bool(self._held or self._early)
 
     def drain(self) -> list[tuple[str, bytes]]:
         """Return the topics and payloads to publish, at QoS 0."""
@@ -183,26 +188,11 @@ class NodeReplay:
         """
         if record.offset <= self.seen:
             return
-        fresh = type is MessageType.NBIRTH and not record.late and self.position >= self.last
-        if self._held or (expected and fresh and (self._session is None or self._dying)):
-            self._held.append((record, type, device))
-            self._held_bytes += len(record.payload)
-            if self._held_bytes > HOLD_BYTES:
-                self.stop_holding(now)
-            return
-        self.seen = record.offset
-        if type in BIRTHS:
-            self._waits_since = None
-        if record.origin is Origin.UNKNOWN:  # any other is history, however recent
-            self._lagging = record.received > 0 and now - record.received > LIVE_MS
-            if self._lagging:
-                self.suspend()
-        self._count()
-        self.tally.taken += 1
-        self.cache.cursor = max(self.cache.cursor, record.offset if self.live else self.position)
-        if (self._unheard or self.downtime.silent_since) and not record.late:
-            self._hear_again(record.offset, type)
-        self._interpret(record, type, device, now)
+        unborn = device not in self.cache.sources and precedes_birth(record, type)
+        if self._early or (unborn and not self._held):
+            self._hold_early((record, type, device), unborn, now)
+        else:
+            self._take(record, type, device, now, expected)
 
     def recall(self, record: Record, type: MessageType, device: str | None, now: int) -> bool:
         """Send a message of the backlog; return False if there was nothing to send."""
@@ -278,7 +268,7 @@ class NodeReplay:
 
         ``left`` means that the node has just disconnected, so its offline period begins now.
         """
-        if self.cache.alive and not self._held:
+        if self.cache.alive and not self.holding:
             if left:
                 self.downtime.silence_began(now)
             self._unheard = [device for device, source in self.cache.sources.items() if source.alive]
@@ -286,14 +276,15 @@ class NodeReplay:
             self._on_death(None, now)
 
     def stop_holding(self, now: int) -> None:
-        """Process the messages that were buffered while waiting for a session."""
-        held, self._held, self._held_bytes = self._held, [], 0
-        for record, type, device in held:
-            self.take(record, type, device, now)
+        """Process the messages that were buffered while waiting for a session or a first birth."""
+        self._release_held(now)
+        self._release_early(now)
 
     def tick(self, now: int) -> None:
         if self._held and now - self._held[0][0].received > HOLD_MS:
-            self.stop_holding(now)
+            self._release_held(now)
+        if self._early and due(self._early_at, FIRST_BIRTH_MS, now):
+            self._release_early(now)
         if self._waits_since is not None and due(self._waits_since, BIRTH_WAIT_MS, now):
             self._waits_since = None
 
@@ -306,10 +297,10 @@ class NodeReplay:
         session = self._session = BirthSelector(self.cache, announcer, self._birth_too_large)
         if self._held and self.position >= self.last:
             session.live, self._unsent = True, Unsent()
-            self.stop_holding(now)
+            self._release_held(now)
         else:
             self._session = None
-            self.stop_holding(now)
+            self._release_held(now)
             self._session = session
         if not session.announcer.announced and None in self.cache.sources:
             self._open(session, now)
@@ -427,6 +418,52 @@ class NodeReplay:
         return payload
 
     # Inside
+
+    def _hold_early(self, message: Input, unborn: bool, now: int) -> None:
+        record, type, device = message
+        if not self._early:
+            self._early_at = now
+        self._early.append(message)
+        self._early_bytes += len(record.payload)
+        if unborn:
+            self._awaited.add(device)
+        elif type in BIRTHS and not record.late:
+            self._awaited.discard(device)
+        if not self._awaited or self._early_bytes > EARLY_BYTES:
+            self._release_early(now)
+
+    def _release_early(self, now: int) -> None:
+        early, self._early, self._early_bytes, self._awaited = self._early, [], 0, set()
+        for record, type, device in early:
+            self._take(self.with_next_birth(record), type, device, now, False)
+            self.needs_birth |= type in DATA and device not in self.cache.sources
+
+    def _take(self, record: Record, type: MessageType, device: str | None, now: int, expected: bool) -> None:
+        fresh = type is MessageType.NBIRTH and not record.late and self.position >= self.last
+        if self._held or (expected and fresh and (self._session is None or self._dying)):
+            self._held.append((record, type, device))
+            self._held_bytes += len(record.payload)
+            if self._held_bytes > HOLD_BYTES:
+                self._release_held(now)
+            return
+        self.seen = record.offset
+        if type in BIRTHS:
+            self._waits_since = None
+        if record.origin is Origin.UNKNOWN:  # any other is history, however recent
+            self._lagging = record.received > 0 and now - record.received > LIVE_MS
+            if self._lagging:
+                self.suspend()
+        self._count()
+        self.tally.taken += 1
+        self.cache.cursor = max(self.cache.cursor, record.offset if self.live else self.position)
+        if (self._unheard or self.downtime.silent_since) and not record.late:
+            self._hear_again(record.offset, type)
+        self._interpret(record, type, device, now)
+
+    def _release_held(self, now: int) -> None:
+        held, self._held, self._held_bytes = self._held, [], 0
+        for record, type, device in held:
+            self.take(record, type, device, now)
 
     def _interpret(self, record: Record, type: MessageType, device: str | None, now: int) -> None:
         alive = [source for source in self.cache.sources.values() if source.alive] if type in DEATHS else []
@@ -688,6 +725,11 @@ class NodeReplay:
             if len(self._refused) < _REFUSED_MAX:
                 self._refused.add(record.offset)
             self.refused.append((record, why))
+
+
+def precedes_birth(record: Record, type: MessageType) -> bool:
+    """Tell whether a message of a source without a birth could be named by one that follows."""
+    return type in DATA and record.origin in UNCERTAIN
 
 
 def birth_of(record: Record | None, device: str | None) -> Birth | None:

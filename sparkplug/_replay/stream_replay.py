@@ -13,7 +13,7 @@ from sparkplug._cache.stored_message import UNCERTAIN, Origin, Record
 from sparkplug._codec.compression import read
 from sparkplug._metrics.birth import Birth
 from sparkplug._metrics.merge import mark_historical
-from sparkplug._replay.node_replay import NodeReplay, birth_of
+from sparkplug._replay.node_replay import NodeReplay, birth_of, precedes_birth
 from sparkplug.model import PayloadError
 from sparkplug.topic import COMMANDS, MessageType, NodeId, Topic, TopicError, parse
 
@@ -76,6 +76,8 @@ class Replay:
             self.refused.append((record, "the topic is not that of a Sparkplug birth, data or death"))
             return None
         node = self.nodes.get(topic.id)
+        if node is None and precedes_birth(record, topic.type) and len(self.nodes) < NODES_MAX:
+            node = self._add(topic.id)
         if node is None and topic.type is not MessageType.NBIRTH:
             if topic.type not in DEATHS:
                 self.refused.append((record, "no known birth defines its metrics"))
@@ -91,7 +93,7 @@ class Replay:
             if record.late and topic.type is MessageType.DDATA:
                 self._readmit(node, topic, record.offset)
             if record.origin is Origin.UNSURE:
-                record = self.with_next_birth(record) or record
+                record = self._completed(record)
             node.take(record, topic.type, topic.device, now, self.expecting)
         self.touched.add(node)
         return node
@@ -214,7 +216,11 @@ class Replay:
     def _add(self, id: NodeId, cache: NodeCache | None = None) -> NodeReplay:
         node = self.nodes[id] = NodeReplay(id, self._live_first, self._window_ms, cache or NodeCache(self._budget))
         node.keep_timestamps = self._keep_timestamps
+        node.with_next_birth = self._completed
         return node
+
+    def _completed(self, record: Record) -> Record:
+        return self.with_next_birth(record) or record
 
     def _topic(self, name: str) -> Topic | None:
         if name not in self._topics:

@@ -79,6 +79,11 @@ class BirthHistory:
         set_back = current is not None and not then.late and current.at < then.at  # so the time is that of both
         return None if set_back and current and _aliases(current) != _aliases(then) else then.source
 
+    def first(self, device: str | None) -> Source | None:
+        """Return the source's first birth on record, unless births may have been forgotten."""
+        births = self._births.get(device, [])
+        return births[0].source if 0 < len(births) < EPOCHS_MAX else None
+
     def follow(self, device: str | None, data: bytes) -> None:
         """Use this known birth for the data that follows it, even if a later birth is current."""
         birth = next((one for one in self._births.get(device, []) if one.data == data), None)

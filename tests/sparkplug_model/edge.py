@@ -215,8 +215,15 @@ class PahoEdge(Edge):
         super().__init__(world, name)
         self.qos, self.birth_qos, self.stores, self.queue_first = 1, 0, False, False
 
+    def connect(self):
+        for _ in range(self.random.choice([0, 2]) if self.world.starts_early and not self.bd_seq else 0):
+            self.data()
+            self.world.broker.now += 1
+        super().connect()
+
     def resume(self):
-        for _ in range(self.random.choice([0, 1, 3]) if self.naming.births else 0):
+        starts_early = self.world.starts_early and not self.naming.births
+        for _ in range(self.random.choice([0, 1, 3]) if self.naming.births or starts_early else 0):
             self.world.broker.now += 1
             device = "plc" if self.device_alive and self.random.random() < 0.7 else None
             self.send("DATA", device, [self.metric(device, self.random.choice(NAMES[device]))], early=True)

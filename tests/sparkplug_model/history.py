@@ -12,11 +12,14 @@ from tests.sparkplug_model.world import WINDOW_MS, World, finish
 
 
 class HistoryWorld(World):
-    """A third of the seeds keep the log for resends, and a quarter have a mapping."""
+    """A third of the seeds keep the log for resends, and a quarter have a mapping. With ``starts_early``, Paho nodes
+    publish before their first births.
+    """
 
     host_rate = 100
 
-    def __init__(self, seed, ordinary=False):
+    def __init__(self, seed, ordinary=False, starts_early=False):
+        self.starts_early = starts_early
         self.keeps_log, self.maps = seed % 3 == 0, seed // 4 % 4 == 0
         self.more_settings = (("application_log.keep_bytes", "100MiB"),) * self.keeps_log
         self.more_settings += (("mapping", MAPPING),) * self.maps

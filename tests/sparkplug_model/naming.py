@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+FIRST_BIRTH_MS = 5000  # as documented
+
 
 class Made(NamedTuple):
     aliases: int  # the version of the node's aliases
@@ -19,7 +21,7 @@ class Naming:
     value could have been made, or if no birth follows the value on its connection in time.
 
     That time begins at the ``anchor``, the birth of the last message that was evidently live. Timestamps are no
-    evidence once the node's clock has been set.
+    evidence once the node's clock has been set. Before a source's first birth, it has used no other aliases.
     """
 
     def __init__(self):
@@ -44,11 +46,13 @@ class Naming:
         for arrival in self._arrivals.get(value, ()):
             first = 0 if self.clock_was_set else made.anchor
             births = [birth for birth in self.births[first : arrival.births] if birth[1] == device]
-            if not births:
+            is_first = all(birth[1] != device for birth in self.births[: arrival.births])
+            if not births and not is_first:
                 return False
-            if not arrival.born:
+            if not arrival.born or is_first:
                 following = [birth for birth in self.births[arrival.births :] if birth[1] == device and birth[3]]
-                if not following or following[0][0] - arrival.at >= wait_ms:
+                limit_ms = min(wait_ms, FIRST_BIRTH_MS) if is_first else wait_ms
+                if not following or following[0][0] - arrival.at >= limit_ms:
                     return False
                 births.append(following[0])
             if any(birth[2] != made.aliases for birth in births):

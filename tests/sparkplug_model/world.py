@@ -131,8 +131,8 @@ class World:
     def dead_letter(self, name, record, why, keep=True):
         assert record.topic.startswith("spBv1.0/g/"), f"{name} refused {record.topic}: {why}"
         unseen = self.unsent and why.startswith("the birth does not define alias")
-        retired = why.startswith("no known birth") and record.late and "plc" in record.topic  # two NBIRTHs ago
-        assert retired or unseen or why == AMBIGUOUS, f"{name} refused {record.topic}: {why}"
+        unborn = why.startswith("no known birth") and record.late  # before its first birth, or two NBIRTHs after one
+        assert unborn or unseen or why == AMBIGUOUS, f"{name} refused {record.topic}: {why}"
         self.refused[name].update(metric.long_value for metric in Pb.FromString(record.payload).metrics)
         return []
 

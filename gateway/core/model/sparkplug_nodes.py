@@ -146,6 +146,7 @@ class Node:
         self.gap_id: i64 = 0  # the last offset before the open gap
         self.heard: i64 = 0  # UTC ms of the last message that was in order
         self.early: bool = False
+        self.early_at: i64 = 0  # UTC ms of the speaker's first message
         self.missing: set[int] = set()  # sequence numbers that a gap left out
         self.hashes: list[int] | None = None  # hashes of QoS 1 and 2 payloads, by sequence number
         self.epochs: list[int] = []

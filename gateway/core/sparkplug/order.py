@@ -211,9 +211,11 @@ def on_data(core: Core, c: Channel | None, source: Source, qos: i64, dup: bool, 
     scan = core.nodes.scan
     time, seq = scan.timestamp, scan.seq
     if not node.born or node.client is None:
+        if not node.early or node.speaker is not c:
+            node.speaker = c
+            node.early_at = now + core.arrivals.offset_ms
         if not node.early:
             node.early = True
-            node.speaker = c
             emit(core, EARLY, node, source, now, seq, 0)
         node.peak_time = max(node.peak_time, time)
         backlog = node.backlog

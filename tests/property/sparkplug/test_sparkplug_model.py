@@ -19,7 +19,7 @@ BATCH = 50
 def test_receivers_record_the_true_history(first):
     for seed in range(first, min(first + BATCH, FIRST + SEEDS)):
         try:
-            HistoryWorld(seed).run()
+            HistoryWorld(seed, starts_early=seed // 16 % 2 == 0).run()
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
@@ -29,7 +29,7 @@ def test_receivers_record_the_true_history(first):
 def test_plant_with_stable_aliases_and_clocks_has_no_dead_letters(first):
     for seed in range(first, min(first + BATCH, FIRST + SEEDS // 10)):
         try:
-            HistoryWorld(seed, ordinary=True).run()
+            HistoryWorld(seed, ordinary=True, starts_early=True).run()
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise

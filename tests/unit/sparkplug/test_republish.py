@@ -709,3 +709,19 @@ def test_much_early_data_is_stored_so_that_its_birth_can_follow(restarts: bool) 
     assert [values["speed"] for _, values, past in said if past] == list(range(107, 147))
     assert len(rig.machine.early_data()) == 40
     assert (len(rig.settled()), rig.machine.early_data(), rig.machine.refused) == (1, [], 0)
+
+
+def test_first_birth_names_the_data_before_it_and_the_backlog_behind_it() -> None:
+    rig = Rig()
+    assert rig.take(data(T0 - 1, 2, 12), late=True) == []
+    assert ("DDATA/g:e", {"speed": 12}, True) in rig.take(nbirth())
+    assert rig.take(data(T0 - 2, 1, 11), late=True) == [("DDATA/g:e", {"speed": 11}, True)]
+
+
+def test_data_of_a_node_without_births_waits_only_once() -> None:
+    rig = Rig()
+    rig.take(data(T0, 1, 11), late=True)
+    rig.tick(5000)
+    assert rig.machine.refused == 1
+    rig.take(data(T0 + 1, 7, 12), late=True)
+    assert rig.machine.refused == 2
