@@ -57,6 +57,25 @@ def _local_filter(rule: Values) -> str:
     return str(rule.get("local_prefix", "") + rule["filter"])
 
 
+def _remote_filter(rule: Values) -> str:
+    return str(rule.get("remote_prefix", "") + rule["filter"])
+
+
+def _renamed(rules: list[Values]) -> list[Note]:
+    """Tell the names on the remote broker, which the fields do not show, if any rule has a prefix."""
+    pairs = [(_local_filter(rule), _remote_filter(rule)) for rule in rules]
+    names = "; ".join(f"{here} is {there}" for here, there in pairs)
+    return [Note(f"On the remote broker, {names}.")] * any(here != there for here, there in pairs)
+
+
+def _new_rule(way: str, filter: str, models: list[Values], remote_prefix: str) -> Values:
+    """Rename a new filter's topics as the other rules do: the remote side may take nothing outside their prefix."""
+    fitting = [one for one in models if filter.startswith(own := one.get("local_prefix", "")) and filter != own]
+    model = max(fitting, key=lambda one: len(one.get("local_prefix", "")), default={"remote_prefix": remote_prefix})
+    prefixes = {key: model[key] for key in ("local_prefix", "remote_prefix") if model.get(key)}
+    return {"direction": way, "filter": filter.removeprefix(prefixes.get("local_prefix", "")), **prefixes}
+
+
 def _filters(rules: list[Values], way: str) -> list[str]:
     return [_local_filter(rule) for rule in rules if rule["direction"] in (way, BOTH)]
 
@@ -72,9 +91,10 @@ def _rules(job: Job, old: list[Values]) -> list[Values]:
         rules += [rule | {"direction": BOTH if len(ways) > 1 else ways[0]}] if ways else []
     prefix = publish_prefix(job.given["preset"] or "", job.given["client_id"]) if job.given["client_id"] else ""
     for way, filters in wanted.items():
-        more = {"remote_prefix": prefix} if prefix and way == OUT else {}
+        models = [rule for rule in old if rule["direction"] in (way, BOTH)]
+        models.sort(key=lambda rule: _local_filter(rule) in filters)  # one that is replaced comes first
         new = [one for one in dict.fromkeys(filters) if one not in _filters(old, way)]
-        rules += [{"direction": way, "filter": one, **more} for one in new]
+        rules += [_new_rule(way, one, models, prefix if way == OUT else "") for one in new]
     if not rules and not job.given["sparkplug"]:
         raise FieldError(OUT, "expected a topic filter, unless the uplink only receives or forwards edge nodes")
     return rules
@@ -122,12 +142,17 @@ async def _uplink(job: Job) -> Content:
     values |= {way: _filters(row.get("rules", []), way) for way in (OUT, IN)}
     values |= {"password": None, "row": row, "sparkplug": SparkplugTable().parse(row.get("sparkplug", False))}
     notes = [Note("A password is stored. Leave the field empty to keep it.")] if "password" in row else []
-    return Content(notes, values=values, options=await uploads(job, _FILES))
+    return Content([*notes, *_renamed(row.get("rules", []))], values=values, options=await uploads(job, _FILES))
 
 
 async def _added(job: Job, added: AddedUplink) -> Content:
     notes = [] if added["state"] == "applied" else [Note(f"It is not started: {added['state']}.", bad=True)]
     return await _saved(job, *notes)
+
+
+async def _changed(job: Job, _: object) -> Content:
+    row = await job.run(uplinks.show, name=job.name) if job.touched(OUT, IN) else {}
+    return await _saved(job, *_renamed(row.get("rules", [])))
 
 
 async def _saved(job: Job, *notes: Note) -> Content:
@@ -200,7 +225,7 @@ ACTIONS: Final = {
         preview=lambda job: payloads.preview(job, OUT),
         button="Save the changes",
         done="Uplink {name} is changed.",
-        result=lambda job, _: _saved(job),
+        result=_changed,
     ),
     "remove": Form(
         path="/uplinks/remove",
