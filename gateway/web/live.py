@@ -24,13 +24,15 @@ async def live(state: PageState, request: Request) -> Response:
 
 
 async def _events(state: PageState, request: Request, name: str, subject: str) -> AsyncIterator[str]:
-    sent_view = sent_line = ""
+    sent_view = sent_line = token = ""
     state.poll.look()
     try:
         while state.access.admits(request, visitor := state.access.visitor(request)):
             number, is_admin = state.poll.number, state.callers.of_visitor(request, visitor).is_admin
             if name and (view := await state.view(name, subject, is_admin)) != sent_view:
                 yield event("view", sent_view := view)
+            if not token:  # the page may be older than the login
+                yield event("token", token := state.access.form_token(visitor))
             await state.health()
             if (line := state.status_line()) != sent_line:
                 yield event("state", sent_line := line)

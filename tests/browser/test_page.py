@@ -10,7 +10,8 @@ import pytest
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, Stand, sign_in, visit
 from tests.browser.plant import NODE
-from tests.support.process.status_page import wait_for
+from tests.support.mqtt.wire import Wire
+from tests.support.process.status_page import broker_with_page, wait_for
 
 NODE_PAGE = "/node?id=presses/press%207"
 PAGES = (
@@ -148,9 +149,7 @@ def test_log_page_shows_the_broker_log(visitor: Any, stand: Stand) -> None:
     see(visitor, "listening on")
 
 
-def test_page_shows_broker_down_and_up_again(browser: Any, tmp_path: Path) -> None:
-    from tests.support.process.status_page import broker_with_page
-
+def test_pages_show_broker_down_and_up_again(browser: Any, tmp_path: Path) -> None:
     broker, page = broker_with_page(tmp_path / "data")
     pages = visit(browser, 360, None)
     visitor = next(pages)
@@ -158,11 +157,44 @@ def test_page_shows_broker_down_and_up_again(browser: Any, tmp_path: Path) -> No
         page.wait()
         visitor.goto(f"http://127.0.0.1:{page.port}/")
         visitor.get_by_role("heading", name="Queued", exact=True).wait_for()
+        report, topics = visitor.context.new_page(), visitor.context.new_page()
+        report.goto(f"{visitor.url}report")
+        topics.goto(f"{visitor.url}topics")
+        see(topics, "Watching #")
         broker.kill9()
-        see(visitor, "No connection to the gateway")
+        for one in (visitor, report, topics):
+            see(one.locator("#state"), "No connection to the gateway")
         broker.start()
-        visitor.get_by_text("ok: no alarm, error or open gap").wait_for()
+        for one in (visitor, report, topics):
+            see(one, "ok: no alarm, error or open gap")
+        with Wire.connect(broker.port, "plc") as plc:
+            plc.publish_done("line/again", b"1", retain=True)
+        see(topics, "line/again")
     visitor.context.close()
+
+
+def test_form_keeps_what_was_typed_when_the_login_ends(browser: Any, stand: Stand) -> None:
+    context = browser.new_context()
+    form, overview = context.new_page(), context.new_page()
+    sign_in(form, stand)
+    form.get_by_role("heading", name="Overview").wait_for()
+    form.goto(f"{stand.address}/uplinks/add")
+    form.get_by_label("Name", exact=True).fill("typed")
+    form.get_by_label("Addresses").fill("nonsense")
+    form.get_by_label("Topics to send").fill("line/#")
+    overview.goto(stand.address)
+    overview.evaluate("dispatchEvent(new Event('pagehide'))")  # like a tab in the background
+    overview.evaluate("fetch('/logout', {method: 'POST', body: new URLSearchParams(new FormData(document.forms[0]))})")
+    see(form, "Logged out")
+    form.get_by_role("button", name="Add the uplink").click()
+    overview.evaluate("dispatchEvent(new Event('pageshow'))")
+    overview.get_by_role("heading", name="Log in").wait_for()
+    sign_in(overview, stand)
+    form.get_by_text("Logged out").wait_for(state="detached")
+    form.get_by_role("button", name="Add the uplink").click()
+    see(form, "Addresses: ")
+    assert form.get_by_label("Name", exact=True).input_value() == "typed"
+    context.close()
 
 
 # For everybody

@@ -1,4 +1,4 @@
-// The live part of a page: the server sends it anew when it changed, and what differs is put in its place.
+// The header and the live part of a page: the server sends them when they change, and what differs is put in its place.
 "use strict";
 (() => {
   const view = document.querySelector("[data-live]");
@@ -60,48 +60,67 @@
   };
 
   let source = null;
+  let isLoggedOut = false;
   const close = () => {
     if (source) source.close();
     source = null;
   };
+  const DOT = '<i aria-hidden="true"></i>';
+
+  // A page that may hold typed text or a password stays, and goes on after a login in another tab.
+  const loggedOut = () => {
+    close();
+    if (view || document.getElementById("watch")) return location.reload();
+    isLoggedOut = true;
+    put(state, `<a class="chip bad" href="/login" target="_blank">${DOT}Logged out: log in again in a new tab</a>`);
+    setTimeout(open, 3000);
+  };
+
+  // An event source does not tell why it was refused.
+  const isRefused = async () => {
+    const answer = await fetch("/live?view=none").catch(() => null);
+    return answer?.status === 403;
+  };
+
   const open = () => {
-    if (source || !view) return;
-    source = new EventSource(view.dataset.live);
+    if (source || !state || document.hidden) return;
+    source = new EventSource(view?.dataset.live ?? "/live");
+    source.addEventListener("token", (event) => {
+      isLoggedOut = false;
+      for (const field of document.querySelectorAll("input[name=token]")) field.value = event.data;
+      for (const holder of document.querySelectorAll("[data-token]")) holder.dataset.token = event.data;
+    });
     source.addEventListener("view", (event) => {
       view.classList.remove("gone");
       put(view, event.data);
     });
     source.addEventListener("state", (event) => put(state, event.data));
-    source.addEventListener("bye", () => location.reload());
-    source.onerror = () => {
-      view.classList.add("gone");
-      if (state) {
-        put(state, '<span class="chip bad"><i aria-hidden="true"></i>No connection to the gateway</span>');
-      }
-      if (source && source.readyState === EventSource.CLOSED) {
+    source.addEventListener("bye", loggedOut);
+    source.onerror = async ({ target }) => {
+      if (target.readyState === EventSource.CLOSED) {
         close();
+        if (await isRefused()) return loggedOut();
         setTimeout(open, 3000);
       }
+      view?.classList.add("gone");
+      put(state, `<span class="chip bad">${DOT}No connection to the gateway</span>`);
     };
   };
 
-  if (view) {
-    open();
-    document.addEventListener("visibilitychange", () => (document.hidden ? close() : open()));
-    addEventListener("pagehide", close);
-    addEventListener("pageshow", open);
-  } else if (state?.querySelector(".checking")) {
-    const once = new EventSource("/live");
-    once.addEventListener("state", (event) => {
-      put(state, event.data);
-      once.close();
-    });
-  }
+  open();
+  document.addEventListener("visibilitychange", () => (document.hidden ? close() : open()));
+  addEventListener("pagehide", close);
+  addEventListener("pageshow", open);
 
   // In the capture phase, so that it comes before a form's own handler.
   document.addEventListener(
     "submit",
     (event) => {
+      if (isLoggedOut && event.target.method === "post") {
+        event.preventDefault();
+        event.stopPropagation();
+        return state.querySelector("a")?.focus();
+      }
       const question = event.target.dataset.confirm;
       if (question && !confirm(question)) event.preventDefault();
     },

@@ -1,21 +1,21 @@
 // Uploads, the topic browser and the test publish. They call the management API with the page's session.
 "use strict";
 (() => {
-  const token = document.querySelector("[data-token]").dataset.token;
+  const session = document.querySelector("[data-token]").dataset;
   const TOPICS_MAX = 500;
 
   const call = (method, url, body, progress) =>
     new Promise((resolve, reject) => {
       const request = new XMLHttpRequest();
       request.open(method, url);
-      request.setRequestHeader("X-CSRF-Token", token);
+      request.setRequestHeader("X-CSRF-Token", session.token);
       request.responseType = "json";
       if (progress) request.upload.onprogress = (event) => progress((100 * event.loaded) / (event.total || 1));
       request.onerror = () => reject(new Error("No connection to the gateway"));
       request.onload = () =>
         request.status === 200
           ? resolve(request.response.result)
-          : reject(new Error(request.response?.error ?? `HTTP status ${request.status}`));
+          : reject(Object.assign(new Error(request.response?.error ?? `HTTP status ${request.status}`), { status: request.status }));
       request.send(body);
     });
 
@@ -95,9 +95,8 @@
     };
   };
 
-  const follow = async (filter) => {
+  const follow = async (filter, topics = new Map()) => {
     const mine = ++run;
-    const topics = new Map();
     let more = false;
     draw(topics);
     try {
@@ -118,6 +117,7 @@
       }
     } catch (error) {
       if (mine === run) show(watching, error.message, true);
+      if (![401, 403, 422].includes(error.status)) setTimeout(() => mine === run && follow(filter, topics), 3000);
     }
   };
 
@@ -126,7 +126,7 @@
     follow(watch.elements.filter.value);
   });
   addEventListener("pagehide", () => {
-    if (address) fetch(address, { method: "DELETE", headers: { "X-CSRF-Token": token }, keepalive: true }).catch(() => {});
+    if (address) fetch(address, { method: "DELETE", headers: { "X-CSRF-Token": session.token }, keepalive: true }).catch(() => {});
   });
   follow("#");
 

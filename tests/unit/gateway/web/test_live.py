@@ -38,6 +38,7 @@ async def test_page_receives_its_view_at_once_and_again_after_each_change(tmp_pa
     async with Rig(tmp_path) as rig:
         stream = await opened(rig)
         assert "<b>70</b>" in await after(stream)
+        assert (await after(stream)).startswith("event: token\n")
         assert (await after(stream)).startswith("event: state\n")
         assert rig.site.poll.viewers == 1
         next_one = asyncio.create_task(after(stream))
@@ -54,8 +55,8 @@ async def test_idle_stream_sends_keep_alives(tmp_path: Path, monkeypatch: Any) -
     monkeypatch.setattr(module, "QUIET_S", 0.01)
     async with Rig(tmp_path) as rig:
         stream = await opened(rig)
-        await after(stream)
-        await after(stream)
+        for _ in ("view", "token", "state"):
+            await after(stream)
         assert await after(stream) == ":\n\n"
         await stream.aclose()
 
