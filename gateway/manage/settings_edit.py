@@ -29,6 +29,7 @@ BACKLOG_KEPT: Final = ". Nothing was changed; forebay config set or apply allows
 _DATA_PARTITION: Final = Path("/data")  # of a flashed gateway: /var and /etc/forebay are mounted from it
 _DELETIONS_SHOWN: Final = 5
 _USER_SETTINGS: Final = ("data_dir", "password_file", "realm")  # they decide who is a user or an admin
+ADMIN_SETTINGS: Final = (*_USER_SETTINGS, "mapping", "input", "source")  # a mapping copies values past their ACL
 
 
 class Reloaded(TypedDict, total=False):
@@ -222,7 +223,7 @@ def _check_rights(gateway: Gateway, old: Settings | None, new: Settings) -> None
     needs = f"{gateway.caller.name} is {gateway.caller.role}:"
     if old is None:
         raise ForbiddenError(f"{needs} repairing an invalid settings file requires the admin role")
-    for name in (*_USER_SETTINGS, "mapping", "input"):  # a mapping copies values to topics with another ACL
+    for name in ADMIN_SETTINGS:
         if getattr(old, name) != getattr(new, name):
             raise ForbiddenError(f"{needs} changing {name} requires the admin role")
     uploads = gateway.data_dir.resolve() / UPLOADS  # it also holds the password files from the card

@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from gateway.manage.operations import config
-from gateway.manage.settings_edit import BACKLOG_KEPT
+from gateway.manage.settings_edit import ADMIN_SETTINGS, BACKLOG_KEPT
 from gateway.settings.entry import Entry, discreet
 from gateway.settings.file import check, diffable, planned, read
 from gateway.settings.groups.bridge import AUTO, AutoBoolean
@@ -20,6 +20,7 @@ from gateway.settings.table import TABLE, Settings, SettingsError
 from gateway.util.masking import MASK
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError
+from gateway.web.forms.edits import began_with, digest
 from gateway.web.forms.storage import DISCARD
 from gateway.web.forms.wording import reworded
 from gateway.web.page_state import PageState
@@ -66,15 +67,17 @@ class Editing:
         values = self._pages.frame(
             visitor, "Change these settings?", HERE, file=str(path), changes=json.dumps(changes), base=mark(before),
             diff=diff(before, after), overruled=self._overruled(settings, check(path, before), own, changes),
-            deleted=deleted,
+            deleted=deleted, overtaken=overtaken(form, settings, changes),
         )  # fmt: skip
         return HTMLResponse(self._state.pages.page("review", values))
 
     async def save(self, request: Request, visitor: Visitor, form: Form) -> Response:
+        typed: Form = {}
         try:
             changes = json.loads(form.get("changes", ""))
             if not isinstance(changes, dict) or not all(isinstance(value, str) for value in changes.values()):
                 raise ValueError
+            typed = {PREFIX + name: text for name, text in changes.items()}
             path = self._path()
             before = read(path)
             if mark(before) != form.get("base"):
@@ -84,9 +87,8 @@ class Editing:
         except (ValueError, RecursionError):
             return await self._table(visitor, {}, "Invalid form: reload the page.", 422)
         except SettingsError as error:
-            return await self._table(visitor, {}, str(error), 409)
+            return await self._table(visitor, typed, str(error), 409)
         except HttpError as error:
-            typed = {PREFIX + name: text for name, text in changes.items()}
             return await self._table(
                 visitor, typed, reworded(str(error), (DISCARD,)), 403 if error.status == 403 else 409
             )
@@ -125,19 +127,17 @@ class Editing:
         except SettingsError as error:
             settings, fault = self._state.settings, fault or str(error)
         path = self._state.settings.sources.config
+        present, typed = _texts(settings), asked(form, settings)
+        was = began_with({}, present) | {name: one for name, one in began_with(form, present).items() if name in typed}
         values = self._pages.frame(
-            visitor,
-            "Settings",
-            HERE,
-            groups=groups(settings, form),
-            fault=fault,
+            visitor, "Settings", HERE, groups=groups(settings, typed), fault=fault, was=json.dumps(was),
             file="" if path is None else str(path),
-        )
+        )  # fmt: skip
         return HTMLResponse(self._state.pages.page("settings", values), status)
 
 
-def groups(settings: Settings, form: Form) -> list[Values]:
-    """Group settings by the first part of their name. Form values override the effective ones."""
+def groups(settings: Settings, typed: dict[str, str]) -> list[Values]:
+    """Group settings by the first part of their name. Typed values override the effective ones."""
     found: dict[str, list[Values]] = {}
     for name, entry in TABLE.items():
         group = name.partition(".")[0] if "." in name else GENERAL
@@ -146,9 +146,10 @@ def groups(settings: Settings, form: Form) -> list[Values]:
         found.setdefault(group, []).append(
             {
                 "name": name, "help": entry.help, "allowed": entry.kind.allowed, "value": now[:VALUE_CHARS_MAX],
-                "shown": form.get(PREFIX + name, now[:VALUE_CHARS_MAX]), "field": PREFIX + name, "default": default,
+                "shown": typed.get(name, now[:VALUE_CHARS_MAX]), "field": PREFIX + name, "default": default,
                 "changed": now != default, "words": words(entry), "secret": HIDDEN in now,
                 "long": len(now) > VALUE_CHARS_MAX, "listed_on": LISTED_ON.get(name),
+                "needs_admin": name in (*ADMIN_SETTINGS, "collector"),
             }
         )  # fmt: skip
     return [
@@ -174,15 +175,26 @@ def value_of(settings: Settings, name: str) -> str:
 
 
 def asked(form: Form, settings: Settings) -> dict[str, str]:
-    """Return the form's changed values."""
-    found = {}
+    """Return the values that the visitor has changed. The others may be older than the file."""
+    found, present = {}, _texts(settings)
+    was = began_with(form, present)
     for field, text in form.items():
         name = field.removeprefix(PREFIX)
         if field.startswith(PREFIX) and name in TABLE:
-            clean, now = " ".join(text.split("\n")).strip(), value_of(settings, name)
-            if clean != now and HIDDEN not in now:
+            clean, now = " ".join(text.split("\n")).strip(), present[name]
+            if clean != now and digest(clean) != was[name] and HIDDEN not in now:
                 found[name] = clean
     return found
+
+
+def overtaken(form: Form, settings: Settings, changes: dict[str, str]) -> list[str]:
+    """Return the changed settings that somebody else has changed too since the page was opened."""
+    present = {name: value_of(settings, name) for name in changes}
+    return [name for name, was in began_with(form, present).items() if was != digest(present[name])]
+
+
+def _texts(settings: Settings) -> dict[str, str]:
+    return {name: value_of(settings, name) for name in TABLE}
 
 
 def meant(changes: dict[str, str]) -> dict[str, object]:

@@ -10,6 +10,7 @@ class Tab(NamedTuple):
     others: tuple[str, ...] = ()  # the first levels of the other paths that belong to it
 
 
+FOR_ADMINS: Final = ("/users",)
 TABS: Final = (
     Tab("/", "Overview"),
     Tab(

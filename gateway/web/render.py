@@ -10,6 +10,7 @@ from markupsafe import Markup
 
 from gateway import __version__
 from gateway.appliance import privileged
+from gateway.web.navigation import FOR_ADMINS
 
 Values = dict[str, Any]  # the context of a template
 HERE: Final = Path(__file__).parent
@@ -52,7 +53,7 @@ class Pages:
             loader=FileSystemLoader(HERE / "templates"), autoescape=True, undefined=StrictUndefined, trim_blocks=True,
             lstrip_blocks=True,
         )  # fmt: skip
-        self._templates.globals.update(host=socket.gethostname(), version=__version__, Room=Room)
+        self._templates.globals.update(host=socket.gethostname(), version=__version__, Room=Room, for_admins=FOR_ADMINS)
         self._templates.globals["has_root_service"] = privileged.available
         self._templates.filters["pairs"] = _pairs
 

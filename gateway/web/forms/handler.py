@@ -1,10 +1,9 @@
 """Show a form, check what was typed, and run its operation."""
 
 import dataclasses
-import hashlib
 import json
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple, final
+from typing import NamedTuple, final
 
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, PlainTextResponse, Response
@@ -13,6 +12,7 @@ from gateway.util.times import utc_ms
 from gateway.web.access import Visitor
 from gateway.web.callers import HttpError, with_host
 from gateway.web.forms import fields, wording
+from gateway.web.forms.edits import WAS, Texts, began_with, digest
 from gateway.web.forms.fields import SECRET, SWITCH, Field, FieldError
 from gateway.web.forms.form import Content, Form, Job, Note, Printed
 from gateway.web.forms.paging import ROWS, Paging, turned
@@ -21,9 +21,6 @@ from gateway.web.navigation import tab_of
 from gateway.web.page_state import PageState
 from gateway.web.pages import Page, PageHandlers
 from gateway.web.views.times import zone_at
-
-WAS: Final = "was"  # the hidden field with a digest of each text that the form began with
-Texts = Mapping[str, str]
 
 
 class Fault(NamedTuple):
@@ -103,16 +100,16 @@ async def _answer(form: Form, job: Job, posted: Texts | None, unknown_passwords:
     except HttpError as error:
         return View(Content(), status=error.status, fault=Fault(wording.reworded(str(error), form.fields)))
     shown = {field.name: _first_text(form, field, job) for field in form.fields}
-    was = _was(posted or {}, shown)
+    was = began_with(posted or {}, shown)
     if posted is None or not form.button:
         return View(job.start, shown if form.button else None, was)
     texts = {field.name: _posted_text(field, posted, shown[field.name]) for field in form.fields}
-    edited = [field for field in form.fields if _digest(texts[field.name]) != was[field.name]]
+    edited = [field for field in form.fields if digest(texts[field.name]) != was[field.name]]
     overtaken: list[Field] = []
     if form.edits or form.destroys:  # the page may be older than somebody else's change
         texts = shown | {field.name: texts[field.name] for field in edited}
-        was = _was({}, shown) | {field.name: was[field.name] for field in edited}
-        overtaken = [one for one in edited if _digest(shown[one.name]) not in (was[one.name], _digest(texts[one.name]))]
+        was = began_with({}, shown) | {field.name: was[field.name] for field in edited}
+        overtaken = [one for one in edited if digest(shown[one.name]) not in (was[one.name], digest(texts[one.name]))]
     view = View(job.start, texts, was)
     try:
         for name in unknown_passwords:
@@ -151,7 +148,7 @@ def _conflict(view: View, field: Field, shown: Texts) -> View:
     present = Printed(f"{field.label}, as saved now", f"{field.name}.txt", shown[field.name] or "(empty)")
     return view._replace(
         content=dataclasses.replace(view.content, printed=present),
-        was={**(view.was or {}), field.name: _digest(shown[field.name])},
+        was={**(view.was or {}), field.name: digest(shown[field.name])},
         status=409,
         fault=_fault(field, "this was changed after you opened the page. Compare the two; saving again keeps yours."),
     )
@@ -164,19 +161,6 @@ def _first_text(form: Form, field: Field, job: Job) -> str:
         return "" if value is None else field.text(field.kind.show(value))
     from_link = not form.edits and field.kind not in (SECRET, SWITCH) and field.name in job.query
     return field.text(job.query[field.name]) if from_link else field.preset
-
-
-def _was(posted: Texts, shown: Texts) -> dict[str, str]:
-    """Identify the texts that the visitor saw, so that an old page does not undo what somebody has changed since."""
-    try:
-        was: Any = json.loads(posted.get(WAS, ""))
-        return {name: str(was[name]) for name in shown}
-    except (ValueError, KeyError, TypeError, RecursionError):
-        return {name: _digest(text) for name, text in shown.items()}
-
-
-def _digest(text: str) -> str:
-    return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
 
 
 def _posted_text(field: Field, posted: Texts, shown: str) -> str:

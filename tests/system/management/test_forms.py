@@ -163,6 +163,25 @@ def test_uplink_keeps_the_details_of_its_rules_and_its_secrets(site):
     assert site.row("uplink") == before | {"rules": rules, "addresses": addresses}
 
 
+@pytest.mark.parametrize(
+    ("local", "typed", "filters"),
+    [("", "line4/#\nline5/#", ["line4/#", "line5/#"]), ("hall/", "hall/line5/#", ["line5/#"])],
+)
+def test_new_filter_of_an_uplink_is_renamed_like_the_others(site, local, typed, filters):
+    rule = f'{{ direction = "out", filter = "line4/#", local_prefix = "{local}", remote_prefix = "site/" }}'
+    text, path = site.config.read_text(), "/uplinks/edit?name=named"
+    site.config.write_text(
+        f'{text}\n[[uplink]]\nname = "named"\naddresses = ["mqtt://127.0.0.1:{free_port()}"]\nrules = [{rule}]\n'
+    )
+    assert f"{local}line4/# is site/line4/#" in site.admin.get(path).text
+    assert f"{local}line5/# is site/line5/#" in done(site.admin.submit(path, {"out": typed})).text
+    rules = site.row("uplink", "named")["rules"]
+    assert [(one.get("local_prefix", ""), one["remote_prefix"], one["filter"]) for one in rules] == [
+        (local, "site/", one) for one in filters
+    ]
+    done(site.admin.submit("/uplinks/remove?name=named"))
+
+
 def test_old_page_does_not_undo_a_newer_change(site):
     path = "/mappings/edit?name=rich"
     old = site.admin.get(path)
@@ -301,6 +320,11 @@ def test_operator_gets_only_its_own_forms(site):
         page = site.operator.get(f"{path}?name=rich")
         assert (page.status, page.fields) == (403, {})
         assert site.operator.post(f"{path}?name=rich", {"token": token, "role": "admin"}).status == 403
+    settings = site.operator.get("/settings")
+    assert not {"set.collector", "set.mapping", "set.source", "set.data_dir"} & settings.fields.keys()
+    assert 'href="/users"' not in settings.html and 'href="/users"' in site.admin.get("/settings").html
+    review = site.operator.post("/settings/review", {"token": token, "set.source": "[]"})
+    assert site.operator.submit("", page=review).status == 403
     assert site.state() == before
     pages = ["/", "/sources", "/destinations", "/report", "/dead-letters", "/resend", "/uplinks/edit?name=rich"]
     offered = [{link.partition("?")[0] for path in pages for link in user.get(path).links} for user in site[2:]]

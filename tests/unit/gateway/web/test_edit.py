@@ -8,6 +8,7 @@ from pathlib import Path
 from gateway.net.control import CommandError
 from gateway.settings.table import TABLE
 from gateway.web.edit import diff
+from tests.support.process.web_user import Seen
 from tests.unit.gateway.web.rig import Rig
 
 FILE = "# Ours.\n[mqtt]\nmax_inflight = 40 # as it must be\n"
@@ -89,7 +90,24 @@ async def test_config_file_changed_by_another_process_is_not_overwritten(tmp_pat
         said = await rig.post("/settings/save", form=form)
         assert said.status == 409
         assert "changed by somebody else" in said.text
+        assert f'name="{NAME}" value="50"' in said.text
         assert rig.config.read_text() == other
+
+
+async def test_old_page_changes_only_what_was_typed_into_it(tmp_path: Path) -> None:
+    async with Rig(tmp_path, config=FILE) as rig:
+        old = Seen(200, (await rig.get("/settings")).text).fields
+        del old["token"]
+        rig.config.write_text(FILE + 'max_topic_alias = 3\n[[source]]\nname = "new"\ntopic = "new/#"\n')
+        refused = Seen(422, (await rig.post("/settings/review", form=old | {NAME: "many"})).text).fields
+        del refused["token"]
+        assert (refused[NAME], refused["set.mqtt.max_topic_alias"]) == ("many", "3")
+        for page in (old, refused):
+            review = (await rig.post("/settings/review", form=page | {NAME: "50"})).text
+            assert json.loads(hidden(review, "changes")) == {"mqtt.max_inflight": "50"}
+            assert "after you opened" not in review
+        review = (await rig.post("/settings/review", form=old | {"set.mqtt.max_topic_alias": "4"})).text
+        assert "<code>mqtt.max_topic_alias</code> was changed after you opened the page" in review
 
 
 async def test_a_form_that_was_tampered_with_changes_nothing(tmp_path: Path) -> None:
