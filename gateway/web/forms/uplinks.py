@@ -48,6 +48,10 @@ _FIELDS: Final = (
         Field("version", "MQTT version", CHOICE, options=(("", "The usual one"), ("5", "5"), ("3.1.1", "3.1.1"))),
         Field("max_bytes", "Largest queue", hint="Such as 2GiB. Beyond it, messages are dropped. Empty for no limit."),
         Field("max_rate", "Highest rate", hint="Messages per second. Empty for the usual one."),
+        Field(
+            "heartbeat", "Heartbeat interval",
+            hint="Such as 30s. 0 turns it off, for a broker that forbids forebay/heartbeat/#. Empty for the usual one.",
+        ),
         Field("queue_qos0", "Queue QoS 0 messages", SWITCH, preset=ON),
     ),
 )  # fmt: skip

@@ -182,6 +182,14 @@ def test_new_filter_of_an_uplink_is_renamed_like_the_others(site, local, typed, 
     done(site.admin.submit("/uplinks/remove?name=named"))
 
 
+def test_heartbeat_of_an_uplink_can_be_turned_off(site):
+    path, before = "/uplinks/edit?name=rich", site.row("uplink")
+    assert site.operator.submit(path, {"heartbeat": "often"}).fault.startswith("Heartbeat interval: ")
+    done(site.operator.submit(path, {"heartbeat": "0"}))
+    assert site.row("uplink") == before | {"heartbeat": "0"}
+    done(site.operator.submit(path, {"heartbeat": str(before.get("heartbeat", ""))}))
+
+
 def test_old_page_does_not_undo_a_newer_change(site):
     path = "/mappings/edit?name=rich"
     old = site.admin.get(path)
