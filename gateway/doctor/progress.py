@@ -84,7 +84,8 @@ def _state(uplink: UplinkStatus, machine: str) -> Iterator[Finding]:
         yield Finding(
             "uplink_heartbeat", ERROR, f"the uplink {name} is connected, but its heartbeat does not come back",
             f"{error}: the remote broker may not be forwarding the messages it receives",
-            f"{PERMISSIONS}, and that broker's own bridge", COLLECTOR, machine,
+            f"{PERMISSIONS}, and that broker's own bridge; a heartbeat interval of 0 turns the check off",
+            COLLECTOR, machine,
         )  # fmt: skip
     if uplink["state"] == "refused":
         yield Finding(
