@@ -47,7 +47,7 @@ class QueueLimits:
             self.drain = DrainLimit(rate, self._drain_bytes)
 
 
-PROMPT: Final = 20  # acknowledgements within the commit window that clear the slow flag
+PROMPT: Final = 20  # acknowledgements, each in time to save a write, that clear the slow flag
 RATE_MS: Final = 100
 
 
@@ -59,7 +59,7 @@ class AckPace:
         self.slow: bool = False  # an acknowledgement missed the commit window
         self.rate: i64 = 0  # acknowledgements per second
         self.measured_at: i64 = 0
-        self._prompt: i64 = 0  # consecutive acknowledgements within the window
+        self._prompt: i64 = 0  # consecutive acknowledgements in time
         self._count: i64 = 0
 
     def set_slow(self, slow: bool) -> None:

@@ -79,7 +79,8 @@ def on_puback(core: Core, s: Session, p: Ack, now: i64) -> None:
         on_refusal(core, s, d, p.reason, now)
         return
     if d.backlog is not None:
-        s.pace.record(now - d.sent_at <= core.limits.commit_window_ms, now)
+        # An upgraded message has until its commit is due; it may have spent the whole window in the buffer.
+        s.pace.record(now - d.sent_at <= core.limits.commit_window_ms or now < d.message.due, now)
     settled(core, s, d, now)
     s.policy.on_accepted(d, now)
     complete(core, s, d, now)

@@ -9,6 +9,7 @@ from gateway.core.kinds import KINDS
 from gateway.core.model.broker_state import Core
 from gateway.core.model.connection import APPLICATION
 from gateway.core.model.session import Channel
+from gateway.core.model.session_parts import PROMPT
 from gateway.core.outbound.flush_policy import add_to_batch, flush_cache, set_path
 from tests.support.core.core_rig import core_of, session_of
 from tests.support.core.memory import MemoryBroker
@@ -477,6 +478,18 @@ def test_a_buffered_message_leaves_time_for_its_acknowledgement_and_is_not_writt
     assert app.take() == [b"1", b"2"]
     b.advance(delay_ms - wait_ms)
     assert core_of(b).commit.number == stored and not core_of(b).commit.messages
+
+
+@pytest.mark.parametrize(("ack_ms", "slow"), [(5, False), (45, False), (55, True)])
+def test_a_collector_that_was_late_once_stops_causing_writes(ack_ms: int, slow: bool) -> None:
+    b, app, node = buffering()
+    for delay_ms in (500, *[ack_ms] * (PROMPT + 1)):
+        stored = core_of(b).commit.number
+        node.publish(DATA, b"1", 0)
+        b.advance(20 + delay_ms)
+        assert app.take() == [b"1"]
+    assert session_of(b, "app").pace.slow == slow
+    assert slow or (core_of(b).commit.number == stored and not core_of(b).commit.messages)
 
 
 def test_a_flush_by_count_restarts_the_wait() -> None:
