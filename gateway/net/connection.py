@@ -2,8 +2,10 @@
 
 import asyncio
 import os
+import socket
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, final
 
 from gateway.core.base.fifo import Fifo
@@ -25,6 +27,16 @@ BATCH_AFTER: Final = 8  # buffered messages in a row, after which a connection's
 BATCH_BYTES: Final = 16_384  # a connection that sends this much at a time gains nothing from that
 # Nor does one that sends more often than this. Nagle's algorithm would also hold its next message until the read.
 BATCH_GAP_MS: Final = 40
+
+
+def _acknowledge_promptly(transport: asyncio.Transport) -> None:
+    """Suspend delayed TCP acknowledgements. With Nagle's algorithm, a collector holds its later PUBACKs until the first
+    one is acknowledged.
+    """
+    sock = transport.get_extra_info("socket")
+    if sock is not None:
+        with suppress(OSError):  # closed, or not TCP
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
 
 
 @final
@@ -302,6 +314,9 @@ class Connection:
             elif size:
                 transport.write(client.take())
             router.sent(size)
+            if client.flush.hurry:
+                client.flush.hurry = False
+                _acknowledge_promptly(transport)
             if client.closing:
                 self._finish(client, transport, size > 0 or client.cut_off, now)
             else:

@@ -126,6 +126,8 @@ class Flush:
         self.buffer: i64 = 0  # PUBLISHes coalesced per write, 0 = write in every loop iteration
         self.waiting: i64 = 0  # unflushed PUBLISHes
         self.until: i64 = 0  # when the first of them is due; 0 = not in ``Core.buffering``
+        self.unhurried: bool = False  # nobody waited for the last PUBLISH
+        self.hurry: bool = False  # a publisher waits for an acknowledgement that follows those of such PUBLISHes
         self.in_batch: bool = False
         self.batch: i64 = 0  # packets batched in this loop iteration
         self.more: bool = False  # the batch is full: continue after the write

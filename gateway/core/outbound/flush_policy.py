@@ -67,6 +67,11 @@ def reload(core: Core) -> None:
 def coalesce(core: Core, c: Channel, d: Delivery, now: i64) -> None:
     """Flush or coalesce a PUBLISH that was just buffered."""
     if c.flush.path == APPLICATION:
+        if d.message.due:
+            c.flush.unhurried = True
+        elif c.flush.unhurried:
+            c.flush.unhurried = False
+            c.flush.hurry = True
         if d.message.flush_by > now and not c.flush.in_batch and not fills_window(c, d):
             buffer(core, c, d.message.flush_by)
         else:

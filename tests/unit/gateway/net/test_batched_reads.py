@@ -120,6 +120,18 @@ def test_the_timer_stops_without_data_and_the_next_message_starts_it(plant: Plan
     assert plant.timer is not None and plant.got(b"later")
 
 
+def test_tcp_acknowledges_promptly_when_an_awaited_message_follows_buffered_ones(plant: Plant) -> None:
+    options = []
+    plant.collected.socket = SimpleNamespace(setsockopt=lambda *option: options.append(option))
+    plant.publish(b"buffered")
+    plant.end_period()
+    assert not options
+    for _ in range(2):
+        plant.publish(b"awaited", "plain", 1)
+        plant.end_period()
+        assert options == [(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)]
+
+
 def test_no_other_client_overtakes_waiting_data(plant: Plant) -> None:
     other, _, _ = plant.dial("other")
     plant.publish(b"first")

@@ -38,6 +38,10 @@ class Transport:
         self.closed = False
         self.aborted = False
         self.broken = False
+        self.socket: object = None
+
+    def get_extra_info(self, name: str) -> object:
+        return self.socket if name == "socket" else None
 
     def set_write_buffer_limits(self, high: int, low: int) -> None:
         self.high, self.low = high, low
