@@ -9,6 +9,7 @@ from gateway.manage import audit
 from gateway.manage.errors import NoBrokerError, RefusedError
 from gateway.manage.gateway import Caller
 from gateway.manage.operations import resend
+from gateway.services.report.records import Gap
 from gateway.services.report.summary import Query, Stored
 
 ARGUMENTS = {"destination": "historian", "since": "1h"}
@@ -46,3 +47,10 @@ def test_resend_names_a_power_cut_that_concerns_all_destinations(tmp_path, monke
     monkeypatch.setattr(resend.summary, "summarize", lambda *_: {"gaps": gaps, "destinations": []})
     assert resend.resend.run(gateway(tmp_path, True), ARGUMENTS)["gaps"] == gaps[:1]
     assert len(audit.entries(tmp_path, 10)) == 1
+
+
+@pytest.mark.parametrize(("cause", "covered"), [("queue_full", True), ("no_session", False), ("removed", False)])
+def test_resend_covers_only_gaps_whose_messages_entered_the_log(cause, covered):
+    state = {"from": 0, "to": 3000, "error": "", "expired": 0, "unnamed": 0, "not_stored": []}
+    gap = Gap(id=1, source="a/b", cause=cause, kind=0, first=1000, last=2000, messages=1, merged=0)
+    assert resend._is_covered(gap, state) is covered
