@@ -135,7 +135,7 @@ class Edge:
             self.seq = (seq + 1) % 256  # without a break in the sequence, nothing would show these births either
 
     def step_clock(self):
-        if self.world.ordinary:
+        if self.world.ordinary or not self.world.sets_clocks:
             return
         self.skew += self.random.choice([-3_600_000, -3_600_000, -20_000, 20_000, 3_600_000])
         self.skews.add(self.skew)

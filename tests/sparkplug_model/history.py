@@ -18,8 +18,8 @@ class HistoryWorld(World):
 
     host_rate = 100
 
-    def __init__(self, seed, ordinary=False, starts_early=False):
-        self.starts_early = starts_early
+    def __init__(self, seed, ordinary=False, starts_early=False, sets_clocks=True):
+        self.starts_early, self.sets_clocks = starts_early, sets_clocks
         self.keeps_log, self.maps = seed % 3 == 0, seed // 4 % 4 == 0
         self.more_settings = (("application_log.keep_bytes", "100MiB"),) * self.keeps_log
         self.more_settings += (("mapping", MAPPING),) * self.maps

@@ -64,6 +64,7 @@ class World:
 
     recorder = None
     more_settings = ()
+    sets_clocks = True
     host_rate = 0  # the direct host's max_rate; 0 = the default
     stream_bytes = 0  # the limit of each replay's queue
 

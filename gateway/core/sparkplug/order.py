@@ -366,7 +366,7 @@ def on_unexpected(core: Core, source: Source, qos: i64, now: i64) -> i64:
         if source.kind == DBIRTH:
             doubt(core, source, now)
         return late(core, node, UNSURE, node.gap_id)
-    queued = qos > 0 and is_resuming(node, now) and node.left_time > 0
+    queued = qos > 0 and is_resuming(node, now) and (node.left_time > 0 or node.backlog.running)
     if old or behind or (queued and (node.backlog.running or is_ahead(node, time, now))):
         if not old and not behind:
             doubt(core, source, now)

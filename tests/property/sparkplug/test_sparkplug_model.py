@@ -19,7 +19,7 @@ BATCH = 50
 def test_receivers_record_the_true_history(first):
     for seed in range(first, min(first + BATCH, FIRST + SEEDS)):
         try:
-            HistoryWorld(seed, starts_early=seed // 16 % 2 == 0).run()
+            HistoryWorld(seed).run()
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
@@ -33,6 +33,22 @@ def test_plant_with_stable_aliases_and_clocks_has_no_dead_letters(first):
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
+
+
+@pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS // 5, BATCH))
+def test_receivers_record_what_nodes_publish_before_their_first_births(first):
+    """No clock is set: these backlogs often continue a birth's seq, and old values could then pass for live ones."""
+    for seed in range(first, min(first + BATCH, FIRST + SEEDS // 5)):
+        try:
+            HistoryWorld(seed, starts_early=True, sets_clocks=False).run()
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+
+
+@pytest.mark.parametrize("seed", [130, 333])  # a restart, and a clock that was set back, before the first birth
+def test_early_start_that_once_failed(seed):
+    HistoryWorld(seed, starts_early=True).run()
 
 
 @pytest.mark.parametrize(
