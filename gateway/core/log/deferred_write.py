@@ -73,8 +73,13 @@ def expire(core: Core, now: i64) -> None:
     """Commit the deferred writes that are due, and mark their remaining subscribers as slow."""
     deferred = core.log.deferred
     late = False
+    lifted = False
     longer: list[Message] = []
     while deferred and (deferred.head().missing == 0 or deferred.head().until <= now):
+        if not lifted and deferred.head().missing and deferred.head().due > now:
+            lifted = True
+            core.log.lift_caps()
+            continue
         m = core.log.pop_deferred()
         if m.missing and not m.due and stays_deferred(m):
             longer.append(m)

@@ -112,6 +112,15 @@ class MessageLog:
         self.deferrals += 1
         self.deferred_bytes += m.size
 
+    def lift_caps(self) -> None:
+        """Restore the deadlines that were capped by messages which have been settled since."""
+        cap: i64 = 1 << 62
+        for n in range(len(self.deferred)):
+            m = self.deferred.from_end(n)
+            if m.missing:
+                cap = min(cap, m.due if m.due else m.until)
+            m.until = cap
+
     def note_delay(self, ms: i64) -> None:
         self.deferred_ms = ms
 

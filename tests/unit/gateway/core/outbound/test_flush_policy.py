@@ -444,9 +444,9 @@ APP = "mqtt.persistent-session.app.persisted-messages."
 DATA = "spBv1.0/g/NDATA/n"
 
 
-def buffering(**settings: Any) -> tuple[MemoryBroker, TimedClient, TimedClient]:
+def buffering(filter: str = "#", **settings: Any) -> tuple[MemoryBroker, TimedClient, TimedClient]:
     b = MemoryBroker({"sys_interval": 0, **APPLICATIONS, **settings})
-    app, node = taker(b, "app", 1, filter="#"), TimedClient(b, "node", persistent=False)
+    app, node = taker(b, "app", 1, filter=filter), TimedClient(b, "node", persistent=False)
     node.publish(DATA, b"", 0)  # the first message of a new log waits for its commit
     b.advance(1000)
     app.take()
@@ -490,6 +490,41 @@ def test_a_collector_that_was_late_once_stops_causing_writes(ack_ms: int, slow: 
         assert app.take() == [b"1"]
     assert session_of(b, "app").pace.slow == slow
     assert slow or (core_of(b).commit.number == stored and not core_of(b).commit.messages)
+
+
+def two_collectors() -> tuple[MemoryBroker, TimedClient, TimedClient, TimedClient]:
+    b, app, node = buffering("spBv1.0/#")
+    other = taker(b, "other", 1, filter="plain")
+    b.advance(5000)
+    return b, app, other, node
+
+
+def test_a_settled_message_of_another_collector_does_not_cause_a_write() -> None:
+    b, app, other, node = two_collectors()
+    stored = core_of(b).commit.number
+    node.publish(DATA, b"1", 0)
+    node.publish("plain", b"2", 1)
+    assert other.take() == [b"2"]
+    b.advance(60)
+    assert app.take() == [b"1"]
+    b.advance(100)
+    assert core_of(b).commit.number == stored and not session_of(b, "app").pace.slow
+
+
+@pytest.mark.parametrize(("awaited", "due_ms"), [(False, 70), (True, 45)])
+def test_a_lifted_deadline_delays_no_commit(awaited: bool, due_ms: int) -> None:
+    b, _, other, node = two_collectors()
+    stored = core_of(b).commit.number
+    node.publish(DATA, b"1", 0)
+    node.publish("plain", b"2", 1)
+    other.take()
+    b.advance(25)
+    if awaited:
+        node.publish("plain", b"3", 1)
+    b.advance(due_ms - 26)
+    assert core_of(b).commit.number == stored
+    b.advance(1)
+    assert core_of(b).commit.number > stored
 
 
 def test_a_flush_by_count_restarts_the_wait() -> None:
