@@ -134,8 +134,9 @@ async def test_all_values_arrive_once_the_destination_is_back_online(
         assert {value for value, _, _ in seen} == set(range(1, COUNT + 1)), name
         assert len({(value, at) for value, at, _ in seen}) == COUNT, "a value has two times"
         assert all(historical for value, _, historical in seen if value == COUNT)
-    failed = [one.id for one in checker.findings() if one.outcome is Outcome.FAIL]
-    assert failed == ["tck-id-payloads-metric-datatype-not-req"]  # a SHOULD; Tahu needs the datatypes
+    failed = {one.id for one in checker.findings() if one.outcome is Outcome.FAIL}
+    failed.discard("tck-id-operational-behavior-data-publish-dbirth-change")  # a SHOULD; current values are restated
+    assert failed == {"tck-id-payloads-metric-datatype-not-req"}  # a SHOULD; Tahu needs the datatypes
 
 
 async def test_data_that_waits_for_a_birth_does_not_fill_the_inflight_window(

@@ -118,9 +118,9 @@ def test_unusable_destination_uplink_is_a_usage_error(
 def test_refused_message_is_printed_with_the_reason(forebay: Forebay, tmp_path: Path) -> None:
     with Broker(tmp_path / "here") as here, Wire.connect(here.port, "node") as wire:
         options = ["--to", "127.0.0.1", "--to-port", str(here.port), "--port", str(here.port)]
-        options += ["--source", "g", "--state", str(tmp_path / "s"), "--duration", "1"]
-        forebay("sparkplug", "republish", "Out/a", *options)  # creates the session
+        options += ["--source", "g", "--state", str(tmp_path / "s"), "--duration"]
+        forebay("sparkplug", "republish", "Out/a", *options, "1")  # creates the session
         wire.publish(*data(T0, 1, 1))
         wire.ping()
-        result = forebay("sparkplug", "republish", "Out/a", *options)
+        result = forebay("sparkplug", "republish", "Out/a", *options, "9")  # it waits 5 s for a first birth
     assert result.err == "refused 'spBv1.0/g/NDATA/e': no known birth defines its metrics (1 so far)\n"
