@@ -1,5 +1,4 @@
-"""Measure start-up time after kill -9, and RAM, with a long backlog: ``python -m tests.bench.extended.backlog [GB
-...]``.
+"""Measure the restart time and RAM with a long backlog: ``python -m tests.bench.extended.backlog [GB ...]``.
 
 The backlog is an outage of 500 Sparkplug messages/s in commits of 70 ms. It is written straight into the database, and
 every commit has the same messages, so they are compressed only once.
@@ -41,6 +40,9 @@ MESSAGES: Final = 35  # of a commit
 COMMIT_MS: Final = 70
 STARTS: Final = 5
 SAMPLE: Final = 2000  # messages that the collector takes after the last start
+INSERT: Final = (
+    "INSERT INTO segment (id, last, targets_crc, records_crc, targets, records, checksums) VALUES (?, ?, ?, ?, ?, ?, ?)"
+)
 
 
 class Backlog:
@@ -77,7 +79,7 @@ class Backlog:
                 with db:
                     db.execute("BEGIN")
                     rows = (self._row(id + 1 + n, last + 1 + n * MESSAGES) for n in range(count))
-                    db.executemany("INSERT INTO segment VALUES (?, ?, ?, ?, ?, ?, ?)", rows)
+                    db.executemany(INSERT, rows)
                 spans.write(db, [(id + 1, id + count)])
                 id, last, self._segments = id + count, last + count * MESSAGES, self._segments + 1
             db.execute("PRAGMA journal_mode = WAL")

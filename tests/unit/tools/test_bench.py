@@ -2,6 +2,7 @@
 
 import io
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from gateway.core.base.limits import Limits
 from tests.bench import dressed, logins, micro_core
 from tests.bench.core_rig import Rig
-from tests.bench.extended import applications, commits, replay, scale, sweep, uplinks
+from tests.bench.extended import applications, backlog, commits, replay, scale, sweep, uplinks
 from tests.bench.measuring import Bench
 from tests.bench.report import show
 from tests.bench.run import compare, main, summary
@@ -92,6 +93,13 @@ def test_queue_benchmark_measures_disk_use_restart_time_and_drain_rate(bench: Be
     assert found["drain_rate"] > 0
     assert 200 < found["disk_each"] < 4000
     assert found["start_s"] > 0
+
+
+@pytest.mark.slow
+def test_backlog_benchmark_writes_a_store_that_the_broker_delivers(capsys: pytest.CaptureFixture[str]) -> None:
+    backlog.main([0.002])
+    [queued] = re.findall(r"(\d+) messages .* first PUBACK after", capsys.readouterr().out)
+    assert int(queued) > backlog.SAMPLE
 
 
 def test_replay_benchmark_measures_a_sparkplug_backlog_replay(bench: Bench) -> None:
