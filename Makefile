@@ -62,7 +62,7 @@ format: .venv/.dev  ## format the code
 	.venv/bin/ruff format .
 	.venv/bin/ruff check --fix .
 
-bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto and nats-server, in about ten minutes; BENCH=--help lists options
+bench: .venv/.dev compile  ## benchmark plant traffic beside mosquitto and nats-server, in about 20 minutes; BENCH=--help lists options
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench --check $(BENCH)
 
 sparkplug-model: .venv/.peers compile  ## check 5,000 seeds of the Sparkplug model, and real hosts with 30,000 values
