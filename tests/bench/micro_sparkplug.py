@@ -75,6 +75,8 @@ def ingest_ns(qos: int, bridge: bool) -> float:
     r.commit()
     r.connect("edge", False)
     r.feed("edge", encode_publish(V311, b"spBv1.0/g/NBIRTH/n", encode(birth()), 0, False, False, 0, b""))
+    r.now += limits.qos0_delay_ms
+    r.router.on_tick(r.now)
     r.commit()
     best = 1e18
     for turn in range(15):
@@ -90,9 +92,12 @@ def ingest_ns(qos: int, bridge: bool) -> float:
         start = perf_counter_ns()
         for packet in waiting:
             r.router.on_packet(r.clients["edge"], packet, r.now)
+        r.now += limits.qos0_delay_ms
+        r.router.on_tick(r.now)
         batch = r.router.take_batch(r.now)
         best = min(best, perf_counter_ns() - start)
-        assert batch is not None and len(batch.records) > 256 * len(body)
+        assert batch is not None
+        assert len(batch.records) + sum(len(records) for *_, records in batch.more_rows) > 256 * len(body)
         assert not bridge or [event.kind for event in r.router.bridge.take_events()] == [BORN][turn:]
         r.router.on_committed(batch.number, r.now)
         r.take()

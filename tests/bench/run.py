@@ -5,6 +5,7 @@ import importlib.util
 import json
 import os
 import platform
+import runpy
 import shutil
 import statistics
 import subprocess
@@ -151,6 +152,13 @@ def beside(bench: Bench, module: str, *arguments: str) -> Figures:
     return found
 
 
+def modules() -> list[str]:
+    """Return the names of the benchmarks that are programs of their own."""
+    here = Path(__file__).parent
+    paths = (one for one in here.rglob("[a-z]*.py") if "\nif __name__ ==" in one.read_text())
+    return sorted(".".join(one.relative_to(here).with_suffix("").parts) for one in paths)
+
+
 def arguments_of(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__)
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the figures there")
@@ -164,6 +172,9 @@ def arguments_of(arguments: Sequence[str] | None) -> argparse.Namespace:
         help="run the pipelined, latency and scale workloads instead (half an hour); --only then takes their rows or "
         f"groups, as in W1,paced, or {','.join(SCALES)}",
     )
+    parser.add_argument(
+        "--module", nargs=argparse.REMAINDER, help="run this module of tests.bench instead, with the arguments after it"
+    )
     parser.add_argument("--update-docs", action="store_true", help="put the results into README.md and docs/")
     parser.add_argument("--broker", choices=[FOREBAY, MOSQUITTO], help="measure one of the two")
     parser.add_argument(
@@ -171,6 +182,8 @@ def arguments_of(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     parser.add_argument("--dir", type=Path, help="the disk to measure on (the one of temporary files)")
     chosen = parser.parse_args(arguments)
+    if chosen.module is not None and not (chosen.module and chosen.module[0] in modules()):
+        parser.error(f"--module: expected one of {', '.join(modules())}")
     if chosen.only and not chosen.extended and not set(chosen.only.split(",")) <= set(plant.NAMES):
         parser.error(f"--only {chosen.only}: expected some of {','.join(plant.NAMES)}, or --extended")
     if chosen.update_docs and (chosen.only or chosen.extended or chosen.broker):
@@ -208,6 +221,10 @@ def plant_rows(chosen: argparse.Namespace) -> int:
 def main(arguments: Sequence[str] | None = None) -> int:
     chosen = arguments_of(arguments)
     os.environ["PATH"] += ":/usr/sbin"
+    if chosen.module:  # `python -m` would import the working tree, which is not compiled
+        sys.argv = chosen.module
+        runpy.run_module(f"tests.bench.{chosen.module[0]}", run_name="__main__")
+        return 0
     kinds = [chosen.broker] if chosen.broker else [MOSQUITTO, FOREBAY, INTERPRETED, AUTOSAVE]
     for need in ["cc" if chosen.extended else "openssl", *(["mosquitto"] if MOSQUITTO in kinds else [])]:
         if not shutil.which(need):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.core.base.limits import Limits
-from tests.bench import dressed, logins, micro_core
+from tests.bench import dressed, logins, micro_core, micro_sparkplug
 from tests.bench.core_rig import Rig
 from tests.bench.extended import applications, backlog, commits, replay, scale, sweep, uplinks
 from tests.bench.measuring import Bench
@@ -96,10 +96,19 @@ def test_queue_benchmark_measures_disk_use_restart_time_and_drain_rate(bench: Be
 
 
 @pytest.mark.slow
-def test_backlog_benchmark_writes_a_store_that_the_broker_delivers(capsys: pytest.CaptureFixture[str]) -> None:
-    backlog.main([0.002])
+@pytest.mark.filterwarnings("ignore:.*found in sys.modules")
+def test_backlog_benchmark_writes_a_store_that_the_broker_delivers(capsys, monkeypatch) -> None:
+    monkeypatch.setattr("sys.argv", [])
+    assert main(["--module", "extended.backlog", "0.002"]) == 0
     [queued] = re.findall(r"(\d+) messages .* first PUBACK after", capsys.readouterr().out)
     assert int(queued) > backlog.SAMPLE
+
+
+@pytest.mark.parametrize("words", [[], ["report"], ["no_such"]])
+def test_module_that_is_not_a_benchmark_is_refused(words, capsys) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        main(["--module", *words])
+    assert "--module: expected one of arrival_time, " in capsys.readouterr().err
 
 
 def test_replay_benchmark_measures_a_sparkplug_backlog_replay(bench: Bench) -> None:
@@ -135,6 +144,11 @@ def test_commit_benchmark_measures_the_memory_of_queued_messages() -> None:
 def test_microbenchmark_times_every_hot_function() -> None:
     names = [name for name, ns in micro_core.rows() if ns > 0]
     assert len(names) == len(set(names)) == 10
+
+
+@pytest.mark.parametrize(("qos", "bridge"), [(1, False), (1, True), (0, True)])
+def test_sparkplug_microbenchmark_commits_every_message(qos: int, bridge: bool) -> None:
+    assert micro_sparkplug.ingest_ns(qos, bridge) > 0  # it checks each batch itself
 
 
 def test_parameter_sweep_benchmark_measures_write_batching(bench: Bench) -> None:
