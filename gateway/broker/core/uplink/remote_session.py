@@ -97,7 +97,10 @@ def unanswered(core: Core, s: Session, remote: Remote, now: i64) -> None:
     if address not in sessions.unseen:
         sessions.unseen = [*sessions.unseen, address][-ADDRESSES_MAX:]
     if remote.probed is not None:
-        sessions.failed_probes += 1
+        if remote.close_reason:  # set whenever the gateway closes a connection
+            sessions.abandoned_probes += 1
+        else:
+            sessions.failed_probes += 1
     note_outcome(core, s, remote.login, now)
     if address == sessions.last:
         doubt(core, s, remote.doubted_before, now)
@@ -128,6 +131,7 @@ def answered(core: Core, s: Session, remote: Remote, present: bool, proven: bool
         if address in sessions.open_ids and not login.clean:
             sessions.suspect(address)
     sessions.failed_probes = 0
+    sessions.abandoned_probes = 0
     sessions.leave_open(address, [])
     note_outcome(core, s, login, now)
     save(core)

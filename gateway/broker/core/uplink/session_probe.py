@@ -15,7 +15,9 @@ from gateway.broker.core.uplink import ack_timeout, remote_session, side_traffic
 from gateway.mqtt.packets import PINGRESP, PUBLISH, PUBREL, Connack
 
 PAYLOAD: Final = b"probe"
-FAILURES_MAX: Final = 3  # probing stops after this many failures in a row; the remote may disconnect for the heartbeat
+FAILURES_MAX: Final = 3  # probing stops after the remote has closed this many in a row; it may forbid the heartbeat
+# Silence is nearly always an outage. But if the heartbeat itself makes a remote hang, the uplink must still connect.
+ABANDONED_MAX: Final = 100
 ROUTING_MS: Final = 500  # some brokers answer a PINGREQ before they have routed the message ahead of it
 PINGS: Final = 2  # the session is empty if this many pings are answered without a message
 
@@ -27,7 +29,9 @@ def is_needed(core: Core, s: Session, remote: Remote) -> bool:
     login = remote.login
     sessions = remote_session.known(core, s, login)
     address = remote_session.address_of(login)
-    if not login.beat_topic or login.bridge or sessions.failed_probes >= FAILURES_MAX:
+    if not login.beat_topic or login.bridge:
+        return False
+    if sessions.failed_probes >= FAILURES_MAX or sessions.abandoned_probes >= ABANDONED_MAX:
         return False
     in_doubt = address in sessions.unseen and address in sessions.open_ids and address not in sessions.ambiguous
     return in_doubt and any(rule.qos == 2 for rule in remote.rules)

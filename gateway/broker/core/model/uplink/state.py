@@ -23,7 +23,9 @@ class RemoteSessions:
         self.doubted: bool = False  # since then there was a takeover, or a CONNECT without an answer
         self.unanswered: list[str] = []  # addresses whose last CONNECT has no outcome on record
         self.unseen: list[str] = []  # addresses at which an unanswered CONNECT may have created an empty session
-        self.failed_probes: int = 0  # connections in a row that ended during the probe for it; not stored
+        # Connections in a row that ended during the probe for it; not stored.
+        self.failed_probes: int = 0  # the remote broker closed them
+        self.abandoned_probes: int = 0  # the gateway closed them, usually for lack of an answer
         self.open_ids: dict[str, list[int]] = {}  # by address: QoS 2 packet ids that the remote broker may still hold
         self.ambiguous: list[str] = []  # addresses that may have several sessions, as a load balancer's may
         self.duplicates: int = 0  # QoS 2 messages that were repeated although they may have arrived

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.broker.core.uplink.remote_session import META_KEY
-from gateway.broker.core.uplink.session_probe import FAILURES_MAX
+from gateway.broker.core.uplink.session_probe import ABANDONED_MAX, FAILURES_MAX
 from gateway.mqtt.packets import PUBCOMP, PUBREC, PUBREL, Ack, Connack, Connect, Disconnect, Pingreq, Pingresp, Publish
 from tests.support.core.core_rig import fill
 from tests.support.uplink.uplink_rig import Peer, dial, gateway, login
@@ -144,6 +144,37 @@ def test_qos_2_is_resent_if_the_session_probe_keeps_causing_disconnects() -> Non
     reconnect(b).link.close()
     for _ in range(FAILURES_MAX):
         probed(b, 5)[0].link.close()
+    peer = reconnect(b, heartbeat="beat")
+    peer.accept(True)
+    peer.grant()
+    assert finish(b, peer)[1] == [b"0"]
+
+
+def leave_probes_unanswered(b, count: int) -> None:
+    for _ in range(count):
+        peer, _ = probed(b, 5)
+        b.advance(login().connack_timeout_ms + 2000)
+        assert peer.link.closed
+
+
+def test_qos_2_is_not_resent_because_the_remote_hung_during_the_probes() -> None:
+    b, peer, _ = released()
+    peer.link.close()
+    reconnect(b).link.close()
+    leave_probes_unanswered(b, FAILURES_MAX + 1)
+    peer, beat = probed(b, 5)
+    peer.publish("beat", beat.payload)
+    peer.send(Pingresp())
+    peer.grant()
+    assert finish(b, peer)[1] == []
+    assert b.router.uplinks.row("up", b.now)["possible_duplicates"] == 0
+
+
+def test_a_remote_that_hangs_at_every_probe_does_not_block_the_uplink_for_ever() -> None:
+    b, peer, _ = released()
+    peer.link.close()
+    reconnect(b).link.close()
+    leave_probes_unanswered(b, ABANDONED_MAX)
     peer = reconnect(b, heartbeat="beat")
     peer.accept(True)
     peer.grant()
