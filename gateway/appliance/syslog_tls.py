@@ -26,6 +26,7 @@ TIMEOUT_S: Final = 20.0
 _REFUSAL_S: Final = 1.0  # in TLS 1.3, a server refuses a client's certificate only after the handshake
 _POLL_S: Final = 0.005
 _IDLE_S: Final = 5.0  # if rsyslog has nothing more to send for this long, its queue is empty
+_DROPPED_BYTES_MAX: Final = 4000  # within one block, so that a full disk still takes a count
 _OWN_PRIORITY: Final = syslog.LOG_DAEMON | syslog.LOG_WARNING
 _BEGIN: Final = b"BEGIN TRANSACTION\n"
 _COMMIT: Final = b"COMMIT TRANSACTION\n"
@@ -95,16 +96,20 @@ def _wait_until_acknowledged(connection: ssl.SSLSocket) -> None:
 def add_up_dropped(path: Path, reported: int = 0) -> int:
     """Return how many entries were dropped and not reported, after taking ``reported`` off.
 
-    rsyslog appends counts to the file. They are replaced by their sum, so that it stays short.
+    rsyslog appends counts to the file without a lock, so reported ones are taken off by appending a negative count.
+    Only a long file is replaced by its sum.
     """
     with contextlib.suppress(OSError), open(os.open(path, os.O_RDWR | os.O_APPEND), "r+b") as file:
         fcntl.flock(file, fcntl.LOCK_EX)  # the log and the audit log have a sender each
         file.seek(0)
-        counts = [int(word) for word in file.read().split() if word.isdigit()]
-        total = max(0, sum(counts) - reported)
-        if reported or len(counts) > 1:
+        content = file.read()
+        before = sum(int(word) for word in content.split() if word.removeprefix(b"-").isdigit())
+        total = max(0, before - reported)
+        if len(content) > _DROPPED_BYTES_MAX and os.fstat(file.fileno()).st_size == len(content):
             file.truncate(0)
             file.write(b"%d\n" % total)
+        elif total != before:
+            file.write(b"%d\n" % (total - before))
         return total
     return 0
 

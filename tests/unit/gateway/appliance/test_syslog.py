@@ -1,11 +1,12 @@
 """The settings of remote syslog. tests/system/security/test_syslog.py runs rsyslog."""
 
+import io
 from pathlib import Path
 
 import pytest
 import trustme
 
-from gateway.appliance import syslog
+from gateway.appliance import syslog, syslog_tls
 from gateway.appliance.syslog_tls import add_up_dropped
 from gateway.common.errors import ForbiddenError
 from gateway.common.installation import syslog_sender
@@ -49,9 +50,33 @@ def test_counts_of_dropped_entries_are_added_up_until_they_are_reported(tmp_path
     assert add_up_dropped(path) == 0
     with path.open("a", buffering=1) as rsyslog:
         rsyslog.write("3\n4\n")
-        assert (add_up_dropped(path), path.read_text()) == (7, "7\n")
+        assert add_up_dropped(path) == 7
         rsyslog.write("2\n")
         assert add_up_dropped(path, reported=7) == add_up_dropped(path) == 2
+        assert add_up_dropped(path, reported=7) == 0, "both senders have reported them"
+        rsyslog.write("1\n" * 5000)
+        assert (add_up_dropped(path, reported=1), path.read_text()) == (4999, "4999\n")
+
+
+@pytest.mark.parametrize("counts", [2, 5000])
+@pytest.mark.parametrize("reported", [0, 2])
+def test_a_count_that_is_appended_during_the_addition_is_kept(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, counts: int, reported: int
+) -> None:
+    path = tmp_path / "dropped"
+    path.write_text("1\n" * counts)
+
+    class AppendedAfterRead(io.FileIO):
+        def read(self) -> bytes:
+            content = super().read()
+            with path.open("a") as rsyslog:
+                rsyslog.write("5\n")
+            return content
+
+    with monkeypatch.context() as patch:
+        patch.setattr(syslog_tls, "open", AppendedAfterRead, raising=False)
+        add_up_dropped(path, reported)
+    assert add_up_dropped(path) == counts - reported + 5
 
 
 def test_only_an_admin_decides_where_the_audit_log_goes(tmp_path: Path) -> None:
