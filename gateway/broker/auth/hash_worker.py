@@ -13,10 +13,12 @@ import select
 import subprocess
 import sys
 import threading
+import time
 from typing import BinaryIO, Final, final
 
 NICENESS: Final = 10
 IDLE_S: Final = 60  # an idle worker exits after this
+TIMEOUT_S: Final = 30  # a worker that takes longer is killed; generous, since a busy machine runs it last
 MOSQUITTO_HASH: Final = re.compile(  # $6$ is salted SHA-512, $7$ is PBKDF2-SHA512
     r"\$(6|7\$(?P<rounds>[1-9][0-9]{0,5}))\$(?P<salt>([A-Za-z0-9+/]{4}){1,30}([A-Za-z0-9+/]{2}[A-Za-z0-9+/=]=)?)"
     r"\$(?P<digest>[A-Za-z0-9+/]{86}==)"
@@ -35,7 +37,7 @@ class HashWorkers:
     def verify(self, hashed: str, password: bytes) -> bool:
         """Check a password against a hash. Blocks."""
         line = f"{hashed} {password.hex()}\n".encode()
-        for _ in range(2):  # an idle worker may be exiting right now
+        for _ in range(2):  # an idle worker may be exiting right now, or hang
             try:
                 process = self._acquire()
                 answer = _request(process, line)
@@ -79,14 +81,26 @@ class HashWorkers:
 
 
 def _request(process: "subprocess.Popen[bytes]", line: bytes) -> bytes:
-    """Return the worker's response, or b"" if it has exited."""
+    """Return the worker's response, or b"" if it has exited or does not answer in time."""
     assert process.stdin is not None and process.stdout is not None
+    deadline = time.monotonic() + TIMEOUT_S
+    os.set_blocking(process.stdin.fileno(), False)  # a long password does not fit into the pipe
     try:
         while line:
+            _wait_for(process.stdin.fileno(), select.POLLOUT, deadline)
             line = line[process.stdin.write(line) or 0 :]
-        return process.stdout.readline()
-    except BrokenPipeError:
+        _wait_for(process.stdout.fileno(), select.POLLIN, deadline)
+        return process.stdout.readline()  # the worker writes it in one piece
+    except (BrokenPipeError, TimeoutError):
         return b""
+
+
+def _wait_for(descriptor: int, event: int, deadline: float) -> None:
+    """Raises TimeoutError."""
+    poll = select.poll()  # select() fails for a descriptor above 1023
+    poll.register(descriptor, event)
+    if not poll.poll(1000 * max(0.0, deadline - time.monotonic())):
+        raise TimeoutError
 
 
 def _kill(process: "subprocess.Popen[bytes]") -> None:

@@ -1,6 +1,7 @@
 """Password verification in worker processes, tested with real processes."""
 
 import os
+import signal
 import subprocess
 import sys
 import threading
@@ -77,6 +78,22 @@ def test_exited_worker_is_replaced(made: HashWorkers) -> None:
     process.wait()
     assert made.verify(RIGHT, b"right")
     assert pids(made) != [process.pid]
+
+
+@pytest.mark.parametrize("password", [b"right", bytes(60_000)], ids=["short", "longer than the pipe"])
+def test_stopped_worker_is_killed_and_the_login_gets_its_answer(
+    made: HashWorkers, monkeypatch: pytest.MonkeyPatch, password: bytes
+) -> None:
+    process = made._acquire()
+    made._release(process)
+    process.send_signal(signal.SIGSTOP)
+    os.waitpid(process.pid, os.WUNTRACED)
+    monkeypatch.setattr(hash_worker, "TIMEOUT_S", 0.05)
+    try:
+        assert made.verify(RIGHT, password) == (password == b"right")
+        assert process.returncode == -signal.SIGKILL
+    finally:
+        process.kill()
 
 
 def test_a_new_worker_starts_after_all_workers_of_a_burst_have_exited(made: HashWorkers) -> None:
