@@ -257,7 +257,6 @@ class Birth:
         self.received = received  # UTC ms
         self.cost: int = 0  # disk space of its row
         self.payload = payload
-        self.aliases: set[int] | None = None  # read from the payload when a backlog needs them
 
 
 @final

@@ -109,6 +109,7 @@ def delete_late_births(core: Core, below: i64, needed_for_backlog: int, now: i64
         spared = needed_for_backlog if source.node.late_id >= below or is_resuming(source.node, now) else 0
         while len(births) > spared and births[spared].id < below:
             birth = births.pop(0)
+            core.naming.forget_aliases(birth)
             core.quota.births.used -= birth.cost
             core.commit.put_bridge(_late_key(source, birth), None)
             core.commit_lazily(now)
@@ -263,7 +264,6 @@ def limit_payloads(core: Core) -> None:
             if size and total + size > SUPERSEDED_BYTES_MAX and not in_force(birth.id, successor.id, heads):
                 core.naming.forget(birth)
                 birth.payload = b""
-                birth.aliases = None
             total += len(birth.payload)
     core.nodes.superseded_bytes = total
 

@@ -18,13 +18,12 @@ def check_aliases(core: Core, source: Source, payload: bytes) -> None:
     if birth is None or not birth.payload:
         return
     try:
-        if birth.aliases is None:
-            birth.aliases = _aliases_in(birth.payload)
-        if _aliases_in(payload) <= birth.aliases:
+        defined = _defined_by(core, birth)
+        if _aliases_in(payload) <= defined:
             return
     except UnusualError:
         return  # the readers report a payload that cannot be decoded
-    if birth.aliases:  # a compressed birth shows none
+    if defined:  # a compressed birth shows none
         backlog.origin = UNSURE
         core.nodes.origin = UNSURE
 
@@ -40,6 +39,15 @@ def _presumed_birth(source: Source, since: int) -> Birth | None:
         if birth.id <= since:
             return birth
     return None
+
+
+def _defined_by(core: Core, birth: Birth) -> set[int]:
+    cached = core.naming.aliases_of(birth)
+    if cached is not None:
+        return cached
+    aliases = _aliases_in(birth.payload)
+    core.naming.remember_aliases(birth, aliases)
+    return aliases
 
 
 def _aliases_in(payload: bytes) -> set[int]:

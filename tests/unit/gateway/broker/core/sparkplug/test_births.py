@@ -2,7 +2,8 @@
 
 import pytest
 
-from gateway.broker.core.model.sparkplug_nodes import EARLY, Source
+from gateway.broker.core.model.metric_naming import ALIAS_BYTES, ALIASES_BYTES_MAX, MetricNaming
+from gateway.broker.core.model.sparkplug_nodes import EARLY, Birth, Source
 from gateway.broker.core.sparkplug.births import row_key
 from gateway.common.settings.table import Sources, load
 from tests.conformance.client import Client
@@ -222,3 +223,17 @@ def test_superseded_births_are_loaded_in_order() -> None:
     b.crash()
     assert [birth.payload for birth in source(b).births] == [nbirth(3, 0, T + n) for n in range(12)]
     assert [birth.id for birth in source(b).births] == sorted(birth.id for birth in source(b).births)
+
+
+def test_cached_aliases_of_births_are_limited() -> None:
+    naming, aliases = MetricNaming(), set(range(10_000))
+    births = [Birth(id, T, b"birth") for id in range(100)]
+    for birth in births:
+        naming.remember_aliases(birth, aliases)
+    cached = [birth for birth in births if naming.aliases_of(birth) is not None]
+    assert cached == births[-len(cached) :]
+    assert ALIASES_BYTES_MAX // 2 < len(cached) * len(aliases) * ALIAS_BYTES <= ALIASES_BYTES_MAX
+    for birth in cached[1:]:
+        naming.forget(birth)
+    naming.remember_aliases(births[0], aliases)
+    assert [birth for birth in births if naming.aliases_of(birth) is not None] == [births[0], cached[0]]
