@@ -32,6 +32,7 @@ from gateway.broker.store.db.totals import (
     SET_COUNTER,
     totals_valid,
 )
+from gateway.broker.store.salvage.last_offsets import correct_last_offsets
 
 Value = int | bytes
 Row = tuple[object, ...]
@@ -154,6 +155,7 @@ class RowCopier:
         for row in self._identities:
             if identity := _checked(row, "iti"):
                 self._target.execute(INSERT_SESSION, (*identity, 0, 0, NO_CRC))
+        correct_last_offsets(self._target, self._stamped_end())
         if lost := self._lost_from_log() + self._lost_retained():
             run(NOTE_LOST, (lost,))
             self.note(f"about {lost} message(s) in destroyed rows are counted as damaged")
