@@ -215,7 +215,7 @@ def remove(cli: Invocation, name: str) -> None:
                 id = shlex.quote(row["client_id"])
                 print_error(f"session {id} stays, and counts against health and the report")
                 print_error(for_target(f"if nobody needs it: forebay sessions ignore {id}"))
-                print_error(for_target(f"to delete it and its queue: forebay sessions remove {id}"))
+                print_error(for_target(f"then, to delete it and its queue: forebay sessions remove {id}"))
 
 
 @command(app, "list")

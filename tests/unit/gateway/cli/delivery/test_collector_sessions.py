@@ -113,6 +113,9 @@ def test_a_removed_collector_names_the_step_that_restores_health(forebay: Foreba
     assert run(forebay, broker, "status")["health"]["verdict"] == "failing"
     run(forebay, broker, "sessions", "ignore", "old")
     assert {one.get("subject") for one in run(forebay, broker, "status")["health"]["reasons"]} <= {"stays"}
+    assert "then, to delete it and its queue: forebay sessions remove old" in removed.err
+    run(forebay, broker, "sessions", "remove", "old")
+    assert {reason.get("subject") for reason in run(forebay, broker, "status")["health"]["reasons"]} <= {"stays"}
 
 
 def test_inflight_window_is_set_per_collector(forebay: Forebay, broker: Broker) -> None:
