@@ -14,7 +14,7 @@ def outgoing(topic: str, payload: bytes, form: Stamp, arrived: int) -> bytes | N
     if form.values is None:
         return (with_time(payload, form, arrived) or payload) if form.place == PAYLOAD else payload
     points = forms.Points(0, Ties(), Origin("", 0, arrived, False)) if form.place == LINE_VALUES else None
-    conversion = Conversion(topic, payload, arrived, True, form.values, points)
+    conversion = Conversion(topic, payload, arrived=arrived, synchronised=True, options=form.values, points=points)
     while not conversion.advance(STEP_WORK):
         pass
     if not conversion.error:

@@ -29,7 +29,7 @@ from gateway.common.values.model import BAD, GOOD, UNCERTAIN
 from gateway.common.values.review import explain
 from gateway.connectors.collect.collector import row_of
 from gateway.connectors.collect.output import Row
-from gateway.connectors.collect.value_table import NOT_DECODED, ValueTable, entry_of
+from gateway.connectors.collect.value_table import ValueTable, entry_of
 from sparkplug.topic import node_topic
 
 _QUALITIES = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
@@ -95,7 +95,7 @@ class _Printer:
         """Print a message's values, and tell whether it could be read."""
         entry = entry_of(row)
         doubts = []
-        if node_topic(row.topic) is None:
+        if (topic := node_topic(row.topic)) is None:
             options = self._sources.for_topic(row.topic, self._options)
             result = explain(row.topic, row.payload, entry.time or 0, row.clock == "synchronised", options)
             doubts = [doubt.as_record() for doubt in result.doubts.values()]
@@ -104,10 +104,9 @@ class _Printer:
                 metric_of(value) | {"dated_by": "device" if value.from_device else "arrival"} for value in result.values
             ]
         else:
-            found = self._sparkplug.values(entry)
+            found, error = self._sparkplug.decoded(topic, entry)
             metrics = [entry | {"dated_by": "device"} for entry in found if "name" in entry]
             shape, notes = "Sparkplug", list(dict.fromkeys(entry["note"] for entry in found if entry.get("note")))
-            error = notes.pop() if notes and notes[-1].startswith(NOT_DECODED) else ""
         if self._as_json:
             head = {"topic": row.topic, "shape": shape or None, "error": error or None, "notes": notes}
             typer.echo(json_text(head | {"doubts": doubts, "metrics": metrics}))

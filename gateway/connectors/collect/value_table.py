@@ -35,7 +35,6 @@ COLUMNS: Final = (
     "note",
 )
 HEADER: Final = csv_line(COLUMNS)
-NOT_DECODED: Final = "not decoded: "  # begins the note of a Sparkplug message that stays base64
 _BIRTH_BYTES_MAX: Final = 67_108_864  # beyond it, the oldest births are forgotten
 _BIRTH_OVERHEAD: Final = 300  # assumed bytes of RAM beside a birth's topic and payload
 
@@ -53,6 +52,13 @@ class Entry(NamedTuple):
     id: str = ""
     late: bool = False
     repeated: bool = False  # an earlier birth, which the gateway sends again on every connection
+
+
+class Decoded(NamedTuple):
+    """The values of a Sparkplug message. ``error`` says why some or all are missing."""
+
+    values: list[Values]
+    error: str = ""
 
 
 def entry_of(row: Row) -> Entry:
@@ -92,15 +98,20 @@ class ValueTable:
         topic = node_topic(entry.topic)
         if topic is None:
             return self._read(entry)
+        values, error = self.decoded(topic, entry)
+        return [*values, _binary(entry.payload) | {"note": error}] if error else values
+
+    def decoded(self, topic: Topic, entry: Entry) -> Decoded:
+        """Like ``values``, for a Sparkplug message, but without a row for what cannot be decoded."""
         if entry.repeated:
             self.learn(entry.topic, entry.payload, entry.time or 0)
-            return []
+            return Decoded([])
         values, fault = self._decode(topic, entry)
         if fault and not values and (named := _self_described(entry)):
             values, fault = named, ""
         if fault:
-            values.append(_binary(entry.payload) | {"note": NOT_DECODED + fault})
-        return values or [{"note": "death" if topic.type in DEATHS else "no values"}]
+            return Decoded(values, f"not decoded: {fault}")
+        return Decoded(values or [{"note": "death" if topic.type in DEATHS else "no values"}])
 
     def _read(self, entry: Entry) -> list[Values]:
         if self._options is None or is_sparkplug(entry.topic.encode()):

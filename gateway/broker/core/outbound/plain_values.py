@@ -152,7 +152,16 @@ def _conversion_of(core: Core, c: Channel, m: Message, own: Options, arrived: in
     else:
         is_named = False
         reading = _plain_reading(core, topic, m.payload, arrived, synchronised, options)
-    conversion = Conversion(topic, m.payload, arrived, synchronised, options, points, reading, is_named)
+    conversion = Conversion(
+        topic,
+        m.payload,
+        arrived=arrived,
+        synchronised=synchronised,
+        options=options,
+        points=points,
+        reading=reading,
+        is_sparkplug=is_named,
+    )
     conversion.rights = rights
     return conversion
 

@@ -169,7 +169,7 @@ def test_only_a_tick_begins_the_next_step_of_a_conversion():
     ids=["list", "empty objects", "long name", "SenML", "line protocol"],
 )
 def test_every_shape_takes_steps(payload):
-    conversion, steps = Conversion("a", payload, T, True, DEFAULTS, None), 1
+    conversion, steps = Conversion("a", payload, arrived=T, synchronised=True, options=DEFAULTS, points=None), 1
     while not conversion.advance(STEP_WORK):
         steps += 1
     assert steps >= 10
@@ -183,7 +183,9 @@ def test_wide_object_is_dated_by_its_last_field():
 
 
 def test_empty_objects_count_against_a_limit():
-    conversion = Conversion("a", b"[" + b"{}," * 330_000 + b"1]", T, True, DEFAULTS, None)
+    conversion = Conversion(
+        "a", b"[" + b"{}," * 330_000 + b"1]", arrived=T, synchronised=True, options=DEFAULTS, points=None
+    )
     while not conversion.advance(STEP_WORK):
         pass
     assert "objects" in conversion.error
