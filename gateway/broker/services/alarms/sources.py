@@ -90,6 +90,9 @@ class SourceWatch:
         yield from self._earlier.items()
         yield from ((tally.name, tally.last) for tally in self._live.tallies.values() if now - tally.last < RECENT_MS)
 
+    def _recent_names(self, now: int) -> list[str]:
+        return [name for name, _ in self._recent(now)]
+
     def _silent_rules(self, now: int) -> list[SourceRule]:
         if not self._rules:
             return []
@@ -111,16 +114,25 @@ class SourceWatch:
 
     def prepare(self, now: int) -> Iterator[None]:
         """Look up in steps what ``check`` would have to look up at once, after a start or a new subscription."""
-        if not self._rules and self._is_still_collected():
-            return
-        recent = [name for name, _ in self._recent(now)]
-        unknown = self.takers.unanswered([*recent, *self._heard])
-        for number, name in enumerate(unknown, 1):
-            if self.takers.takes(name) and not self._rules:
-                return  # without declared sources, ``check`` only asks whether any source is collected
+        if self._rules:
+            yield from self._look_up_all(self._recent_names(now))
+        elif not self._is_still_collected():
+            yield from self._look_up_until_collected(self._recent_names(now))
+
+    def _look_up_until_collected(self, recent: list[str]) -> Iterator[None]:
+        """Without declared sources, ``check`` only asks whether any source is collected."""
+        for number, name in enumerate(self.takers.unanswered(recent), 1):
+            if self.takers.takes(name):
+                return
             if number % LOOKUP_STEP == 0:
                 yield
-        unmatched = [name for name in recent if name not in self._rules_of] if self._rules else []
+
+    def _look_up_all(self, recent: list[str]) -> Iterator[None]:
+        for number, name in enumerate(self.takers.unanswered([*recent, *self._heard]), 1):
+            self.takers.takes(name)  # the answer is cached
+            if number % LOOKUP_STEP == 0:
+                yield
+        unmatched = [name for name in recent if name not in self._rules_of]
         for number, name in enumerate(unmatched, 1):
             self._looked_up[name] = rules_of(self._index, name)
             if number % LOOKUP_STEP == 0:
@@ -132,10 +144,13 @@ class SourceWatch:
         The caller has updated ``takers``.
         """
         offset_ms, silent = self._recorder.offset_ms(), self._silent_rules(now)
-        needs_recent = bool(self._rules) or not self._is_still_collected()
-        recent = [name for name, _ in self._recent(now)] if needs_recent else []
-        takes, sending = self.takers.takes, self._members(recent)
-        lacking = [rule for rule in self._rules if not any(map(takes, sending.get(rule.name) or [rule.filter]))]
+        if self._rules:
+            recent = self._recent_names(now)
+            takes, sending = self.takers.takes, self._members(recent)
+            lacking = [rule for rule in self._rules if not any(map(takes, sending.get(rule.name) or [rule.filter]))]
+        else:
+            recent = [] if self._is_still_collected() else self._recent_names(now)
+            lacking = []
         self._silent = {rule.name for rule in silent}
         self._uncollected = {rule.filter: self._uncollected.get(rule.filter, now) for rule in lacking}
         lapses = {(rule.filter, SILENCE): self._heard[rule.filter] + offset_ms for rule in silent}
@@ -162,8 +177,6 @@ class SourceWatch:
 
     def _members(self, recent: list[str]) -> dict[str, list[str]]:
         """Return the recent sources of each declared one."""
-        if not self._rules:
-            return {}
         known = self._rules_of
         if known and known.keys() == set(recent):
             return self._sending
