@@ -1,17 +1,21 @@
-"""A flashed gateway installs this build's bundle, and keeps its queue, users, settings and address.
+"""A flashed gateway installs this build's bundle, rolls back, installs it again, and keeps its queue, users, settings
+and address throughout.
 
 ``FOREBAY_OLD_IMAGE`` names the image to start from, which must trust the same keys; the default is this build's.
+The tests are steps: each continues where the previous one ended.
 """
 
 import json
 import os
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
 from tests.image.conftest import Built
 from tests.image.laptop import Laptop, allow_ssh, boot, fingerprint_on, ssh
-from tests.image.machine import BOOT_S, KINDS, machine
+from tests.image.machine import BOOT_S, KINDS, Machine, machine
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 
@@ -19,63 +23,127 @@ pytestmark = pytest.mark.timeout(3 * 3600)  # the USB network of an emulated Pi 
 REPO = Path(__file__).parents[2]
 PASSWORD = "correct horse"
 ADDRESS = "10.0.2.50"  # DHCP would give another
+PORT = 1999
 CARD = f"""hostname = "line-4"
 network.address = "{ADDRESS}/24"
 user = {{ name = "admin", role = "admin", password = "{PASSWORD}" }}
 settings.listeners.ws = ["0.0.0.0:8083"]
-settings.listen = ["0.0.0.0:1999"]
+settings.listen = ["0.0.0.0:{PORT}"]
 """
 MESSAGES = 200
 DHCP_IDENTITY = "cat /etc/machine-id; grep -r ClientIdentifier /etc/systemd/network/ || :"
+# It is gone after the reboot, like a pulled cable. The new version then serves clients until its trial has failed.
+ADD_TEMPORARY_VLAN = (
+    f"ip link add link $(ip -o address show to {ADDRESS} | cut -d' ' -f2) name temporary type vlan id 7"
+    " && ip address add 10.0.7.9/24 dev temporary && ip link set temporary up"
+)
+NEW_SETTING = "config set application_log.history=on"  # which 0.4.0 would not start with
 
 
-def test_an_update_keeps_queue_users_and_settings(built: Built, tmp_path: Path) -> None:
-    board, laptop = built.manifest["board"], Laptop(tmp_path)
-    old = Path(os.environ.get("FOREBAY_OLD_IMAGE", built.image))
-    laptop.run(f"image bundle --board {board} --out {built.folder.parent} --tree {REPO}")
-    (tmp_path / "pw").write_text(PASSWORD)
-    with machine(tmp_path, old, KINDS[board], built.manifest) as gateway:
+@dataclass
+class Site:
+    laptop: Laptop
+    gateway: Machine
+    bundle: Path
+    first_state: list[object] = field(default_factory=list)
+    published: int = 0
+    collected: int = 0
 
-        def connect(client_id: str, user: str, present: int | None = None) -> Wire:
-            port = gateway.ports[1999]
-            return Wire.connect(
-                port, client_id, clean=False, username=user, password=PASSWORD, timeout=BOOT_S, present=present
-            )
+    def cli(self, line: str) -> str:
+        return self.laptop.run(f"--gateway line {line}")
 
-        def publish(first: int) -> None:
-            with connect("plc", "plc") as wire:
-                for number in range(first, first + MESSAGES):
-                    wire.publish_done("line/1", b"%d" % number, qos=1)
-
-        def state() -> list[object]:
-            lines = ("config show store.max_bytes", "config show listeners.ws", "user list")
-            return [json.loads(laptop.run(f"--gateway line {line} --json")) for line in lines]
-
-        gateway.ports[1999] = gateway.ports.pop(1883)
-        gateway.address = ADDRESS
-        allow_ssh(gateway)
-        gateway.grow(4 << 30)
-        gateway.write("forebay.toml", CARD.encode())
-        laptop.until(
-            f"login 127.0.0.1:{gateway.ports[8443]} --name line --fingerprint {fingerprint_on(boot(gateway))} "
-            "--user admin --password-file pw"
+    def connect(self, client_id: str, user: str, present: int | None = None) -> Wire:
+        port = self.gateway.ports[PORT]
+        return Wire.connect(
+            port, client_id, clean=False, username=user, password=PASSWORD, timeout=BOOT_S, present=present
         )
-        laptop.run("--gateway line user add plc --role device --password-file pw")
-        laptop.run("--gateway line config set store.max_bytes=300MiB")
-        with connect("collector", "admin") as wire:
-            wire.subscribe("line/#", qos=1)
-        publish(0)
-        before, identity = state(), ssh(gateway, DHCP_IDENTITY)
-        laptop.run(f"--gateway line update install {next(built.folder.glob('*.raucb'))} --reboot")
-        gateway.wait(BOOT_S)
-        assert "line-4" in boot(gateway)
-        status = laptop.until("--gateway line update status", lambda status: status["ended"])
-        assert (status["slot"], status["ended"][-1]["outcome"]) == ("b", "confirmed"), status
-        assert state() == before
-        assert ssh(gateway, DHCP_IDENTITY) == identity
-        publish(MESSAGES)
-        with connect("collector", "admin", present=1) as wire:
-            for number in range(2 * MESSAGES):
+
+    def publish(self) -> None:
+        with self.connect("plc", "plc") as wire:
+            for _ in range(MESSAGES):
+                wire.publish_done("line/1", b"%d" % self.published, qos=1)
+                self.published += 1
+
+    def collect(self) -> None:
+        """Expect each message that has not been collected yet, once and in order."""
+        with self.connect("collector", "admin", present=1) as wire:
+            while self.collected < self.published:
                 packet = wire.wait_for(mqtt.PUBLISH, BOOT_S)
                 wire.puback(packet["pid"])
-                assert packet["payload"] == b"%d" % number
+                assert packet["payload"] == b"%d" % self.collected
+                self.collected += 1
+            wire.ping()
+
+    def state(self) -> list[object]:
+        lines = ("config show store.max_bytes", "config show listeners.ws", "user list")
+        return [*(json.loads(self.cli(f"{line} --json")) for line in lines), ssh(self.gateway, DHCP_IDENTITY)]
+
+    def install(self) -> None:
+        self.cli(f"update install {self.bundle} --reboot")
+        self.follow_reboot()
+
+    def follow_reboot(self) -> None:
+        self.gateway.wait(BOOT_S)
+        assert "line-4" in boot(self.gateway)
+
+
+@pytest.fixture(scope="module")
+def site(built: Built, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    folder, board = tmp_path_factory.mktemp("upgrade"), built.manifest["board"]
+    laptop = Laptop(folder)
+    laptop.run(f"image bundle --board {board} --out {built.folder.parent} --tree {REPO}")
+    old_image = Path(os.environ.get("FOREBAY_OLD_IMAGE", built.image))
+    with machine(folder, old_image, KINDS[board], built.manifest) as gateway:
+        yield Site(laptop, gateway, next(built.folder.glob("*.raucb")))
+
+
+def test_the_old_version_is_set_up_and_queues_messages(site: Site) -> None:
+    gateway = site.gateway
+    gateway.ports[PORT] = gateway.ports.pop(1883)
+    gateway.address = ADDRESS
+    allow_ssh(gateway)
+    gateway.grow(4 << 30)
+    gateway.write("forebay.toml", CARD.encode())
+    (site.laptop.folder / "pw").write_text(PASSWORD)
+    site.laptop.until(
+        f"login 127.0.0.1:{gateway.ports[8443]} --name line --fingerprint {fingerprint_on(boot(gateway))} "
+        "--user admin --password-file pw"
+    )
+    site.cli("user add plc --role device --password-file pw")
+    site.cli("config set store.max_bytes=300MiB")
+    with site.connect("collector", "admin", present=0) as wire:
+        wire.subscribe("line/#", qos=1)
+    site.publish()
+    site.first_state = site.state()
+
+
+def test_the_new_version_serves_the_queue_on_trial_and_refuses_a_new_setting(site: Site) -> None:
+    ssh(site.gateway, ADD_TEMPORARY_VLAN)
+    site.install()
+    status = site.laptop.until("--gateway line update status")
+    assert (status["slot"], status["on_trial"]) == ("b", True), status
+    site.collect()
+    site.publish()
+    refused = site.laptop.attempt(f"--gateway line {NEW_SETTING}")
+    assert refused.returncode and "not confirmed yet" in refused.stderr, refused
+
+
+def test_after_the_automatic_rollback_the_old_version_has_everything(site: Site) -> None:
+    site.follow_reboot()
+    status = site.laptop.until("--gateway line update status", lambda status: status["ended"])
+    assert (status["slot"], status["ended"][-1]["outcome"]) == ("a", "rolled back"), status
+    assert "temporary had 10.0.7.9" in status["ended"][-1]["reason"]
+    assert site.state() == site.first_state
+    site.collect()
+    site.publish()
+
+
+def test_a_second_update_is_confirmed_and_keeps_everything(site: Site) -> None:
+    site.install()
+    status = site.laptop.until("--gateway line update status", lambda status: len(status["ended"]) > 1)
+    assert (status["slot"], status["ended"][-1]["outcome"]) == ("b", "confirmed"), status
+    assert site.state() == site.first_state
+    site.cli(NEW_SETTING)
+    site.publish()
+    site.collect()
+    assert site.collected == 4 * MESSAGES
