@@ -80,13 +80,9 @@ def is_corrected(core: Core, d: Delivery) -> bool:
 
 
 def write_with_time(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) -> bool:
-    """Write the PUBLISH with its arrival time, or without if the time would make it too large.
-
-    A receiver that announces no limit is assumed to have this gateway's. Telegraf, which gets line protocol, has none,
-    and would discard the original.
-    """
+    """Write the PUBLISH with its arrival time or as values, or else unchanged if that would make it too large."""
     m = d.message
-    assumed: i64 = 0 if c.max_packet or c.times.stamp.place == LINE_VALUES else core.limits.max_packet_bytes
+    assumed = _assumed_limit(core, c)
     preferred = True
     for version in stamping.versions(core, c, d, now):
         if version is not None:
@@ -94,13 +90,24 @@ def write_with_time(core: Core, c: Channel, d: Delivery, dup: bool, now: i64) ->
             outgrows = assumed != 0 and size > m.size and size + ROOM > assumed
             if not outgrows and fits(c, version, now) and write_version(c, d, version, dup, now):
                 if not preferred:
-                    stamping.note_omission(core, c, m)
+                    stamping.note_omission(core, c, d)
                 return True
         preferred = False
     if not fits(c, d, now) or not write_checked(c, d, dup, now):
         return False
-    stamping.note_omission(core, c, m)
+    stamping.note_omission(core, c, d)
     return True
+
+
+def _assumed_limit(core: Core, c: Channel) -> i64:
+    """Return the packet size up to which a message may grow for a receiver that announces no limit; 0 = any.
+
+    That is this gateway's own limit, except for a collector of values, which could not use the original.
+    """
+    is_collector_of_values = c.times.stamp.values is not None and not c.policy.maps_topics
+    if c.max_packet or is_collector_of_values:
+        return 0
+    return core.limits.max_packet_bytes
 
 
 def write_version(c: Channel, d: Delivery, version: Delivery, dup: bool, now: i64) -> bool:

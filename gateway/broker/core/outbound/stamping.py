@@ -38,6 +38,7 @@ def versions(core: Core, c: Channel, d: Delivery, now: i64) -> list[Delivery | N
     of a time, which the receiver would take for the gateway's.
     """
     m = d.message
+    d.is_incomplete = False  # an earlier connection may have had a lower limit
     if m.clock == NO_TIME and m.seq == 0:
         core.arrivals.date(m, now)  # a message of the gateway itself
     utc_ms, clock = reveal(core, d.backlog, m)
@@ -84,11 +85,8 @@ def _sparkplug_versions(
     core.ledger.device_times_rejected += conversion.rejected_times
     converted = conversion.output
     payload = b"" if conversion.withholds_payload else m.payload
-    d.is_incomplete = conversion.error != ""
     if conversion.error:
-        _note_unconverted(core, c, m, conversion.error)
-        if d.qos == 0:
-            outcomes.incomplete(core, s, d)
+        _note_missing_values(core, c, d, conversion.error)
         if c.times.stamp.place == LINE_VALUES:
             converted += forms.unread_lines(m.topic.decode(), payload, conversion.error, arrived, m.serial())
     props = _ingest_properties(m, arrived, synchronised) if c.version == V5 else b""
@@ -129,10 +127,25 @@ def _note_unconverted(core: Core, c: Channel, m: Message, reason: str) -> None:
     )
 
 
-def note_omission(core: Core, c: Channel, m: Message) -> None:
+def _note_missing_values(core: Core, c: Channel, d: Delivery, reason: str) -> None:
+    """Count a delivery that lacks values of its message, once, and make it a gap in the report."""
+    if d.is_incomplete:
+        return
+    d.is_incomplete = True
+    _note_unconverted(core, c, d.message, reason)
+    s = c.session
+    if d.qos == 0 and s is not None:
+        outcomes.incomplete(core, s, d)
+
+
+def note_omission(core: Core, c: Channel, d: Delivery) -> None:
     """Count and report a delivery that has no room for its time or its values."""
-    if c.times.stamp.values is not None:
-        _note_unconverted(core, c, m, "they exceed the receiver's size limit")
+    m = d.message
+    if c.times.stamp.values is not None and (plain_values.names_metrics(c, m) or plain_values.is_read(core, c, m)):
+        reason = "they exceed the receiver's maximum packet size"
+        if c.policy.maps_topics:
+            reason += ", the uplink's max_payload, or mqtt.max_packet_size if the remote broker announces none"
+        _note_missing_values(core, c, d, reason)
         return
     core.ledger.timestamps_omitted += 1
     name = _name_of(c)

@@ -66,6 +66,22 @@ def test_unreadable_or_too_large_message_is_sent_whole_and_counted(payload):
     assert core_of(b).ledger.values_unconverted == 1
 
 
+def test_values_may_exceed_the_gateways_own_limit_for_a_collector_that_announces_none():
+    b = queued(JSON_VALUES, "[" + "1," * 99 + "1]", max_packet_bytes=500)
+    assert len(json.loads(connect(b, "historian", 4).take().payload)["metrics"]) == 100
+    assert core_of(b).ledger.values_unconverted == 0
+
+
+@pytest.mark.parametrize(("limit", "gaps"), [(300, [("refused", 1)]), (30_000, [])])
+def test_values_over_the_limit_of_the_connection_that_acknowledges_them_are_a_gap(limit, gaps):
+    b = queued(JSON_VALUES, "[" + "1," * 40 + "1]")
+    outcomes = core_of(b).outcomes
+    outcomes.on = True
+    connect(b, "historian", expiry=10**6, maximum_packet_size=300).expect("PUBLISH")
+    connect(b, "historian", maximum_packet_size=limit).take()
+    assert [(loss.cause, loss.count) for loss in outcomes.losses] == gaps
+
+
 def test_telegraf_gets_only_line_protocol_whatever_the_size_and_content():
     b = queued(LINE_VALUES, "1,5", b"\x01\x02", "[" + "1," * 99 + "1]", max_packet_bytes=500)
     telegraf = connect(b, "historian", 4)

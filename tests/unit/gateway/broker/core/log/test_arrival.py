@@ -332,6 +332,7 @@ def test_an_uplink_sends_values_or_else_the_original():
     b = site()
     forwarding(b, with_values(NO_STAMP, DEFAULTS))
     core_of(b).uplinks.of(core_of(b).sessions["$uplink/up"]).max_payload = 200
+    core_of(b).outcomes.on = True
     at = put(b, b"21.5")
     put(b, b"[1,2,3]")
     remote = uplink_rig.dial(b)
@@ -340,6 +341,7 @@ def test_an_uplink_sends_values_or_else_the_original():
     assert (metric["name"], metric["value"], metric["timestamp"]) == ("t", 21.5, at)
     assert remote.take().payload == b"[1,2,3]"
     assert core_of(b).ledger.values_unconverted == 1
+    assert [(loss.cause, loss.count) for loss in core_of(b).outcomes.losses] == [("refused", 1)]
 
 
 def test_an_uplink_sends_a_message_whose_time_exceeds_max_payload():

@@ -241,6 +241,33 @@ def test_message_without_names_is_a_gap_in_the_report_and_a_command_is_not_queue
     assert [(loss.cause, loss.count) for loss in outcomes.losses] == [("refused", 1)]
 
 
+def test_a_birth_whose_json_exceeds_the_gateways_limit_arrives_as_values():
+    plant = NamedValuesRig(JSON_VALUES)
+    plant.send(nbirth(metrics=[metric(f"Line 1/Oven/Zone {alias}", alias) for alias in range(1, 9001)]))
+    collector = connect(plant.b, "historian", expiry=10**6)
+    for _ in range(100):  # it is converted in steps
+        plant.b.advance(1)
+    payload = collector.take().payload
+    assert len(payload) > core_of(plant.b).limits.max_packet_bytes
+    assert len(json.loads(payload)["metrics"]) == 9000
+
+
+@pytest.mark.parametrize("qos", [0, 1])
+@pytest.mark.parametrize("unnamed", [[], [metric(None, 99)]])
+def test_values_over_a_collectors_own_limit_are_one_gap(qos, unnamed):
+    plant = NamedValuesRig(JSON_VALUES)
+    outcomes = core_of(plant.b).outcomes
+    outcomes.on = True
+    collector = connect(plant.b, "historian", expiry=10**6, maximum_packet_size=500)
+    collector.subscribe("#", qos=qos)
+    message = topic("NDATA"), encode(Payload(T0, [metric(None, 1, value) for value in range(10)] + unnamed, 1))
+    plant.send(nbirth(), message)
+    plant.b.advance(10_000)
+    assert collector.take_all()[-1].payload == message[1]
+    assert [(loss.cause, loss.count) for loss in outcomes.losses] == [("refused", 1)]
+    assert core_of(plant.b).ledger.values_unconverted == 1
+
+
 def test_message_without_names_is_one_gap_if_a_crash_repeats_it():
     plant = NamedValuesRig()
     plant.send(nbirth(), data(T0 + 1, 1, 5, alias=9))
