@@ -12,6 +12,14 @@ REASON_CHARS_MAX: Final = 400
 class UnavailableError(Exception):
     """The write has failed for a reason other than its values, or its outcome is unknown. It must be repeated."""
 
+    def __init__(self, reason: str, *, retry_after_s: float = 0) -> None:
+        super().__init__(reason)
+        self.retry_after_s = retry_after_s  # the pause that the server asks for
+
+
+class UnreachableError(UnavailableError):
+    """No server has checked the login or answered the request, so frequent attempts cannot trouble one."""
+
 
 class RefusedValuesError(Exception):
     """The server refuses at least one of the points. It may have stored others."""

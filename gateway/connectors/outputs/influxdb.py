@@ -5,14 +5,14 @@ import re
 from base64 import b64encode
 from collections.abc import Sequence
 from http import HTTPStatus
-from typing import Final, final
+from typing import Final, NamedTuple, final
 from urllib.parse import urlencode
 
 import urllib3
 
 from gateway import __version__
 from gateway.common.settings.groups.output import OutputRow
-from gateway.connectors.outputs.database import RefusedValuesError, UnavailableError, printable_reason
+from gateway.connectors.outputs.database import RefusedValuesError, UnavailableError, UnreachableError, printable_reason
 from gateway.connectors.outputs.table_watch import TableWatch
 
 CONNECT_S_MAX: Final = 10.0
@@ -21,7 +21,14 @@ _ABOUT_VALUES: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.REQUEST_ENTITY_TOO_LA
 _TOO_OLD: Final = re.compile(r"(beyond|outside)( of)?( the)? retention (policy|period)")
 _DROPPED: Final = re.compile(r"partial write.*dropped=(\d+)", re.DOTALL)
 _NO_DATABASE: Final = re.compile(r"(database|bucket)\b.*not found")  # not just a proxy's 404
+_SECONDS: Final = re.compile(r"[0-9]{1,9}")
 _EMPTY_WRITE: Final = re.compile(r"requires points|write was empty|no data|empty (write|body)")
+
+
+class _Answer(NamedTuple):
+    status: int
+    text: str
+    retry_after_s: int  # 0 = not given, or given as a date
 
 
 @final
@@ -49,7 +56,7 @@ class InfluxDb:
                 raise UnavailableError(str(error)) from None
 
     def write(self, points: Sequence[bytes]) -> None:
-        status, text = self._post(self._start.join([b"", *points]))
+        status, text, retry_after_s = self._post(self._start.join([b"", *points]))
         if status == HTTPStatus.NO_CONTENT:  # any web server may answer 200
             if points and self._watch is not None:
                 self._watch.found()
@@ -59,14 +66,14 @@ class InfluxDb:
         reason = printable_reason(f"HTTP {status}: {text or 'no reason given'}", self._row)
         dropped = _DROPPED.search(text)
         if status not in _ABOUT_VALUES and dropped is None:  # InfluxDB 2.0 reports dropped points with the status 500
-            raise UnavailableError(reason)
+            raise UnavailableError(reason, retry_after_s=retry_after_s)
         is_every_point = dropped is not None and int(dropped[1]) == len(points)
         raise RefusedValuesError(reason, is_every_point=is_every_point, is_too_old=bool(_TOO_OLD.search(text)))
 
     def close(self) -> None:
         self._pool.clear()
 
-    def _post(self, body: bytes) -> tuple[int, str]:
+    def _post(self, body: bytes) -> _Answer:
         try:
             response = self._pool.request("POST", self._url, body=body, redirect=False, preload_content=False)
             answer = response.read(ANSWER_BYTES_MAX)
@@ -76,10 +83,13 @@ class InfluxDb:
         except urllib3.exceptions.ReadTimeoutError:
             raise UnavailableError(f"no answer within {self._row.timeout / 1000:g} s") from None
         except (urllib3.exceptions.HTTPError, OSError) as error:
-            raise UnavailableError(printable_reason(f"connection failed: {_cause_of(error)}", self._row)) from None
+            raise UnreachableError(printable_reason(f"connection failed: {_cause_of(error)}", self._row)) from None
         if response.status != HTTPStatus.NO_CONTENT and "html" in response.headers.get("Content-Type", ""):
-            return response.status, "the answer is a web page, so this may not be the address of InfluxDB's API"
-        return response.status, _message_of(answer)
+            text = "the answer is a web page, so this may not be the address of InfluxDB's API"
+        else:
+            text = _message_of(answer)
+        seconds = _SECONDS.fullmatch(response.headers.get("Retry-After", "").strip())
+        return _Answer(response.status, text, int(seconds[0]) if seconds else 0)
 
 
 def _write_path(row: OutputRow) -> str:

@@ -13,7 +13,7 @@ import psycopg
 
 from gateway.common.settings.groups.output import OutputRow
 from gateway.connectors.outputs import schema
-from gateway.connectors.outputs.database import RefusedValuesError, UnavailableError, printable_reason
+from gateway.connectors.outputs.database import RefusedValuesError, UnavailableError, UnreachableError, printable_reason
 from gateway.connectors.outputs.rows import arrays_of
 from gateway.connectors.outputs.table_watch import Sample, TableWatch
 
@@ -140,7 +140,10 @@ class PostgreSql:
         except psycopg.Error as error:
             self.close()
             reason = f"no answer within {timeout_s:g} s" if is_overdue.is_set() else self._reason_of(error)
-            raise UnavailableError(reason) from None
+            has_checked_password = error.pgconn is not None and error.pgconn.used_password
+            if error.sqlstate or has_checked_password:
+                raise UnavailableError(reason) from None
+            raise UnreachableError(reason) from None
 
     def _connect(self) -> Connection:
         row, url = self._row, urlsplit(self._row.url)

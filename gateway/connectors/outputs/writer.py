@@ -7,9 +7,10 @@ from typing import Final, final
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type
 
 from gateway.common.util.backoff import backoff, longest_pause_s
-from gateway.connectors.outputs.database import Database, RefusedValuesError, UnavailableError
+from gateway.connectors.outputs.database import Database, RefusedValuesError, UnavailableError, UnreachableError
 
 RETRY_S, RETRY_S_MAX = 0.25, 10.0
+RETRY_AFTER_S_MAX: Final = 300.0  # of a pause that the server asks for
 QUIET_ATTEMPTS: Final = 1  # the server may merely have closed an idle connection
 
 Refusals = dict[int, RefusedValuesError]
@@ -17,8 +18,12 @@ Refusals = dict[int, RefusedValuesError]
 
 
 def _pause_s(state: RetryCallState) -> float:
-    limit_s = min(RETRY_S_MAX, longest_pause_s(state.seconds_since_start or 0))
-    return backoff(RETRY_S, limit_s, state.attempt_number - 1)
+    error = None if state.outcome is None else state.outcome.exception()
+    assert isinstance(error, UnavailableError)
+    pause_s = backoff(RETRY_S, RETRY_S_MAX, state.attempt_number - 1)
+    if isinstance(error, UnreachableError):
+        return min(pause_s, longest_pause_s(state.seconds_since_start or 0))
+    return max(pause_s, min(error.retry_after_s, RETRY_AFTER_S_MAX))
 
 
 @final
@@ -59,6 +64,6 @@ class Writer:
             self.error = ""
 
     def _note_failure(self, state: RetryCallState) -> None:
-        took_long = (state.seconds_since_start or 0) >= 1
-        if state.outcome is not None and (state.attempt_number > QUIET_ATTEMPTS or took_long):
+        takes_long = (state.seconds_since_start or 0) >= 1 or state.upcoming_sleep >= 1
+        if state.outcome is not None and (state.attempt_number > QUIET_ATTEMPTS or takes_long):
             self.error = str(state.outcome.exception())

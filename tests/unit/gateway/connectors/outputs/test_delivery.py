@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.connectors.outputs import delivery, writer
-from gateway.connectors.outputs.database import RefusedValuesError, UnavailableError
+from gateway.connectors.outputs.database import RefusedValuesError, UnavailableError, UnreachableError
 from gateway.connectors.outputs.delivery import Delivery
 from gateway.connectors.outputs.writer import Writer
 from gateway.mqtt.packets import Publish
@@ -115,8 +115,20 @@ async def test_values_that_are_too_old_are_given_up_at_once(rig):
     await until(lambda: broker.refused == {1: "no old ('old')"})
 
 
+def pause_after(error, attempt, outage_s):
+    outcome = SimpleNamespace(exception=lambda: error)
+    return writer._pause_s(SimpleNamespace(outcome=outcome, attempt_number=attempt, seconds_since_start=outage_s))
+
+
 @pytest.mark.parametrize(
     ("attempt", "outage_s", "pause_s"), [(1, 0, 0.25), (2, 0.25, 0.5), (6, 4, 1), (40, 60, 6), (99, 600, 10)]
 )
-def test_a_pause_is_a_tenth_of_the_outage_within_limits(attempt, outage_s, pause_s):
-    assert writer._pause_s(SimpleNamespace(attempt_number=attempt, seconds_since_start=outage_s)) == pause_s
+def test_while_no_server_is_reached_a_pause_is_a_tenth_of_the_outage_within_limits(attempt, outage_s, pause_s):
+    assert pause_after(UnreachableError("refused"), attempt, outage_s) == pause_s
+
+
+@pytest.mark.parametrize(
+    ("attempt", "retry_after_s", "pause_s"), [(1, 0, 0.25), (6, 0, 8), (7, 1, 10), (1, 60, 60), (1, 86_400, 300)]
+)
+def test_a_server_that_answers_gets_the_full_backoff_or_the_pause_that_it_asks_for(attempt, retry_after_s, pause_s):
+    assert pause_after(UnavailableError("no", retry_after_s=retry_after_s), attempt, 4) == pause_s

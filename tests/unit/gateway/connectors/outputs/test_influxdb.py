@@ -25,6 +25,7 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         self.send_header("Content-Length", str(len(answer)))
         self.send_header("Location", "/elsewhere")
+        self.send_header("Retry-After", self.server.retry_after)
         self.end_headers()
         self.wfile.write(answer)
 
@@ -33,9 +34,9 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @contextlib.contextmanager
-def stand_in(answer=(204, None), tls=None, **keys):
+def stand_in(answer=(204, None), tls=None, retry_after="", **keys):
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.answer, server.requests = answer, []
+        server.answer, server.retry_after, server.requests = answer, retry_after, []
         if tls is not None:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -68,6 +69,13 @@ def test_any_other_answer_keeps_the_queue(status):
         with pytest.raises(UnavailableError, match=rf"^HTTP {status}: not with \*\*\* \?$"):
             database.write([POINT])
     assert len(requests) == 1
+
+
+@pytest.mark.parametrize(("header", "seconds"), [("60", 60), ("", 0), ("-1", 0), ("Fri, 01 Jan 2027 00:00:00 GMT", 0)])
+def test_a_rate_limit_gives_its_pause(header, seconds):
+    with stand_in((429, None), retry_after=header) as (database, _), pytest.raises(UnavailableError) as raised:
+        database.write([POINT])
+    assert raised.value.retry_after_s == seconds
 
 
 @pytest.mark.parametrize(
