@@ -151,7 +151,8 @@ def headline(figures: Figures) -> str:
         f"A Sparkplug message of {shown('spb', 'payload')} bytes takes {shown('spb-away', 'stored')} bytes on disk. "
         f"With the collector online, {shown('spb', 'written')} bytes per message are written.",
         f"CPU per message is {versus('json', 'cpu_us', MOSQUITTO)} times mosquitto's for JSON, and "
-        f"{versus('spb-declared', 'cpu_us', MOSQUITTO)} times for Sparkplug with a declared collector.",
+        f"{versus('spb-declared', 'cpu_us', MOSQUITTO)} times for Sparkplug with a declared collector "
+        "and the history off.",
     ]
     return "".join(textwrap.fill(item, 130, initial_indent="- ", subsequent_indent="  ") + "\n" for item in items)
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import signal
 import sys
 import time
@@ -33,6 +34,9 @@ START_S: Final = 300
 
 def missing() -> str:
     """Return why the plant cannot run here, or ""."""
+    for program in ("cc", "mosquitto"):
+        if not shutil.which(program, path=os.environ["PATH"] + ":/usr/sbin"):
+            return f"{program} is not installed"
     return Open62541.missing() or Libmodbus.missing() or ("" if Influx.program else "InfluxDB is not installed")
 
 
