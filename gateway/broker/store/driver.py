@@ -27,7 +27,7 @@ STAMP_MS: Final = 60_000  # the most expiry time that a power cut can lose
 STAMP_ALONE: Final = 0  # batch 0 only saves the clock; message batches start at 1
 RETRY_MS: Final = 5_000
 USAGE_MS: Final = 1_000  # interval at which the core is told the store's size
-GATHER_MS_MAX: Final = 5  # of that wait, which is also at most half as long as the commit was
+GATHER_MS_MAX: Final = 5  # the longest wait for acknowledged publishers; also at most half the last commit's time
 
 KEY_EXACT: Final = "broker.exact"  # 0 if the counters may be too low after a crash
 

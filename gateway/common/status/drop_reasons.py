@@ -44,8 +44,9 @@ DROP_REASONS: Final = {
     DISCARDED: DropReason("dropped by an operator: forebay queue drop", alarm=False),
     DAMAGED: DropReason("stored in a damaged part of the log", fix="the disk"),
     REFUSED: DropReason(
-        "rejected by a subscriber, an uplink's remote broker, an engine, or a Sparkplug replay, decoder or mapping",
-        fix="the log and permissions of the receiver that rejected them",
+        "rejected by a subscriber, an uplink's remote broker, an engine, or a Sparkplug replay, decoder or mapping; "
+        "or too large as values",
+        fix="the log, permissions and size limit of the receiver that rejected them",
     ),
     NO_RULE: DropReason("no longer matched by an uplink rule", fix="the rules of the uplink"),
     LOOP: DropReason("routing loop, or too many hops", alarm=False, fix="the rules of the uplink"),

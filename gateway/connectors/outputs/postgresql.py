@@ -141,7 +141,7 @@ class PostgreSql:
             self.close()
             reason = f"no answer within {timeout_s:g} s" if is_overdue.is_set() else self._reason_of(error)
             has_checked_password = error.pgconn is not None and error.pgconn.used_password
-            if error.sqlstate or has_checked_password:
+            if error.sqlstate or has_checked_password or is_overdue.is_set():
                 raise UnavailableError(reason) from None
             raise UnreachableError(reason) from None
 

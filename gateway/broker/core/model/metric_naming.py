@@ -98,15 +98,15 @@ class MetricNaming:
         """Cache a birth's aliases, in place of the oldest ones if need be."""
         self._aliases_bytes += _aliases_size(birth, aliases)
         while self._aliases and self._aliases_bytes > ALIASES_BYTES_MAX:
-            self.forget_aliases(next(iter(self._aliases)))
+            self._forget_aliases(next(iter(self._aliases)))
         self._aliases[birth] = aliases
 
     def forget(self, birth: Birth) -> None:
         """Call before a birth is deleted, or its payload is freed."""
         self._forget_definitions(birth)
-        self.forget_aliases(birth)
+        self._forget_aliases(birth)
 
-    def forget_aliases(self, birth: Birth) -> None:
+    def _forget_aliases(self, birth: Birth) -> None:
         aliases = self._aliases.pop(birth, None)
         if aliases is not None:
             self._aliases_bytes -= _aliases_size(birth, aliases)

@@ -109,7 +109,7 @@ def delete_late_births(core: Core, below: i64, needed_for_backlog: int, now: i64
         spared = needed_for_backlog if source.node.late_id >= below or is_resuming(source.node, now) else 0
         while len(births) > spared and births[spared].id < below:
             birth = births.pop(0)
-            core.naming.forget_aliases(birth)
+            core.naming.forget(birth)
             core.quota.births.used -= birth.cost
             core.commit.put_bridge(_late_key(source, birth), None)
             core.commit_lazily(now)
