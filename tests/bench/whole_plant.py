@@ -92,8 +92,8 @@ class Run:
             time.sleep(self._chance.uniform(0, within_s))
             victim = next(self._victims)
             self.note(f"kill {victim}")
-            self.site.kill(victim)
-            self.kills += 1
+            if self.site.kill(victim):
+                self.kills += 1
 
     def _catch_up(self, outage_s: float) -> None:
         began = time.monotonic()
@@ -169,7 +169,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="whole_plant", description=__doc__)
     parser.add_argument("--scale", type=float, default=1, help="multiplies the numbers of devices and tags")
     parser.add_argument("--minutes", type=float, default=0, help="repeat the phases for so long, and check the memory")
-    parser.add_argument("--kills", action="store_true", help="kill a process in each phase of the first 40%% of them")
+    parser.add_argument(
+        "--kills", action="store_true", help="kill a process in each phase of the first 40%% of --minutes"
+    )
     parser.add_argument("--warm", type=float, default=20, metavar="S", help="seconds before the first phase")
     parser.add_argument("--steady", type=float, default=90, metavar="S", help="seconds with all destinations online")
     parser.add_argument("--outage", type=float, default=60, metavar="S", help="seconds without any")

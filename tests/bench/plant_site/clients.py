@@ -189,8 +189,11 @@ class Background:
         return self
 
     def __exit__(self, *_: object) -> None:
+        has_failed = not self._thread.is_alive()
         self.stopping.set()
         self._thread.join()
+        if has_failed:
+            raise RuntimeError(f"the thread of {type(self).__name__} has ended early")
 
 
 @final

@@ -35,7 +35,7 @@ START_S: Final = 300
 def missing() -> str:
     """Return why the plant cannot run here, or ""."""
     for program in ("cc", "mosquitto"):
-        if not shutil.which(program, path=os.environ["PATH"] + ":/usr/sbin"):
+        if not shutil.which(program):
             return f"{program} is not installed"
     return Open62541.missing() or Libmodbus.missing() or ("" if Influx.program else "InfluxDB is not installed")
 
@@ -160,17 +160,22 @@ class Site(ConfiguredGateway):
         self.central.start()
         self.collector.is_away = False
 
-    def kill(self, name: str) -> None:
-        """Kill a process of the gateway. The broker is started again here, and it restarts the others."""
+    def kill(self, name: str) -> bool:
+        """Kill a process of the gateway, and tell whether it was running.
+
+        The broker is started again here, and it restarts the others.
+        """
         self.label_processes()
         if name == BROKER:
             self.broker.kill9()
             time.sleep(1)
             with on_core(self._gateway_core):
                 self.broker.start()
-            return
+            return True
         latest = self.sampler.samples[-1]
         for pid in latest.readings if latest.broker_pid == self.broker.pid else ():
             if self.sampler.name(pid) == name:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
+                    return True
+        return False
