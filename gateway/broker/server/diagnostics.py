@@ -33,6 +33,8 @@ def value_samples(samples: Samples, now: int) -> list[dict[str, Any]]:
     rows, room = [], SHOWN_BYTES_MAX
     for topic in recent[:SHOWN_SAMPLES_MAX]:
         sample = samples.by_topic[topic]
+        if sample.verdict is not None:  # it has no payload
+            continue
         room -= len(topic) + len(sample.payload)
         if room < 0:
             break

@@ -32,6 +32,7 @@ class Conversion:
         self.options = options
         self.output: bytes = b""
         self.error: str = ""  # why values are missing; a plain message then has no output
+        self.is_too_large: bool = False  # for the reader
         self.withholds_payload: bool = False
         self.rights: object = None  # of the receiver, when the conversion began
         self.rejected_times: int = 0
@@ -71,6 +72,7 @@ class Conversion:
         if end < len(values):
             return False
         self.error = result.error
+        self.is_too_large = result.is_too_large
         self.rejected_times = result.rejected_times
         self.withholds_payload = result.withholds_payload
         if self._is_sparkplug or not result.error:

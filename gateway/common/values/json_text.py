@@ -5,7 +5,7 @@ import re
 from typing import Any, Final
 
 from gateway.common.base.value_options import DEFAULTS, Options
-from gateway.common.values.model import CONTAINERS_MAX, FIELDS_MAX, TOO_MANY, UnreadableError
+from gateway.common.values.model import CONTAINERS_MAX, FIELDS_MAX, TOO_MANY, TooLargeError, UnreadableError
 from gateway.common.values.scalars import COMMA_ERROR
 
 _DECODER: Final = json.JSONDecoder(object_pairs_hook=tuple, strict=False)
@@ -20,9 +20,9 @@ _SPACE: Final = re.compile(r"\s*")
 def parsed(text: str, options: Options) -> Any:
     """Raises UnreadableError and RecursionError."""
     if len(text) > 4 * FIELDS_MAX and text.count("{") == 1 and min(text.count('":'), text.count(",")) > FIELDS_MAX:
-        raise UnreadableError(TOO_MANY)  # parsing cannot be done in steps, and so many different keys make it slow
+        raise TooLargeError(TOO_MANY)  # parsing cannot be done in steps, and so many different keys make it slow
     if len(text) > 2 * CONTAINERS_MAX and text.count("{") > CONTAINERS_MAX:
-        raise UnreadableError(f"it has more than {CONTAINERS_MAX} objects, lists or items")
+        raise TooLargeError(f"it has more than {CONTAINERS_MAX} objects, lists or items")
     if "\\u" in text:  # half of a surrogate pair could not be encoded again
         text = _SURROGATES.sub(lambda found: found[1] or "\ufffd", text)
     try:
@@ -45,7 +45,7 @@ def _documents(text: str) -> Any:
     at = 0
     while at < len(text):
         if len(found) == CONTAINERS_MAX:
-            raise UnreadableError(f"it has more than {CONTAINERS_MAX} documents")
+            raise TooLargeError(f"it has more than {CONTAINERS_MAX} documents")
         try:
             document, at = _DECODER.raw_decode(text, at)
         except json.JSONDecodeError:

@@ -30,6 +30,10 @@ class UnreadableError(Exception):
     """A payload has no values that could be trusted. The text gives the reason, and quotes no value."""
 
 
+class TooLargeError(UnreadableError):
+    """A payload has more values than the reader takes."""
+
+
 @final
 class Value:
     def __init__(self, name: str, value: Scalar, time: int, quality: int, unit: str, origin: int = 0) -> None:
@@ -64,6 +68,7 @@ class Result:
         self.values: list[Value] = []
         self.shape: str = ""  # the structure that was recognized
         self.error: str = ""
+        self.is_too_large: bool = False  # the error is a limit of the reader, and no fault of the payload
         self.rejected_times: int = 0  # device times that gave way to the arrival time
         self.doubts: dict[str, Doubt] = {}  # by code, in order
         self.work: int = 0  # spent on reading it so far
@@ -75,7 +80,7 @@ class Result:
         self._chars += chars
         self.work += 1 + chars // CHARS_PER_WORK
         if len(self.values) == VALUES_MAX or self._chars > ALL_NAMES_CHARS_MAX:
-            raise UnreadableError(TOO_MANY)
+            raise TooLargeError(TOO_MANY)
         self.values.append(value)
 
     def doubt(self, code: str) -> Doubt:

@@ -17,6 +17,7 @@ from gateway.common.values.model import (
     STEP_WORK,
     Result,
     SteppedReading,
+    TooLargeError,
     UnreadableError,
     Value,
     joined,
@@ -25,6 +26,7 @@ from gateway.common.values.scalars import apply_options, number_in, value_of
 from gateway.common.values.structure import TOO_DEEP, Walker
 from gateway.common.values.times import Clock
 
+_BEGINNING_BYTES: Final = 1024
 _NO_STEPS: Final[Iterator[None]] = iter([])
 _WORDS: Final[dict[str, bool | None]] = {"true": True, "false": False, "null": None}
 
@@ -61,6 +63,7 @@ class Reading(SteppedReading):
                     return False
         except (UnreadableError, RecursionError) as error:
             self._fail(str(error) if isinstance(error, UnreadableError) else TOO_DEEP)
+            self.result.is_too_large = isinstance(error, TooLargeError)
         except Exception:  # a defect; whoever shares the reading must not take half of it for the whole
             self._fail("internal error")
             raise
@@ -167,7 +170,9 @@ def _has_device_time(values: list[Value]) -> bool:
 def text_of(payload: bytes) -> str:
     """Decode UTF-8, UTF-16 with a byte order mark, or else ISO 8859-1. Raises UnreadableError."""
     if len(payload) > PAYLOAD_BYTES_MAX:
-        raise UnreadableError(f"the payload is larger than {PAYLOAD_BYTES_MAX} bytes")
+        reason = f"the payload is larger than {PAYLOAD_BYTES_MAX} bytes"
+        is_binary = len(payload[:_BEGINNING_BYTES].translate(None, TEXT_BYTES)) > 0  # such as an image
+        raise UnreadableError(reason) if is_binary else TooLargeError(reason)
     if payload.startswith((b"\xff\xfe", b"\xfe\xff")):
         payload = payload.decode("utf-16", "replace").encode()
     payload = payload.rstrip(b"\0").removeprefix(b"\xef\xbb\xbf")

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple, final
 from gateway.common.base.value_options import Options
 
 SAMPLES_MAX: Final = 5000
-SAMPLE_BYTES_MAX: Final = 131_072
+SAMPLE_BYTES_MAX: Final = 131_072  # of a larger message, only whether it was readable is kept
 ALL_BYTES_MAX: Final = 4_194_304
 LATEST_BYTES_MAX: Final = 2048  # a larger message waits for the renewal
 RENEW_MS: Final = 10_000
@@ -20,6 +20,7 @@ class Sample:
         self.synchronised = synchronised
         self.options = options  # the destination's own
         self.taken = taken  # monotonic ms
+        self.verdict: str | None = None  # in place of a large payload: why it is unreadable, or ""
         self.serial: int = 0  # counts the messages of its topic
         self.unreadable: int = 0  # messages in a row, up to this one
         self.latest: Sample | None = None  # the last small message since
@@ -39,17 +40,28 @@ class Samples:
         self._bytes: int = 0
 
     def offer(
-        self, topic: str, payload: bytes, arrived: int, synchronised: bool, options: Options, now: int, error: str = ""
+        self,
+        topic: str,
+        payload: bytes,
+        arrived: int,
+        synchronised: bool,
+        options: Options,
+        now: int,
+        error: str | None = None,
     ) -> None:
-        """``error`` says why the message is unreadable, if the caller has read it."""
+        """``error`` says why the message is unreadable. It is "" if it is readable, and None if that is not known."""
         known = self.by_topic.get(topic)
         if error and known is not None:
             self.failures[topic] = Failure(arrived, error)
         size = len(topic) + len(payload)
         is_early = known is not None and now - known.taken < RENEW_MS
-        if size > (LATEST_BYTES_MAX if is_early else SAMPLE_BYTES_MAX):
+        is_large = size > SAMPLE_BYTES_MAX
+        if (is_early and size > LATEST_BYTES_MAX) or (is_large and error is None):
             return
+        if is_large:
+            payload, size = b"", len(topic)
         sample = Sample(payload, arrived, synchronised, options, now)
+        sample.verdict = error if is_large else None
         sample.unreadable = 1 if error else 0
         if known is not None:
             before = known if known.latest is None else known.latest

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.common.values.model import GOOD, TOO_MANY, VALUES_MAX, Result, UnreadableError, joined
+from gateway.common.values.model import GOOD, TOO_MANY, VALUES_MAX, Result, TooLargeError, joined
 from gateway.common.values.scalars import value_of
 from gateway.common.values.times import Clock
 
@@ -103,7 +103,7 @@ def read_lines(text: str, clock: Clock, result: Result) -> Iterator[None]:
                 return
             break
         if len(lines) == VALUES_MAX:
-            raise UnreadableError(TOO_MANY)
+            raise TooLargeError(TOO_MANY)
         lines.append(line)
         at = line.end()
         result.work += 1

@@ -26,6 +26,7 @@ from gateway.common.values.model import (
     TOO_MANY,
     UNCERTAIN,
     Result,
+    TooLargeError,
     UnreadableError,
     Value,
     joined,
@@ -210,7 +211,7 @@ class Walker:
         self._containers += 1
         self._result.work += 1 + members // 2
         if self._containers > CONTAINERS_MAX or members > CONTAINERS_MAX:
-            raise UnreadableError(f"it has more than {CONTAINERS_MAX} objects, lists or items")
+            raise TooLargeError(f"it has more than {CONTAINERS_MAX} objects, lists or items")
 
     def _any(self, content: Any, place: Place) -> None:
         if self._opens_texts and isinstance(content, str):
@@ -360,7 +361,7 @@ class Walker:
 
     def _object(self, pairs: Pairs, outer: Place, position: int) -> None:
         if len(pairs) > FIELDS_MAX:
-            raise UnreadableError(TOO_MANY)
+            raise TooLargeError(TOO_MANY)
         if self._has_companions:
             pairs = layouts.with_companions(layouts.with_parallel_objects(pairs, self._options), self._options)
         self._enter(2 * min(len(pairs), _WIDE))

@@ -99,6 +99,8 @@ class ValueTable:
         if topic is None:
             return self._read(entry)
         values, error = self.decoded(topic, entry)
+        if error and topic.type not in COMMANDS:
+            self.unread += 1
         return [*values, _binary(entry.payload) | {"note": error}] if error else values
 
     def decoded(self, topic: Topic, entry: Entry) -> Decoded:

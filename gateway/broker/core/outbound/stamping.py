@@ -54,7 +54,7 @@ def versions(core: Core, c: Channel, d: Delivery, now: i64) -> list[Delivery | N
     props = timed if in_properties else m.props
     found: list[Delivery | None]
     if stamp.values is not None:
-        converted = _as_values(core, c, m, stamp.values, arrived, clock == SYNCHRONISED, now)
+        converted = _as_values(core, c, d, stamp.values, arrived, clock == SYNCHRONISED, now)
         found = [_changed(d, converted, props), _changed(d, m.payload, timed)]
     elif in_payload:
         payload = with_time(m.payload, stamp, utc_ms)
@@ -101,9 +101,13 @@ def _changed(d: Delivery, payload: bytes, props: bytes) -> Delivery:
 
 
 def _as_values(
-    core: Core, c: Channel, m: Message, options: Options, arrived: int, synchronised: bool, now: i64
+    core: Core, c: Channel, d: Delivery, options: Options, arrived: int, synchronised: bool, now: i64
 ) -> bytes:
-    """Return a payload as values. A redelivery is the same, unless the reading options have been corrected."""
+    """Return a payload as values. A redelivery is the same, unless the reading options have been corrected.
+
+    An unreadable payload is no gap, since it may never have been meant as values. The alarms judge that by its topic.
+    """
+    m = d.message
     as_lines = c.times.stamp.place == LINE_VALUES
     if not plain_values.is_read(core, c, m):
         if not as_lines or not m.payload:
@@ -113,7 +117,10 @@ def _as_values(
     conversion = plain_values.converted(core, c, m, options, arrived, synchronised, now)
     error = conversion.error
     if error:
-        _note_unconverted(core, c, m, error)
+        if conversion.is_too_large:
+            _note_missing_values(core, c, d, error)
+        else:
+            _note_unconverted(core, c, m, error)
         return forms.unread_lines(m.topic.decode(), m.payload, error, arrived, m.serial()) if as_lines else m.payload
     core.ledger.device_times_rejected += conversion.rejected_times
     return conversion.output

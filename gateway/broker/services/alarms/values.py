@@ -5,7 +5,7 @@ Times are monotonic ms, unless they are UTC.
 
 import shlex
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import chain, islice
 from typing import Final, NamedTuple, final
@@ -221,13 +221,10 @@ class ValueWatch:
                 self._follow_clock(state)
                 if sample.arrived < state.arrived:  # resent
                     continue
-                options = self._source_options.for_topic(topic, sample.options)
-                reading = Reading(topic, sample.payload, sample.arrived, sample.synchronised, options)
-                while not reading.advance():
-                    yield STEP_WORK
+                result = yield from self._read(topic, sample)
                 state.arrived, state.heard = sample.arrived, self._now
-                self._judge(topic, state, sample, reading.result)
-                yield MESSAGE_WORK + reading.result.work
+                self._judge(topic, state, sample, result)
+                yield MESSAGE_WORK + result.work
         while self._samples.failures:
             self._note_failure(*self._samples.failures.popitem())
             yield MESSAGE_WORK
@@ -235,6 +232,17 @@ class ValueWatch:
             if node.dated_at and not self._is_still_on_time(topic, node):
                 self._judge_node(topic, node)
                 yield MESSAGE_WORK
+
+    def _read(self, topic: str, sample: Sample) -> Generator[int, None, Result]:
+        if sample.verdict is not None:
+            result = Result()
+            result.error = sample.verdict
+            return result
+        options = self._source_options.for_topic(topic, sample.options)
+        reading = Reading(topic, sample.payload, sample.arrived, sample.synchronised, options)
+        while not reading.advance():
+            yield STEP_WORK
+        return reading.result
 
     def _follow_clock(self, state: _Topic) -> None:
         """After the gateway's clock was set back, new messages must not pass for resent ones."""

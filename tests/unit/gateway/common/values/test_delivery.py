@@ -8,6 +8,7 @@ from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, with_values
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.values import forms
+from gateway.common.values.model import PAYLOAD_BYTES_MAX
 from gateway.common.values.reader import read
 from tests.support.core.core_rig import broker, connect, core_of
 
@@ -80,6 +81,33 @@ def test_values_over_the_limit_of_the_connection_that_acknowledges_them_are_a_ga
     connect(b, "historian", expiry=10**6, maximum_packet_size=300).expect("PUBLISH")
     connect(b, "historian", maximum_packet_size=limit).take()
     assert [(loss.cause, loss.count) for loss in outcomes.losses] == gaps
+
+
+@pytest.mark.parametrize("place", [JSON_VALUES, LINE_VALUES])
+@pytest.mark.parametrize(
+    ("payload", "gaps"),
+    [
+        pytest.param(b"[" + b"1," * 50_000 + b"1]", [("refused", 1)], id="too many values"),
+        pytest.param(b"\xff\xd8\x01", [], id="an image"),
+    ],
+)
+def test_values_beyond_the_readers_limits_are_a_gap(place, payload, gaps):
+    b = queued(place, payload)
+    outcomes = core_of(b).outcomes
+    outcomes.on = True
+    collector = connect(b, "historian", expiry=10**6)
+    for _ in range(200):  # it is read in steps
+        b.advance(1)
+    collector.take()
+    assert [(loss.cause, loss.count) for loss in outcomes.losses] == gaps
+    assert core_of(b).ledger.values_unconverted == 1
+
+
+@pytest.mark.parametrize(("beginning", "is_too_large"), [(b'{"metrics":[', True), (b"\xff\xd8\x01", False)])
+def test_only_text_counts_as_too_large(beginning, is_too_large):
+    result = read("t", beginning + b" " * PAYLOAD_BYTES_MAX, T)
+    assert "is larger than" in result.error
+    assert result.is_too_large == is_too_large
 
 
 def test_telegraf_gets_only_line_protocol_whatever_the_size_and_content():

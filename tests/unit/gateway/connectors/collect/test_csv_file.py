@@ -8,6 +8,7 @@ import pytest
 from gateway.connectors.collect import csv_file
 from gateway.connectors.collect.files import FileError, Row, file_at
 from gateway.connectors.collect.output import AppendFile
+from gateway.connectors.collect.value_table import ValueTable, entry_of
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload
 from sparkplug.payload import encode
@@ -123,3 +124,10 @@ def test_foreign_or_edited_file_is_refused_and_unchanged(tmp_path: Path, edit) -
     with pytest.raises(FileError, match="expected"):
         write(path)
     assert path.read_bytes() == content
+
+
+@pytest.mark.parametrize(("kind", "unread"), [("NDATA", 1), ("NCMD", 0)])
+def test_sparkplug_data_that_cannot_be_decoded_counts_as_unread(kind, unread):
+    table = ValueTable(None)
+    table.values(entry_of(spb(kind, 1, Metric(None, alias=9, datatype=DataType.Int32, value=1))))
+    assert table.unread == unread

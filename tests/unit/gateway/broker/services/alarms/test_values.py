@@ -158,6 +158,26 @@ def test_an_accepted_change_also_ends_the_problems_from_before_it():
     assert plant.send({"oven": "182,5"}) == {}
 
 
+@pytest.mark.parametrize(
+    ("errors", "names"),
+    [
+        ([""] * 5, set()),
+        (["cut off"] * 5, set()),
+        (["", "cut off", ""], {"payload_lost"}),
+        (["", "cut off", "cut off", "cut off"], {"payload_lost", "payload_unreadable"}),
+    ],
+)
+def test_a_message_that_is_too_large_to_keep_is_judged_by_its_delivery(errors, names):
+    samples = Samples()
+    watch = ValueWatch(samples, NO_NODES, SETTINGS, {}, 0)
+    for number, error in enumerate(errors):
+        now = number * 10_000
+        samples.offer("oven/temp", b"1" * 200_000, START + now, True, DEFAULTS, now, error)
+        watch.advance(now)
+    assert {case.problem.alarm for case in watch.found(now)} == names
+    assert value_samples(samples, now) == []
+
+
 @pytest.mark.parametrize(("size", "room"), [(1, SAMPLES_MAX), (100_000, 41)])
 def test_doctor_says_when_no_further_topic_is_watched(size, room):
     samples = Samples()
