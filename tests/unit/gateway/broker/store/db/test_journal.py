@@ -21,6 +21,7 @@ from gateway.broker.store.db.connection import DATABASE, beside
 from gateway.broker.store.db.segment_row import BLOCK_LOSS_BYTES
 from gateway.broker.store.db.totals import FROM_BACKUP
 from gateway.broker.store.read_only import ReadOnlyStore
+from gateway.broker.store.stats import WriteMeter
 from gateway.common.base.store_batch import Batch, Snapshot
 from tests.support.core.memory import DictStore
 from tests.system.disks import until
@@ -137,10 +138,12 @@ def test_every_way_to_read_the_store_returns_the_committed_data(store: Opened, p
 
 def test_small_commits_write_one_page_and_reach_sqlite_in_batches(store: Opened, path: Path) -> None:
     commit(store, *map(readings, range(1, 2001)))  # the first dictionaries
-    before = store.store.stats().bytes_written
+    meter = WriteMeter()  # the store's own reading is up to 0.2 s old, which can be hundreds of commits
+    store.store.call(meter.attach)
     commit(store, *map(readings, range(2001, 5001)))
-    # The kernel's count varies with other writers. A commit to SQLite would write at least two pages.
-    assert PAGE < (store.store.stats().bytes_written - before) / 3000 < 1.5 * PAGE
+    written = meter.read()
+    meter.detach()
+    assert PAGE < written / 3000 < 5500
     assert journal_of(path).stat().st_size == journal.FILE_BYTES
     assert 3900 < query(path, "SELECT count(*) FROM segment")[0][0] < 5000
     assert [one.message.payload for one in waiting(path, "collector")] == list(map(reading, range(1, 5001)))
