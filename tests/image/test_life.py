@@ -12,7 +12,7 @@ import pytest
 
 from tests.image.conftest import Built
 from tests.image.laptop import READY, allow_ssh, boot, setup_code_on, ssh
-from tests.image.machine import MIB, Machine
+from tests.image.machine import BOOT_S, MIB, Machine
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.mqtt.wire_format import WireError
@@ -39,7 +39,7 @@ addresses = ["nonsense"]
 EXPIRY = [(mqtt.SESSION_EXPIRY, 86_400)]
 MESSAGES = 3000
 DISK_BYTES = 4 << 30
-HELD_S = 120.0  # 30 s of store.error_hold_s on a slow machine
+ANSWER_S = 180.0  # an emulated Pi is slow to check a password, and store.error_hold_s holds a PUBACK for 30 s
 QUOTA_EXCEEDED = 0x97
 
 
@@ -53,7 +53,7 @@ def connect(gateway: Machine, client_id: str, user: str = USER, password: str = 
         props=EXPIRY,
         username=user,
         password=password,
-        timeout=30,
+        timeout=ANSWER_S,
         code=code,
     )
 
@@ -70,7 +70,7 @@ def shut_down(gateway: Machine, since: int) -> None:
     gateway.type("r\n")
     gateway.wait_for("reboot? y/N", since)
     gateway.type("y\n")
-    gateway.wait()
+    gateway.wait(BOOT_S)
 
 
 def test_image_size_is_within_the_limit(built: Built) -> None:
@@ -115,6 +115,11 @@ def test_card_passwords_are_wiped_and_errors_reported(gateway: Machine) -> None:
 
 def test_ssh_is_enabled_if_the_card_has_a_public_key(gateway: Machine) -> None:
     assert ssh(gateway, "hostname") == "line-4\n"
+
+
+def test_broker_has_not_been_restarted(gateway: Machine) -> None:
+    """A client would not notice it, since systemd holds the listeners meanwhile."""
+    assert ssh(gateway, "systemctl show forebay.service --property NRestarts") == "NRestarts=0\n"
 
 
 def test_power_cut_loses_no_acknowledged_message(gateway: Machine) -> None:
@@ -198,7 +203,7 @@ def test_gateway_starts_without_persistence_if_the_data_partition_is_lost(gatewa
     shown = boot(gateway)
     assert "data partition absent: it cannot be mounted" in shown
     code = setup_code_on(shown)
-    with Wire.connect(gateway.ports[1883], "", 5, username="setup", password=code, timeout=HELD_S) as wire:
+    with Wire.connect(gateway.ports[1883], "", 5, username="setup", password=code, timeout=ANSWER_S) as wire:
         wire.subscribe("line4/#", qos=1)
         wire.publish("line4/live", b"0")
         assert wire.wait_for(mqtt.PUBLISH)["payload"] == b"0"
