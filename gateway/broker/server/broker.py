@@ -183,8 +183,7 @@ class Broker:
         kind = "compiled" if compiled() else "interpreted"
         self._log.info(f"forebay {__version__} {listening} ({kind}), data in {self._settings.data_dir}")
         self._faults.started(self._settings, not self._safe_mode.old)
-        self._systemd.ready(listening)
-        self._systemd.beat(self._store.call)
+        self._systemd.started(listening, self._store.call)  # the writer thread first creates the journal
         self._page.configure(self._settings)
         self._certificates.start()
         if self._settings.sources.config is not None:

@@ -87,6 +87,15 @@ class Systemd:
         self.was_ready = True
         self.tell("READY=1", f"STATUS={' '.join(status.split())}")
 
+    def started(self, status: str, through: Callable[[Callable[[], None]], None]) -> None:
+        """Report readiness from the thread that ``through`` calls, and begin to ``beat``.
+
+        The watchdog's time runs from then on, so it does not include that thread's own start-up.
+        """
+        self.was_ready = True
+        through(lambda: self.ready(status))
+        self.beat(through)
+
     def reloading(self) -> None:
         self.tell("RELOADING=1", f"MONOTONIC_USEC={time.monotonic_ns() // 1000}")
 

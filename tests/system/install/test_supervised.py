@@ -139,6 +139,30 @@ def test_watchdog_kills_a_broker_with_a_hung_disk(tmp_path: Path, port: int, que
             assert wire.expect(mqtt.PUBLISH)["payload"] == b"before"
 
 
+def test_slow_creation_of_the_journal_does_not_trigger_the_watchdog(tmp_path: Path, port: int, queue: Queue) -> None:
+    (tmp_path / "slow").mkdir()
+    (tmp_path / "slow" / "sitecustomize.py").write_text(SLOW_JOURNAL)
+    path = os.pathsep.join([str(tmp_path / "slow"), str(gateway_root()), str(REPO)])
+    with supervised(tmp_path, port, watchdog_s=WATCHDOG_S, env={"PYTHONPATH": path}) as unit:
+        unit.wait_for(lambda: unit.endings or "WATCHDOG=1" in unit.messages, "nobody feeds the watchdog")
+        assert unit.endings == []
+        assert "the journal is slow" in unit.log()
+        queue.open()
+        queue.publish(b"after")
+        queue.check()
+
+
+SLOW_JOURNAL = f"""
+import os, sys, time
+def slow(descriptor, data, offset, pwrite=os.pwrite):
+    if offset == 0 and os.readlink(f"/proc/self/fd/{{descriptor}}").endswith(".journal"):
+        print("the journal is slow", file=sys.stderr, flush=True)
+        time.sleep({WATCHDOG_S + 2})
+    return pwrite(descriptor, data, offset)
+os.pwrite = slow
+"""
+
+
 def test_no_connection_is_refused_during_a_restart_or_crash(tmp_path: Path, port: int, queue: Queue) -> None:
     with supervised(tmp_path, port) as unit:
         queue.open()
