@@ -16,7 +16,7 @@ def imported(node: ast.AST, modules: dict[str, Path], with_types: bool) -> Itera
         for alias in node.names:
             name = f"{node.module}.{alias.name}"
             yield name if name in modules else node.module
-    else:
+    elif not isinstance(node, ast.expr):  # an expression holds no import statement
         skipped = not with_types and isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
         for child in node.orelse if skipped else ast.iter_child_nodes(node):
             yield from imported(child, modules, with_types)
