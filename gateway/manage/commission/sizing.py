@@ -114,7 +114,7 @@ class Sized:
     default_s: float  # outage that it holds
     unpaced_s: float  # of an outage, until the wear allowance is spent and publishers are paced; at most the outage
     history_s: float  # how far history reaches back in the default quota, while the queues are empty
-    history_written_s: float  # what history adds to ``written_s_online``, within the wear allowance
+    history_written_s: float  # what history adds to ``written_s_online``
     quota: int  # the recommended store.max_bytes
     settings: dict[str, object]
     fits: bool
@@ -129,6 +129,7 @@ class Costs:
     used: float
     written: float
     written_online: float  # with collectors that acknowledge late: most rows are deleted before their flush
+    written_kept: float  # with history, which keeps those rows, so that all are flushed
 
 
 def typical_compression(payload: float) -> float:
@@ -157,7 +158,13 @@ def costs(load: Load, board: Board, paced: bool = False) -> Costs:
     journal = PAGE * journal_pages(row) + FLUSH_SHARE + BTRFS_COMMIT * load.btrfs
     flushes = commits * max(journal_pages(row) / JOURNAL_PAGES, row / PENDING_BYTES)
     online = written if load.prompt else journal + min(1.0, flushes * UNACKNOWLEDGED_S) * (written - journal)
-    return Costs(commits, commits * disk_bytes(load, load.rate / commits), commits * written, commits * online)
+    return Costs(
+        commits=commits,
+        used=commits * disk_bytes(load, load.rate / commits),
+        written=commits * written,
+        written_online=commits * online,
+        written_kept=commits * (written - drained_bytes(row)),
+    )
 
 
 def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
@@ -194,7 +201,12 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
     budget = disk * ROOM + 4 * MIB
     quota_mib = max(64, math.ceil(budget / MIB))
     spare = load.drain - load.rate
-    history_bytes_s = load.rate * record_bytes(load) / load.compression * (1 + PARITY) if deferred else fast.used
+    if deferred:  # history writes batches of its own, and stops them when the wear allowance is spent
+        history_bytes_s = load.rate * record_bytes(load) / load.compression * (1 + PARITY)
+        history_written_s = min(history_bytes_s * HISTORY_WRITES, earned - online)
+    else:  # history keeps the rows of the queue, and a spent allowance only paces their commits
+        history_bytes_s = fast.used
+        history_written_s = min(fast.written_kept, max(paced.written_kept, earned)) + quiet - online
     flash = year * board.amplification
     return Sized(
         messages=math.ceil(load.rate * load.outage_s),
@@ -216,7 +228,7 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
         unpaced_s=unpaced_s,
         history_s=min(quota_for(board.disk_bytes) * HISTORY_SHARE, board.disk_bytes / HISTORY_DISK_PARTS)
         / history_bytes_s,
-        history_written_s=min(history_bytes_s * HISTORY_WRITES, max(0.0, earned - online)),
+        history_written_s=max(0.0, history_written_s),
         quota=quota_mib * MIB,
         settings={
             "store.max_bytes": f"{quota_mib}MiB",

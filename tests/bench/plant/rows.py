@@ -48,13 +48,15 @@ _ALL: Final = (FOREBAY, PI, MOSQUITTO, NATS)
 _BESIDE: Final = (FOREBAY, MOSQUITTO)
 _BATCHING: Final = Shape(10, 100, declared=True, batch_s=10)
 _WITHOUT_HISTORY: Final = _SPARKPLUG._replace(declared=True, history=False)  # tests/bench/history.py measures its cost
+# Its journal is flushed only every five minutes, so a short run would miss what the history writes.
+_QOS0_BATCHING: Final = _BATCHING._replace(topics=20, qos0=True, history=False)
 ROWS: Final = (
     Row("spb", _SPARKPLUG, (FOREBAY, PI, MOSQUITTO), ("written", "cpu_us"), 8, 5),
     Row("spb-declared", _WITHOUT_HISTORY, _BESIDE, ("written", "cpu_us", "delay_ms"), 8, 5),
     Row("spb-slow", Shape(20, 10, sparkplug=True), (PI,), ("day_gb",), 62, warm_s=4),
     Row("spb-away", _SPARKPLUG._replace(away=True), (FOREBAY, PI, MOSQUITTO), ("stored", "written", "cpu_us"), 20),
     # These start once a new store has made its first dictionaries. spb-batch fills the journal twice.
-    Row("qos0-batch", _BATCHING._replace(topics=20, qos0=True), (PI,), ("day_gb", "predicted"), 62, warm_s=80),
+    Row("qos0-batch", _QOS0_BATCHING, (PI,), ("day_gb", "predicted"), 62, warm_s=80),
     Row("spb-batch", _BATCHING._replace(sparkplug=True), (PI,), ("day_gb", "predicted"), 160, warm_s=30),
     Row("retained", Shape(100, 1000, 20, retain=True), (SPENT, MOSQUITTO), ("written", "cpu_us"), 30, warm_s=3),
     Row("retained-1", Shape(1, topics=2000, retain=True), (FOREBAY,), ("written",), 5),
@@ -106,7 +108,8 @@ def predicted_bytes_s(broker: Server, shape: Shape, payload: float) -> float:
     share = ask(broker.data_dir / "control.sock", {"cmd": "status"})["store"]["stored_share"] or 1
     load = sizing.Load(rate=shape.rate, payload=payload, prompt=False, sparkplug=shape.sparkplug, qos0=shape.qos0)
     compression = sizing.measured_compression(load, board(PI), share * (payload + load.topic + ENTRY_BYTES))
-    return sizing.size(dataclasses.replace(load, compression=compression), board(PI)).written_s_online
+    sized = sizing.size(dataclasses.replace(load, compression=compression), board(PI))
+    return sized.written_s_online + (sized.history_written_s if shape.history else 0)
 
 
 def usage(pid: int) -> tuple[float, int]:

@@ -144,3 +144,23 @@ def test_history_reaches_less_far_and_wears_no_more_than_the_allowance_at_a_high
     )
     assert round(slow["history_s"] / fast["history_s"]) == 500
     assert 0 < slow["history_written_s"] < fast["history_written_s"] < earned_per_s(board("pi-4"))
+
+
+@pytest.mark.parametrize(
+    ("traffic", "measured_gb_a_day"),
+    [("--sparkplug --payload 1266 --compression 5.2", 12.8), ("--qos0 --payload 129 --compression 7.6", 1.1)],
+)
+def test_history_of_a_batching_collector_writes_beyond_the_allowance(
+    forebay: Forebay, traffic: str, measured_gb_a_day: float
+) -> None:
+    """The figures are from ten minutes of the benchmark's batch rows, with the history on."""
+    told = json.loads(forebay("size", "--rate", "100", "--batching", "--board", "pi-4", "--json", *traffic.split()).out)
+    written_s = told["written_s_online"] + told["history_written_s"]
+    assert written_s * 86_400 / 1e9 == pytest.approx(measured_gb_a_day, rel=0.25)
+    assert written_s > earned_per_s(board("pi-4"))
+
+
+def test_short_flash_life_that_only_the_history_causes_is_a_warning(forebay: Forebay) -> None:
+    told = json.loads(forebay("size", "--rate", "60", "--sparkplug", "--batching", "--board", "pi-4", "--json").out)
+    (warning,) = told["warnings"]
+    assert told["years"] > 2 and warning.startswith("With the history on, the storage wears out in about 17 months")
