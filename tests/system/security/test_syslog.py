@@ -1,12 +1,13 @@
 """The configuration for rsyslog, between a real sender and a real receiver. A file stands in for the journal."""
 
+import contextlib
 import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from gateway.appliance import syslog, syslog_rotation
+from gateway.appliance import syslog
 from gateway.appliance.provisioning.console import Actions, answer
 from gateway.appliance.provisioning.console_login import ConsoleLogin
 from gateway.appliance.provisioning.effects import Places
@@ -184,6 +185,14 @@ def test_entries_that_rotate_while_the_sender_is_stopped_arrive_or_are_counted(t
     assert list(first_arrivals) == [*range(1000, 1010), *range(1020, 1038)]
 
 
+def has_open(pid: int, file: Path) -> bool:
+    for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # closed meanwhile
+            if descriptor.samefile(file):
+                return True
+    return False
+
+
 def test_entries_that_waited_in_ram_arrive_after_a_rotation_and_a_kill(tmp_path: Path, monkeypatch) -> None:
     server = LogServer(tmp_path / "server")
     gateway = Gateway(tmp_path, server)
@@ -194,16 +203,14 @@ def test_entries_that_waited_in_ram_arrive_after_a_rotation_and_a_kill(tmp_path:
             entry = {"operation": "change", "result": "ok", "details": f"entry {number}".ljust(199)}
             audit_log.append(gateway.places.data, entry)
 
-    def saved_positions() -> str:
-        return "".join(file.read_text() for file in tmp_path.glob(f"{syslog_rotation.STATE_PREFIX}:*[0-9a-f]"))
-
     monkeypatch.setattr(audit_log, "FILE_BYTES_MAX", 1100)  # four entries
     record(1000, 1001, 1002, 1003)
     syslog.catch_up(gateway.places.data, tmp_path)
     with rsyslogd(gateway.config) as sender:
         wait_for("cannot send to", gateway.errors.read_text)
         record(1004, 1005)
-        wait_for(audit_log.CHANGES, saved_positions)
+        # By then, rsyslog has nearly always saved its position in the old file. The entries must arrive either way.
+        wait_for("True", lambda: str(has_open(sender.pid, gateway.places.data / audit_log.CHANGES)))
         sender.kill()
     syslog.catch_up(gateway.places.data, tmp_path)
     with rsyslogd(gateway.config):
