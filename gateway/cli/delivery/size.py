@@ -210,9 +210,15 @@ def measured(load: Load, before: Status, after: Status, seconds: float) -> Load:
     )
 
 
-def _flash_year_of_history(board: Board, sized: Sized) -> float:
-    """Return the bytes that the flash writes in a year because of the history."""
-    return sized.history_written_s * YEAR_S * board.amplification
+def _wear_warning(load: Load, sized: Sized) -> str:
+    """Return the warning for a short flash life. It assumes the history, which is on by default."""
+    months, months_without_history = sized.years_with_history * 12, sized.years * 12
+    warning = f"The storage wears out in about {months:.2g} months"
+    if round(months_without_history) > round(months):
+        warning += f" ({months_without_history:.0f} with the history off)"
+    if not load.prompt:
+        warning += ", because every message is written even while the collectors are online"
+    return f"{warning}. Use storage with more endurance, such as an SSD (--endurance), or send fewer messages."
 
 
 def _warnings(load: Load, board: Board, sized: Sized) -> list[str]:
@@ -221,15 +227,8 @@ def _warnings(load: Load, board: Board, sized: Sized) -> list[str]:
     if load.btrfs:
         times = sized.written_s_away / size(dataclasses.replace(load, btrfs=False), board).written_s_away
         found.append(f"btrfs writes {times:.1f} times as much as ext4 or XFS for this load (--no-btrfs).")
-    advice = "Use storage with more endurance, such as an SSD (--endurance), or send fewer messages."
-    years_with_history = board.endurance_bytes / (sized.flash_year + _flash_year_of_history(board, sized))
-    if sized.years < LASTS_YEARS:
-        cause = "" if load.prompt else ", because every message is written even while the collectors are online"
-        found.append(f"The storage wears out in about {sized.years * 12:.2g} months{cause}. {advice}")
-    elif years_with_history < LASTS_YEARS:
-        found.append(
-            f"With the history on, the storage wears out in about {years_with_history * 12:.2g} months. {advice}"
-        )
+    if sized.years_with_history < LASTS_YEARS:
+        found.append(_wear_warning(load, sized))
     if sized.fits and sized.quota > sized.default_quota:
         left = max(0, board.disk_bytes - sized.quota)
         cost = (
@@ -279,7 +278,7 @@ def _lines(
         (f"  offline {load.away_days:g} days", worn(sized.flash_year)),
         ("history", f"reaches back {span(sized.history_s * 1000)} in the appliance quota"),
         ("  adds writes", f"up to {shown_size(round(sized.history_written_s))}/s"),
-        ("  online with it", worn(sized.flash_year_online + _flash_year_of_history(board, sized))),
+        ("  online with it", worn(sized.flash_year_online + sized.history_written_s * YEAR_S * board.amplification)),
         ("drained in", f"{drain}, at {load.drain:.4g} messages/s"),
         *((f"set {name}", json.dumps(value)) for name, value in sized.settings.items()),
         ("fits", yes if sized.fits else "no: needs a larger disk, a shorter outage or fewer messages"),

@@ -106,7 +106,8 @@ class Sized:
     flash_year: float  # what the flash itself writes
     flash_year_away: float  # with the collectors away all the year,
     flash_year_online: float  # and never
-    years: float  # until its endurance is used up
+    years: float  # until its endurance is used up, with the history off
+    years_with_history: float
     ram: float
     drain_s: float | None  # None = never
     longest_s: float  # outage that the board's disk holds
@@ -196,7 +197,8 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
     together = load.rate / (unpaced * fast.commits + (1 - unpaced) * paced.commits)
     used_s = max(fast.used, paced.used)  # the quota must hold whenever pacing begins
     written_s = unpaced * fast.written + (1 - unpaced) * paced.written
-    year = YEAR_S * lasting(min(1.0, load.away_days / 365))
+    away_share = min(1.0, load.away_days / 365)
+    year = YEAR_S * lasting(away_share)
     disk = used_s * load.outage_s
     budget = disk * ROOM + 4 * MIB
     quota_mib = max(64, math.ceil(budget / MIB))
@@ -207,7 +209,9 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
     else:  # history keeps the rows of the queue, and a spent allowance only paces their commits
         history_bytes_s = fast.used
         history_written_s = min(fast.written_kept, max(paced.written_kept, earned)) + quiet - online
+    history_written_s = max(0.0, history_written_s)
     flash = year * board.amplification
+    flash_of_history = YEAR_S * (1 - away_share) * history_written_s * board.amplification  # only deliveries add to it
     return Sized(
         messages=math.ceil(load.rate * load.outage_s),
         per_commit=together,
@@ -220,6 +224,7 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
         flash_year_away=YEAR_S * lasting(1) * board.amplification,
         flash_year_online=YEAR_S * online * board.amplification,
         years=board.endurance_bytes / flash,
+        years_with_history=board.endurance_bytes / (flash + flash_of_history),
         ram=ram_bytes(load, together),
         drain_s=load.rate * load.outage_s / spare if spare > 0 else None,
         longest_s=(board.disk_bytes / ROOM) / used_s,
@@ -228,7 +233,7 @@ def size(load: Load, board: Board, allowance: float | None = None) -> Sized:
         unpaced_s=unpaced_s,
         history_s=min(quota_for(board.disk_bytes) * HISTORY_SHARE, board.disk_bytes / HISTORY_DISK_PARTS)
         / history_bytes_s,
-        history_written_s=max(0.0, history_written_s),
+        history_written_s=history_written_s,
         quota=quota_mib * MIB,
         settings={
             "store.max_bytes": f"{quota_mib}MiB",

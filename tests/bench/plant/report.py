@@ -149,7 +149,7 @@ def headline(figures: Figures) -> str:
         f"device and {shown('away-50', 'rate')} for 50. That is {versus('away-1', 'rate', NATS)} and "
         f"{versus('away-50', 'rate', NATS)} times nats-server with the same guarantee.",
         f"A Sparkplug message of {shown('spb', 'payload')} bytes takes {shown('spb-away', 'stored')} bytes on disk. "
-        f"With the collector online, {shown('spb', 'written')} bytes per message are written.",
+        f"With the collector online and no history, {shown('spb', 'written')} bytes per message are written.",
         f"CPU per message is {versus('json', 'cpu_us', MOSQUITTO)} times mosquitto's for JSON, and "
         f"{versus('spb-declared', 'cpu_us', MOSQUITTO)} times for Sparkplug with a declared collector "
         "and the history off.",

@@ -160,7 +160,25 @@ def test_history_of_a_batching_collector_writes_beyond_the_allowance(
     assert written_s > earned_per_s(board("pi-4"))
 
 
-def test_short_flash_life_that_only_the_history_causes_is_a_warning(forebay: Forebay) -> None:
-    told = json.loads(forebay("size", "--rate", "60", "--sparkplug", "--batching", "--board", "pi-4", "--json").out)
+def test_paced_commits_limit_what_the_history_writes_for_a_batching_collector(forebay: Forebay) -> None:
+    told = json.loads(forebay("size", "--rate", "100", "--batching", "--board", "pi-4", "--json").out)
+    written_s = told["written_s_online"] + told["history_written_s"]
+    assert written_s * 86_400 / 1e9 == pytest.approx(4.9, rel=0.1)  # ten commits a second; unpaced, it would be 20
+    assert told["warnings"] == []
+
+
+@pytest.mark.parametrize(("rate", "months", "months_without_history"), [("60", 17, 25), ("100", 13, 22)])
+def test_wear_warning_gives_the_flash_life_with_and_without_the_history(
+    forebay: Forebay, rate: str, months: int, months_without_history: int
+) -> None:
+    told = json.loads(forebay("size", "--rate", rate, "--sparkplug", "--batching", "--board", "pi-4", "--json").out)
     (warning,) = told["warnings"]
-    assert told["years"] > 2 and warning.startswith("With the history on, the storage wears out in about 17 months")
+    assert f"wears out in about {months} months ({months_without_history} with the history off)" in warning
+    assert (round(told["years_with_history"] * 12), round(told["years"] * 12)) == (months, months_without_history)
+
+
+@pytest.mark.parametrize("load", ["--rate 50 --away 365", "--rate 100 --batching --away 60"])
+def test_history_causes_no_wear_while_the_collectors_are_offline(forebay: Forebay, load: str) -> None:
+    told = json.loads(forebay("size", "--board", "pi-4", "--json", *load.split()).out)
+    assert told["years"] >= told["years_with_history"] > 2
+    assert told["warnings"] == []
