@@ -20,10 +20,12 @@ PACKAGES: Final = (
     "chrony",
     "dbus",
     "dosfstools",
+    "drbd-utils",  # only for a standby pair, like keepalived
     "e2fsprogs",
     "fdisk",
     "init-system-helpers",
     "initramfs-tools",  # the kernel package needs a generator, though none is run
+    "keepalived",
     "kmod",
     "nftables",
     "openssh-server",
@@ -72,6 +74,8 @@ _REMOVED: Final = (
     "etc/systemd/system/ssh*.wants",
     "etc/systemd/system/syslog.service",
     "etc/systemd/system/*.wants/rsyslog.service",
+    "etc/systemd/system/*.wants/drbd*",
+    "etc/systemd/system/*.wants/keepalived.service",
     "etc/passwd-",
     "etc/group-",
     "etc/shadow-",
