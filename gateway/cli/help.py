@@ -84,7 +84,7 @@ GROUPS: Final = {
     "Connect other systems": ("input", "output", "collector", "uplink", "mapping", "sparkplug", "profile"),
     "Security": ("user", "acl", "cert", "token", "audit"),
     "Storage and backup": ("size", "backup", "restore"),
-    "Appliance": ("image", "update", "network", "time", "reboot", "restart", "board", "appliance"),
+    "Appliance": ("image", "update", "network", "pair", "time", "reboot", "restart", "board", "appliance"),
 }
 EXAMPLES: Final = {
     "demo": "--keep",

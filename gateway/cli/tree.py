@@ -62,6 +62,7 @@ SOURCES: Final = {
     "board": "system.board:board_command",
     "appliance": "appliance",
     "network": "system.network",
+    "pair": "system.pair",
     "time": "system.machine",
     "reboot": "system.machine:reboot",
     "restart": "system.machine:restart",

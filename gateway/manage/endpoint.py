@@ -1,17 +1,19 @@
 """The address at which a client reaches this gateway, and the CA that it must trust."""
 
 import contextlib
+import ipaddress
 import socket
 from typing import NamedTuple
 
 from gateway.broker.auth.ca import Authority, CertificateError
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.installation import pair
 from gateway.common.messages import message
 from gateway.common.settings.sources import SettingsError
 from gateway.common.settings.table import Settings, load
 from gateway.common.system.clock import read_clocks
 from gateway.common.system.container import published_port
-from gateway.manage.gateway import Gateway
+from gateway.manage.gateway import Caller, Gateway
 
 
 class Endpoint(NamedTuple):
@@ -25,7 +27,7 @@ class Endpoint(NamedTuple):
 def endpoint(gateway: Gateway, host: str, tls: bool | None, port: int | None = None) -> Endpoint:
     """Pick a listener, with TLS if there is one. Without ``host``, use the address by which a remote caller came, if
     the listener is there too, or else guess a name that the certificate covers. Without ``port``, use the
-    listener's, as a container's host publishes it.
+    listener's, as a container's host publishes it. A pair is named by its floating address.
     """
     settings = _with_running_overrides(gateway)
     tls = bool(settings.listeners_tls) if tls is None else tls
@@ -45,6 +47,8 @@ def endpoint(gateway: Gateway, host: str, tls: bool | None, port: int | None = N
         listeners or [("0.0.0.0", 1883)], key=lambda listener: listener[0] in ("127.0.0.1", "::1", "localhost")
     )
     is_everywhere = bound in ("0.0.0.0", "::")
+    if is_everywhere and not host:
+        host = _floating_host(gateway.caller)
     host = host or (gateway.caller.host if is_everywhere or bound == gateway.caller.interface else "")
     guess = socket.gethostname() if is_everywhere else bound
     own = _own_certificate(gateway) if tls else None
@@ -56,6 +60,25 @@ def endpoint(gateway: Gateway, host: str, tls: bool | None, port: int | None = N
         gateway.warn(f"the gateway's certificate is for {', '.join(names)}, so clients reject it at {host}")
     path = "ca.crt" if gateway.caller.address else str(authority.certificate)
     return Endpoint(host, port or port_at(host, inner), True, path, authority.certificate.read_text())
+
+
+def _floating_host(caller: Caller) -> str:
+    """Return the floating address of a pair that is nearest to the caller's network; "" on a single gateway.
+
+    A name by which the caller came is not used: mDNS can resolve a box's own name to the floating address too.
+    """
+    status = pair.read_status()
+    if status is None:
+        return ""
+    try:
+        reached = int(ipaddress.ip_address(caller.interface))
+    except ValueError:  # a local command
+        return status["addresses"][0]
+
+    def differing_bits(address: str) -> int:
+        return int(ipaddress.ip_address(address)) ^ reached
+
+    return min(status["addresses"], key=differing_bits)
 
 
 def _with_running_overrides(gateway: Gateway) -> Settings:

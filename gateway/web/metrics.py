@@ -24,6 +24,7 @@ from gateway.common.status.drop_reasons import DROP_REASONS
 from gateway.common.status.health import VERDICTS, Health
 from gateway.common.status.inputs import CONNECTED, Delivery, InputStatus
 from gateway.common.status.outputs import OutputStatus
+from gateway.common.status.pair import PROTECTED
 from gateway.common.status.sparkplug import DecodedStatus, MappingStatus
 from gateway.common.status.uplinks import UPLINK_UP
 
@@ -252,6 +253,7 @@ class Exposition(Collector):
         yield from self._engine()
         yield from self._store()
         yield from self._disk()
+        yield from self._pair()
         yield self._certificates()
         for name, help, found in (
             ("safe_mode", "1 in safe mode, which pauses uplinks after repeated crashes.", status["safe_mode"]),
@@ -423,6 +425,11 @@ class Exposition(Collector):
             for name, help, key in gauges:
                 if (value := _at(record, key)) is not None:
                     yield GaugeMetricFamily(PREFIX + name, help, value=value)
+
+    def _pair(self) -> Iterator[Metric]:
+        if pair := self._status.get("pair"):
+            help = "1 while either box of a standby pair may fail. Absent on a single gateway."
+            yield GaugeMetricFamily(PREFIX + "pair_protected", help, value=int(pair["state"] == PROTECTED))
 
     def _sparkplug(self) -> Iterator[Metric]:
         totals, before = self._report["sparkplug"], self._report["before"]["sparkplug"]

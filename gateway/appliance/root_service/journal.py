@@ -26,6 +26,7 @@ _FILTERS: Final = {
     "provision": ("--unit=forebay-provision.service",),
     "backup": ("--unit=forebay-backup.service", "--unit=forebay-root.service"),
     "network": tuple(f"--unit={name}" for name in _NETWORK_UNITS),
+    "pair": ("--unit=forebay-pair.service", "--unit=forebay-keepalived.service"),
     "kernel": ("_TRANSPORT=kernel",),
     "all": (),
 }

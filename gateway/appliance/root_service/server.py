@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from typing import Any, Final
 
 from gateway.appliance.provisioning.network import CardError
-from gateway.appliance.root_service import journal, network, power, restoring
+from gateway.appliance.root_service import journal, network, power, restoring, switching
 from gateway.appliance.root_service.call import Call, System
 from gateway.appliance.updates.update_sources import is_web
 from gateway.appliance.updates.updater import Source, UpdateError, Updater
@@ -41,6 +41,7 @@ VERBS: Final[Mapping[str, Callable[[Call], Mapping[str, object] | None]]] = {
     "network_get": network.get,
     "network_set": network.change,
     "network_confirm": network.confirm,
+    "pair_switch": switching.switch,
 }
 IDLE_S: Final = 60.0  # then the service exits and frees its memory; systemd keeps the socket
 WORKERS_MAX: Final = 8

@@ -53,6 +53,7 @@ from gateway.broker.store.driver import StoreDriver
 from gateway.broker.store.read_only import ReadOnlyStore, read_only_reason
 from gateway.broker.store.sqlite import Store
 from gateway.common.base.store_batch import Snapshot
+from gateway.common.installation import pair
 from gateway.common.installation.facts import volatile_reason
 from gateway.common.settings.table import TABLE, Settings, SettingsError, Sources, load
 from gateway.common.status.process import ProcessStatus
@@ -163,7 +164,8 @@ class Broker:
         storage = "" if disk is None else disk.storage()
         name = self._board_name = settings.on_board
         self._board = None if name == NONE else board_of(name, settings.store_endurance, storage)
-        self._wear = Wear(disk, self._board)
+        pair_status = pair.read_status()
+        self._wear = Wear(disk, self._board, box=pair_status["this"]["box"] if pair_status else "")
         self._clock = Clock()
         self.now = self._clock.now
         self._driver = StoreDriver(self.now, log, self._stamp_rows)
@@ -403,7 +405,7 @@ class Broker:
         self._services.configure(settings)
 
     def _own_status(self, now: int) -> ProcessStatus:
-        return {
+        status: ProcessStatus = {
             **self._faults.report(),
             "board": self._board_name,
             "wear": self._wear.report(now),
@@ -413,6 +415,9 @@ class Broker:
             "read_only": self._read_only or None,
             "listeners": [str(listener) for listener in self._access.listeners.all],
         }
+        if pair_status := pair.read_status():
+            status["pair"] = pair_status
+        return status
 
     def _after_turn(self, now: int) -> None:
         self._bridge.run(now)

@@ -14,7 +14,7 @@ from gateway.broker.auth.ca import Issued
 from gateway.broker.auth.certificates import WARN_S, read_chain
 from gateway.broker.auth.client_certificates import certificate_ends, issued_in
 from gateway.broker.core.source_port import SourcePort
-from gateway.common.installation import facts
+from gateway.common.installation import facts, pair
 from gateway.common.settings.table import Settings
 from gateway.common.status.process import CertificateFile, CertificateRow
 from gateway.common.system.addresses import addresses
@@ -35,7 +35,12 @@ def own_names() -> list[str]:
     """
     if not facts.PATH.exists():
         return []
-    return renewal.machine_names(_HOSTNAME.read_text().strip(), [address.ip for address in addresses()])
+    hosts = [address.ip for address in addresses()]
+    if status := pair.read_status():
+        hosts += status["addresses"]  # ``addresses`` finds only the first of each port
+        if other := status["other"]["hostname"]:  # or else every switch would renew the certificate
+            hosts += renewal.machine_names(other, ())
+    return renewal.machine_names(_HOSTNAME.read_text().strip(), hosts)
 
 
 @final

@@ -146,6 +146,7 @@ def collect(
         "store": status["store"],
         "certificates": status.get("certificates", []),
         "settings_faults": status.get("settings_faults", []),
+        "pair": status.get("pair"),
         "uplinks": status["uplinks"],
         "replays": status.get("replays", ()),
         "webhook": alarms and alarms["webhook"],

@@ -8,6 +8,7 @@ from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.diagnostics import Client, Route, Session
 from gateway.common.status.engine import EngineStatus, LocalEngine
+from gateway.common.status.pair import PairStatus
 from gateway.common.status.process import CertificateRow, SettingsFault
 from gateway.common.status.sessions import RefusedLogin
 from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
@@ -80,6 +81,7 @@ class Snapshot:
     store: StoreStatus | None = None  # an older gateway sends none
     uplinks: tuple[UplinkStatus, ...] = ()
     replays: tuple[ReplayRow, ...] = ()
+    pair: PairStatus | None = None
     webhook: WebhookStatus | None = None
     decoded: DecodedStatus | None = None
     # The client id patterns and uplink sessions that get arrival times; None = the gateway is too old to send them.

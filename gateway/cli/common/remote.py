@@ -38,7 +38,7 @@ _OTHER_CA: Final = (2, 7, 18, 19, 20, 21)  # OpenSSL's codes for an unknown issu
 _COMMAND: Final = re.compile(
     r"(?<![\w/.-])forebay (?=(?:acl|alarms|backup|cert|collector|config(?! init| import)|doctor|input|logs|mapping|"
     r"network|output|queue|report|resend|restart|safe-mode|sessions|source|sparkplug(?! decode)|status|support-bundle|"
-    r"time|token|uplink|user)\b)"
+    r"pair|time|token|uplink|user)\b)"
 )
 
 

@@ -29,7 +29,7 @@ from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, Replay
 from gateway.common.status.store import WearStatus
 from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus, uplink_state
 from gateway.common.util.units import size, span
-from gateway.manage import headline, history_text
+from gateway.manage import headline, history_text, pair_text
 from gateway.manage.buffer_text import buffer_lasts
 from gateway.manage.doctor.pacing import check as pacing_findings
 from gateway.manage.doctor.store import check as store_findings
@@ -86,12 +86,17 @@ def _brief_rows(cli: Invocation, answer: Status) -> list[tuple[str, str]]:
     return [
         ("broker", f"forebay {answer['version']}, up {span(answer['uptime_s'] * 1000)}"),
         *_health(answer, splits_causes=True),
+        *_pair(answer),
         *name_rows(cli, answer),
         ("store", used),
         *_buffer(buffer_lasts(answer)),
         *([("history", history_text.brief(history))] if history else ()),
         ("more", for_target("forebay status --all, forebay source list")),
     ]
+
+
+def _pair(answer: Status) -> list[tuple[str, str]]:
+    return [("pair", pair_text.brief(answer["pair"]))] if "pair" in answer else []
 
 
 def _verdict(answer: Status) -> tuple[str, list[str]]:
@@ -156,6 +161,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
         *_health(answer),
         *([("SAFE MODE", safe_mode_summary(safe_mode))] if (safe_mode := answer["safe_mode"]) else ()),
         *(("WARNING", finding.what) for finding in findings if finding.severity == WARNING),
+        *_pair(answer),
         ("listeners", ", ".join(answer["listeners"])),
         ("connections", str(answer["connections"])),
         (

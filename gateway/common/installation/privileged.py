@@ -73,8 +73,8 @@ def logs(
 ) -> list[LogEntry]:
     """Return the last journal entries, oldest first, or the first ones that follow the cursor ``after``.
 
-    ``unit`` is gateway, update, provision, backup, network, kernel or all. ``boot`` is 0 for this boot, -1 for the
-    previous one, and None for all.
+    ``unit`` is gateway, update, provision, backup, network, pair, kernel or all. ``boot`` is 0 for this boot, -1 for
+    the previous one, and None for all.
     """
     found: list[LogEntry] = _call("logs", unit=unit, lines=lines, since_ms=since_ms, boot=boot, after=after)["entries"]
     return found
@@ -138,6 +138,11 @@ def network_set(changes: Mapping[str, Any], *, revert_after_s: int = 120) -> app
 def network_confirm(trial: str = "") -> None:
     """Confirm the network change with this ID, or any pending change. Refused until the change is in effect."""
     _call("network_confirm", trial=trial)
+
+
+def pair_switch() -> None:
+    """Ask the active box of a pair to hand over, two seconds after returning."""
+    _call("pair_switch")
 
 
 def _call(verb: str, source: int | str | None = None, progress: Progress | None = None, /, **arguments: object) -> Any:

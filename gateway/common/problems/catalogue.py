@@ -1542,6 +1542,33 @@ SYSLOG_FAILS: Final = Problem(
     recovery="the syslog server no longer fails",
     link=_setting("syslog.server", "Check the server and the syslog settings."),
 )
+PAIR_UNPROTECTED: Final = Problem(
+    name="pair_unprotected",
+    delay_s=15,
+    message="the pair is unprotected: {cause}",
+    step="wait if a copy is running, or else check the other box and its cables: `forebay pair status`",
+    ends="when either box could take over with everything that was acknowledged",
+    begins="the other box of a [standby pair](../how-to/pair.md) is absent, has failed, or has no complete copy yet",
+    recovery="the pair is protected again",
+    link=Link(
+        "Show the pair", "/diagnostics", "Wait if a copy is running, or else check the other box and its cables."
+    ),
+    diagnosis=Diagnosis("if the active box fails now, the other may not continue with its messages", severity=WARNING),
+)
+PAIR_SPLIT: Final = Problem(
+    name="pair_split",
+    delay_s=15,
+    message="the pair is split: {cause}",
+    step="keep both boxes connected, erase neither, and make room if that is lacking: `forebay pair status`",
+    ends="when the active box has queued the other's messages",
+    begins="both boxes of a [standby pair](../how-to/pair.md) have served apart, and the standby has messages that "
+    "the active box lacks",
+    recovery="the pair no longer reports a split",
+    link=Link(
+        "Show the pair", "/diagnostics", "Keep both boxes connected, erase neither, and make room if that is lacking."
+    ),
+    diagnosis=Diagnosis("both boxes have served, and some messages are only on the standby's disk", severity=WARNING),
+)
 SURVEY_FAILS: Final = Problem(
     name="survey_fails",
     delay_s=900,

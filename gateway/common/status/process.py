@@ -2,6 +2,7 @@
 
 from typing import NotRequired, TypedDict
 
+from gateway.common.status.pair import PairStatus
 from gateway.common.status.store import WearStatus
 
 
@@ -47,6 +48,7 @@ class ProcessStatus(SettingsStatus):
     certificates: list[CertificateRow]
     read_only: str | None  # why the disk cannot be written
     listeners: list[str]
+    pair: NotRequired[PairStatus]  # absent on a single gateway
 
 
 class FlappingBan(TypedDict):

@@ -1,6 +1,7 @@
 """Track daily and total writes to the data disk, and estimate its remaining life.
 
-Kernel counters reset at boot or process start, so the totals are stored along with the clock stamp.
+Kernel counters reset at boot or process start, so the totals are stored along with the clock stamp. The two
+boxes of a pair share that store, so each also has a row of its own, from which it continues after a switch.
 """
 
 import json
@@ -8,7 +9,7 @@ import os
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.common.status.store import WearStatus
 from gateway.common.system.boards import Board
@@ -29,21 +30,38 @@ KEY_RAW: Final = "wear.raw_bytes"
 KEY_TOTAL: Final = "wear.total_bytes"
 KEY_DAYS: Final = "wear.days"
 KEY_DAY_MS: Final = "wear.day_ms"
+KEY_BOX: Final = "wear.box.{}"
+KEY_MIRRORED: Final = "wear.mirrored_bytes"  # written by whichever box of a pair was active
 
 Meta = Mapping[str, int | str]
+
+
+class _BoxRow(NamedTuple):
+    """The figures of one box of a pair when it was last active."""
+
+    disk: str
+    boot_id: str
+    raw: int
+    total: int
+    mirrored: int
 
 
 @final
 class Wear:
     """Tracks writes to the data disk, or only those of this process if there is no disk.
 
-    ``now`` is gateway time in ms.
+    ``now`` is gateway time in ms. ``box`` is this machine's letter in a pair.
     """
 
-    def __init__(self, disk: Disk | None, board: Board | None, smart: Path = SMART, io: Path | None = None) -> None:
+    def __init__(
+        self, disk: Disk | None, board: Board | None, smart: Path = SMART, io: Path | None = None, box: str = ""
+    ) -> None:
         self._disk = disk
         self._storage = disk.storage() if disk is not None else ""
         self._name = disk.identity() if disk is not None else ""
+        self._box = box
+        if box:  # two disks without serial numbers have the same identity
+            self._name += f" in box {box}"
         rated = board is not None and board.storage == self._storage
         self._board = board if rated else None
         self._smart = smart
@@ -51,6 +69,7 @@ class Wear:
         self._boot_id = ""
         self._raw = 0
         self._total = 0
+        self._mirrored = 0
         self._days = [0]
         self._day_ms = 0  # when the last of them began
 
@@ -59,13 +78,27 @@ class Wear:
         self._boot_id, self._day_ms = boot_id, now
         raw, total, day_ms, days = (meta.get(key) for key in (KEY_RAW, KEY_TOTAL, KEY_DAY_MS, KEY_DAYS))
         known = _days(days)
+        if isinstance(mirrored := meta.get(KEY_MIRRORED), int):
+            self._mirrored = mirrored
         if meta.get(KEY_DISK) != self._name or not isinstance(total, int) or not isinstance(day_ms, int) or not known:
             self._raw = self._read()
+            if self._box:
+                self._total = self._total_after_standby(meta)
             return
         self._total, self._days, self._day_ms = total, known, min(day_ms, now)
         if self._disk is not None and meta.get(KEY_BOOT) == boot_id and isinstance(raw, int):
             self._raw = raw  # include writes made while the gateway was stopped
         self._count(now)
+
+    def _total_after_standby(self, meta: Meta) -> int:
+        """Return the total with what this disk took as the standby, which is no part of today's write rate."""
+        last = _box_row(meta.get(KEY_BOX.format(self._box)))
+        if last is None or last.disk != self._name:
+            return self._raw
+        if last.boot_id == self._boot_id:
+            return last.total + max(0, self._raw - last.raw)
+        # A reboot has reset the kernel's counter, but a standby writes about as much as the active box.
+        return last.total + max(self._raw, self._mirrored - last.mirrored)
 
     def is_same_disk(self, meta: Meta) -> bool:
         return meta.get(KEY_DISK) == self._name
@@ -78,7 +111,7 @@ class Wear:
     def rows(self, now: int) -> dict[str, int | str]:
         """Return the write totals as rows, to be stored at least once a minute."""
         self._count(now)
-        return {
+        rows: dict[str, int | str] = {
             KEY_DISK: self._name,
             KEY_BOOT: self._boot_id,
             KEY_RAW: self._raw,
@@ -86,6 +119,11 @@ class Wear:
             KEY_DAYS: ",".join(map(str, self._days)),
             KEY_DAY_MS: self._day_ms,
         }
+        if self._box:
+            own = _BoxRow(self._name, self._boot_id, self._raw, self._total, self._mirrored)
+            rows[KEY_BOX.format(self._box)] = json.dumps(own)
+            rows[KEY_MIRRORED] = self._mirrored
+        return rows
 
     def report(self, now: int) -> WearStatus:
         """Return the bytes written, and the remaining life as a fraction and in years; None = unknown."""
@@ -126,6 +164,7 @@ class Wear:
         grown = raw - self._raw if raw >= self._raw else raw
         self._raw = raw
         self._total += grown
+        self._mirrored += grown
         self._days[-1] += grown
 
     def _life(self) -> tuple[float | None, str | None]:
@@ -179,6 +218,14 @@ def smart_used_percent(path: Path) -> int:
     except (OSError, ValueError, AttributeError, TypeError, RecursionError):
         pass
     return -1
+
+
+def _box_row(text: object) -> _BoxRow | None:
+    try:
+        disk, boot_id, raw, total, mirrored = json.loads(str(text))
+        return _BoxRow(disk, boot_id, int(raw), int(total), int(mirrored))
+    except (ValueError, TypeError):
+        return None
 
 
 def _days(text: object) -> list[int]:

@@ -29,6 +29,7 @@ def check(case: Case) -> Iterator[Finding]:
         yield from pacing.check(case.snapshot.store)
         yield from pacing.wear(case.snapshot.store)
     yield from map(finding_of, faults.of_settings(case.snapshot.settings_faults))
+    yield from map(finding_of, faults.of_pair(case.snapshot.pair))
     yield from certificates.check(case.snapshot.certificates)
     yield from _disk(case)
     yield from _flash(case)

@@ -46,6 +46,7 @@ def report(facts: Mapping[str, Any], ask: Ask) -> Report:
         store=facts.get("store"),
         uplinks=tuple(facts["uplinks"]),
         replays=tuple(facts.get("replays", ())),
+        pair=facts.get("pair"),
         webhook=facts.get("webhook"),
         input_memory=facts.get("input_memory", ""),
         decoded=facts.get("decoded"),

@@ -11,7 +11,7 @@ from gateway import __version__
 from gateway.broker.auth.tokens import ADMIN, OPERATOR
 from gateway.common.errors import UsageError
 from gateway.common.installation import audit_log as audit
-from gateway.common.installation import privileged
+from gateway.common.installation import pair, privileged
 from gateway.common.installation.privileged import LogEntry
 from gateway.common.settings.entry import discreet
 from gateway.common.settings.table import as_toml
@@ -23,7 +23,7 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, Range, operation
 from gateway.manage.operations import acl, broker, certificates, machine, nodes, sessions, updates, users
 
-UNITS: Final = ("gateway", "update", "provision", "backup", "network", "kernel", "all")
+UNITS: Final = ("gateway", "update", "provision", "backup", "network", "pair", "kernel", "all")
 LINES_MAX: Final = privileged.LOG_LINES_MAX
 _PRIORITIES: Final = {"error": 3, "warning": 4, "info": 6, "debug": 7}
 _REPORTS: Final = {
@@ -91,7 +91,10 @@ def bundle(gateway: Gateway) -> Download:
             add(name, lambda report=report: report.run(gateway, {}))  # type: ignore[misc]
         add("settings", lambda: list(as_toml(gateway.settings)))
         add("audit", lambda: audit.entries(gateway.data_dir, 1000))
-        add("logs", lambda: [_masked(entry) for entry in logs.run(gateway, {"unit": unit, "lines": 5000})])
+        add("logs", lambda: _masked_logs(gateway, unit, 5000))
+        if pair.is_member():
+            add("pair", pair.read_status)
+            add("pair-logs", lambda: _masked_logs(gateway, "pair", 1000))
     return Download(f"{socket.gethostname()}-support.zip", iter([content.getvalue()]), content.tell())
 
 
@@ -110,5 +113,6 @@ def _entry(row: list[Any]) -> LogEntry:
     }
 
 
-def _masked(entry: LogEntry) -> LogEntry:
-    return entry | {"message": discreet(entry["message"])}
+def _masked_logs(gateway: Gateway, unit: str, lines: int) -> list[LogEntry]:
+    entries = logs.run(gateway, {"unit": unit, "lines": lines})
+    return [entry | {"message": discreet(entry["message"])} for entry in entries]

@@ -8,7 +8,7 @@ from gateway.common.status.drop_reasons import drop_reason
 from gateway.common.status.sessions import SessionRow, subscriptions_of
 from gateway.common.status.store import WearStatus
 from gateway.common.util.units import count, rate, size, span
-from gateway.manage import queued
+from gateway.manage import pair_text, queued
 from gateway.web.render import Values
 from gateway.web.views import replays
 from gateway.web.views.destinations import losses
@@ -70,6 +70,7 @@ def diagnostics(report: Report, history: RecentFigures) -> Values:
         "p99": f"{store['commit_ms_p99']:.1f} ms",
         "error": store["error"],
         "wear": _wear(status.get("wear")),
+        "pair": pair_text.brief(status["pair"]) if "pair" in status else "",
         "draining": drain["sessions"],
         "drain_rate": rate(drain["messages_s"]),
         "eta": "" if drain["eta_s"] is None and not drain["messages_s"] else eta(drain["eta_s"]),

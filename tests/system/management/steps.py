@@ -234,6 +234,7 @@ TRIALS = (
     Trial("cert upload", "certs/new.crt", words={"FILE": "new.crt"}),
     Trial("alarms --test", "webhook"),
     Trial("backup", "valid", words={"FILE": "gateway.backup"}),
+    Trial("pair status", "this is a single gateway", codes=(1,)),
     Trial("support-bundle", "written"),
     Trial(
         "restart",

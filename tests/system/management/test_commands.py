@@ -193,6 +193,8 @@ WALK = [
     ("network set --hostname line-5", "0", "confirmed"),
     ("network show", "0", "line-5"),
     ("network confirm", "01", ""),
+    ("pair status", "1", "gw: this is a single gateway"),
+    ("pair switch", "1", "gw: this is a single gateway"),
     ("update check new.raucb", "0", "version 1.3.0"),
     ("update rollback", "1", "gw: "),
     ("update install new.raucb", "0", "version 1.3.0 boots next"),

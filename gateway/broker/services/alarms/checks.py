@@ -14,6 +14,7 @@ from gateway.common.settings.groups.alarms import AlarmSettings
 from gateway.common.status.broker import Status
 from gateway.common.status.inputs import CONNECTED, INPUT_DOWN, InputStatus, failed_tags_text, shortfall_of
 from gateway.common.status.outputs import FAILING, PAUSED, STARTING, OutputStatus
+from gateway.common.status.pair import SPLIT, PairStatus
 from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus, uplink_state
 from gateway.common.util.units import size, span
 
@@ -46,6 +47,7 @@ def find(seen: Observed, settings: AlarmSettings, active: Active) -> Iterator[Fo
         yield from flash_life.of_age(status["wear"]["life_left"], status["wear"]["years_left"], is_ending)
     yield from faults.of_settings(status.get("settings_faults", ()))
     yield from faults.of_certificates(status["certificates"])
+    yield from _pair(status.get("pair"), active)
     yield from _offline_receivers(seen)
     for uplink in status["uplinks"]:
         yield from faults.of_uplink_session(uplink)
@@ -82,6 +84,13 @@ def _buffers(seen: Observed, percent: float, active: Active) -> Iterator[Found]:
             filled = min(100 * used // limit, 100)
             queue = describe(subject)
             yield problem.found(subject, label=queue.label, name=queue.name, percent=filled, limit=size(limit))
+
+
+def _pair(pair: PairStatus | None, active: Active) -> Iterator[Found]:
+    """Only protection ends the alarm of an unprotected pair; a split does not."""
+    yield from faults.of_pair(pair)
+    if pair and pair["state"] == SPLIT and Key(catalogue.PAIR_UNPROTECTED.alarm, "") in active:
+        yield catalogue.PAIR_UNPROTECTED.found(cause="it is split")
 
 
 def _offline_receivers(seen: Observed) -> Iterator[Found]:

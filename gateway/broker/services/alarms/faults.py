@@ -11,6 +11,7 @@ from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status.alarms import WebhookStatus
 from gateway.common.status.history import CAUSES, DISK, INDEX, QUOTA, SETTING
+from gateway.common.status.pair import PROTECTED, SPLIT, PairStatus
 from gateway.common.status.process import CertificateRow, SettingsFault
 from gateway.common.status.store import PacingStatus, StoreStatus
 from gateway.common.status.uplinks import UplinkStatus
@@ -86,6 +87,12 @@ def is_retained_traffic(pacing: PacingStatus | None) -> bool:
 def of_settings(faults: Iterable[SettingsFault]) -> Iterator[Found]:
     for fault in faults:
         yield _BY_SOURCE.get(fault["source"], catalogue.SETTINGS_NOT_APPLIED).found(cause=fault["text"])
+
+
+def of_pair(pair: PairStatus | None) -> Iterator[Found]:
+    if pair and pair["state"] != PROTECTED:
+        problem = catalogue.PAIR_SPLIT if pair["state"] == SPLIT else catalogue.PAIR_UNPROTECTED
+        yield problem.found(cause=pair["reason"])
 
 
 def of_certificates(certificates: Iterable[CertificateRow]) -> Iterator[Found]:

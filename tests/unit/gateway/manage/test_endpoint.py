@@ -4,7 +4,9 @@ import pytest
 
 from gateway.broker.auth.ca import Authority
 from gateway.common.errors import UsageError
+from gateway.common.installation import pair
 from gateway.manage.endpoint import endpoint
+from tests.support.appliance.pair_status import pair_status
 from tests.support.history_files import T0
 from tests.unit.gateway.manage.prepared import REMOTE, prepared
 
@@ -29,3 +31,10 @@ def test_tls_client_gets_the_ca_and_a_name_that_the_certificate_has(tmp_path):
     assert gateway.warnings == ["the gateway's certificate is for edge, so clients reject it at other"]
     with pytest.raises(UsageError, match="only TLS listeners"):
         endpoint(gateway, "", False)
+
+
+@pytest.mark.parametrize(("interface", "host"), [("", "192.0.2.10"), ("198.51.100.11", "198.51.100.10")])
+def test_pair_is_named_by_the_floating_address_in_the_callers_network(tmp_path, monkeypatch, interface, host):
+    monkeypatch.setattr(pair, "read_status", lambda: pair_status(addresses=["192.0.2.10", "198.51.100.10"]))
+    gateway = prepared(tmp_path, 'listen = ["0.0.0.0:2"]', REMOTE._replace(host="line-a", interface=interface))
+    assert [endpoint(gateway, given, None).host for given in ("", "given")] == [host, "given"]

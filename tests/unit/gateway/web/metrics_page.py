@@ -9,6 +9,7 @@ from prometheus_client import parser
 from gateway.common.status.drop_reasons import DROP_REASONS
 from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.web.metrics import encode
+from tests.support.appliance.pair_status import pair_status
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.web.reports import report
 
@@ -31,6 +32,7 @@ def all_metrics() -> str:
     given["status"]["replays"] = [status_row()]
     given["status"]["decoded"] = {"state": "running", "queued": 0, "dead_letters": 0, "published": 1, "refused": 0}
     given["status"]["mapping"] = {"state": "running", "queued": 0, "dead_letters": 0, "mapped": 1, "refused": 0}
+    given["status"]["pair"] = pair_status()
     return encode(given, "", 100, {"verdict": "ok", "reasons": []})[0].decode()
 
 

@@ -9,6 +9,7 @@ from prometheus_client import parser
 from prometheus_client.openmetrics import parser as openmetrics
 
 from gateway.web.metrics import ACKS, encode
+from tests.support.appliance.pair_status import pair_status
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.web import metrics_page
 from tests.unit.gateway.web.reports import engine, report, session, uplink
@@ -261,3 +262,11 @@ def test_gauges_follow_a_gateway_in_trouble():
     }
     found = samples(encode(given, "", 100, {"verdict": "failing", "reasons": []})[0])
     assert {name: found[f"forebay_{name}"] for name in wanted} == wanted
+
+
+def test_only_a_pair_reports_its_protection() -> None:
+    assert "forebay_pair_protected" not in made()
+    given = report(pid=os.getpid())
+    for state, value in (("protected", 1), ("unprotected", 0), ("split", 0)):
+        given["status"]["pair"] = pair_status(state)
+        assert samples(encode(given, "", 100)[0])["forebay_pair_protected"] == value

@@ -18,9 +18,11 @@ from gateway.broker.core.model.publishers import Presented
 from gateway.broker.server import certificate_watch
 from gateway.broker.server.certificate_watch import CertificateWatch
 from gateway.broker.services.alarms import faults
+from gateway.common.installation import facts, pair
 from gateway.common.settings.table import Settings
 from gateway.common.system.clock import read_clocks
 from gateway.common.util.log import Log
+from tests.support.appliance.pair_status import pair_status
 from tests.support.history_files import T0
 from tests.support.process.harness import Broker, free_port
 from tests.support.process.waiting import wait_for
@@ -157,3 +159,11 @@ async def test_certificates_for_servers_are_watched_and_a_problem_is_logged_once
     await watch.check()
     assert [row["name"] for row in watch.report()] == ["syslog.cert", "application_log.engine_cert", "syslog.ca"]
     assert text.getvalue().count("contains no CA certificate") == 1
+
+
+def test_certificate_of_a_pair_names_both_boxes_and_the_floating_address(tmp_path, monkeypatch):
+    (tmp_path / "hostname").write_text("line-a")
+    monkeypatch.setattr(certificate_watch, "_HOSTNAME", tmp_path / "hostname")
+    monkeypatch.setattr(facts, "PATH", tmp_path)
+    monkeypatch.setattr(pair, "read_status", pair_status)
+    assert {"line-a.local", "line-b.local", "192.0.2.10"} <= set(certificate_watch.own_names())

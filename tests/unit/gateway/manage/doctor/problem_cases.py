@@ -11,6 +11,7 @@ from gateway.common.problems.problem import OFFLINE_AFTER, filled, parameters
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.status.diagnostics import Route, Session
+from tests.support.appliance.pair_status import pair_status
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.manage.doctor.problem_rig import OFFLINE_AFTER_S, STORE
@@ -466,6 +467,8 @@ CASES = {
     "low_memory": fault("memory"),
     "notification_fails": notification_fails,
     "webhook_fails": webhook_fails,
+    "pair_unprotected": status(pair=pair_status("unprotected", "box b is absent")),
+    "pair_split": status(pair=pair_status("split", "no room")),
     "syslog_fails": status(syslog_error="cannot send to logs.plant port 6514: timed out"),
     "survey_fails": survey_fails,
 }

@@ -6,6 +6,7 @@ import pytest
 
 from gateway.web.views import overview, status
 from gateway.web.views.history import EMPTY, RecentFigures
+from tests.support.appliance.pair_status import pair_status
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.web.reports import report, session
 
@@ -177,3 +178,10 @@ def test_session_without_a_backlog_shows_its_user_and_what_it_publishes() -> Non
 def test_log_is_searched_by_level_and_text(wanted, numbers) -> None:
     lines = [(1, 0, "info", "started"), (2, 0, "warning", "Disk full"), (3, 0, "info", "disk free")]
     assert [line["number"] for line in status.log(lines, wanted)["lines"]] == numbers
+
+
+def test_only_a_pair_has_a_line_about_it() -> None:
+    given = report()
+    assert status.diagnostics(given, RecentFigures())["pair"] == ""
+    given["status"]["pair"] = pair_status()
+    assert status.diagnostics(given, RecentFigures())["pair"] == "protected; box a (line-a) is active"
