@@ -13,6 +13,7 @@ from gateway.broker.history import legacy
 from gateway.broker.history.folder import Folder
 from gateway.broker.history.index import latest_until
 from gateway.broker.history.manifest import Manifest, read_manifest
+from gateway.broker.store.admin import stale
 from gateway.broker.store.admin.history_files import FOLDER, KEY_LEGACY_STAMP, adopt_restored, set_aside
 from gateway.broker.store.db.totals import KEY_RUNNING
 from gateway.common.base.store_batch import FROM_BACKUP, Snapshot
@@ -34,6 +35,7 @@ class Opening:
         self.error = ""  # why the folder cannot be used in this run
         self._meta = snapshot.meta
         self._is_damaged = bool(snapshot.damage)
+        self._is_stale = stale.is_noted(data_dir)
         self._stored: Manifest | None = None
         for _ in range(_ATTEMPTS):
             try:
@@ -108,7 +110,7 @@ class Opening:
                 self._add_crash(port, self._number(KEY_WALL_MS))
         elif not is_known:
             coverage.begin_at(utc_ms, RESET)
-        elif was_earlier_release or self._meta.get(FROM_BACKUP):
+        elif was_earlier_release or self._meta.get(FROM_BACKUP) or self._is_stale:
             coverage.add_hole(min(written_until, utc_ms), max(written_until, utc_ms), RESET)
         elif manifest.is_running or self._meta.get(KEY_RUNNING):
             self._add_crash(port, written_until)

@@ -81,7 +81,7 @@ class PeriodFilter:
 class Reading:
     """One pass over a period. Iterating raises OSError if the folder cannot be listed.
 
-    ``with_queues`` adds the queued messages that the history does not keep; it is not for the broker's own process.
+    ``with_queues`` adds the queued messages that the history does not keep; the broker then sets ``is_in_broker``.
     For the folder of another gateway, give a ``scratch`` folder: its queues are then read in full, and even SQLite's
     own files stay as they are.
     """
@@ -98,6 +98,9 @@ class Reading:
         self.percent = 0
         self.damage = Coverage()  # its holes are what this pass could not read
         self.warnings: list[str] = []  # about the queue's store
+        # The caller may set these.
+        self.files_from = 0  # blocks below this offset are left out, but not the log's messages
+        self.is_in_broker = not with_queues and scratch is None
         # These are set before the first message.
         self.manifest = Manifest()
         self.coverage = Coverage()  # as the gateway has recorded it
@@ -162,7 +165,7 @@ class Reading:
         coverage = self.manifest.coverage if self.manifest.is_on else ""
         if self._with_queues or self._unmoved:
             try:
-                database, is_running = self._data_dir / DATABASE, not self._with_queues
+                database, is_running = self._data_dir / DATABASE, self.is_in_broker
                 self.log = stack.enter_context(open_log(database, self._note_fault, self._scratch, is_running))
                 self.clock = self.log.clock
                 coverage = coverage or legacy.coverage_in(self.log.meta)
@@ -182,13 +185,16 @@ class Reading:
         listed = {entry.first: entry for entry in self.manifest.files}
         for first in sorted({*listed, *files_in(self._folder)}):
             entry = listed.get(first)
-            if first >= self._selection.end or (entry is not None and entry.end <= self._selection.first):
+            if first >= self._selection.end or (entry is not None and entry.end <= self._first_in_files()):
                 continue
             try:
                 with closing(FileReader(path_of(self._folder, first), first)) as file:
                     yield from self._from_file(file, entry)
             except OSError as error:
                 self._note_absent(first, entry, error)
+
+    def _first_in_files(self) -> int:
+        return max(self._selection.first, self.files_from)
 
     def _note_absent(self, first: int, entry: FileEntry | None, error: OSError) -> None:
         cause = UNREADABLE
@@ -207,7 +213,7 @@ class Reading:
                 return
         for block in file.blocks:
             extent = block.extent
-            if extent.end <= self._selection.first or extent.first >= self._selection.end:
+            if extent.end <= self._first_in_files() or extent.first >= self._selection.end:
                 continue
             if self._has_arrivals(extent):
                 messages, fault = file.read(block, self.clock, self._is_wanted)
@@ -287,7 +293,7 @@ class Reading:
                 elif not self._with_queues:
                     continue
                 if self._scratch is not None:
-                    stored = stored._replace(awaited_by=log.services_awaiting(entry))
+                    stored = stored._replace(awaited_by=log.services_awaiting(entry), owed_to=log.owed_to(entry))
                 if stored.awaited_by or self._is_wanted(message.topic.decode(errors="replace")):
                     yield stored
         except QueueError as error:
@@ -298,7 +304,7 @@ def _merged(of_files: Iterator[StoredMessage], of_log: Iterator[StoredMessage]) 
     """Of a message that both have, the file has the surer births, and only the log knows who awaits it."""
     offset_of = attrgetter("message.offset")
     for _, (stored, *logged) in groupby(heapq.merge(of_files, of_log, key=offset_of), offset_of):
-        yield stored._replace(awaited_by=logged[-1].awaited_by) if logged else stored
+        yield stored._replace(awaited_by=logged[-1].awaited_by, owed_to=logged[-1].owed_to) if logged else stored
 
 
 def _still_unmoved(folder: Path, manifest: Manifest) -> list[tuple[int, int]]:

@@ -17,6 +17,7 @@ class StoredMessage(NamedTuple):
     addressed: list[int]  # the stored ids of the queues that it was for
     queued: list[int]  # of those, the ones that still held it when it was written to the log
     awaited_by: Sequence[str] = ()  # in another gateway's folder: the queues of the services that have not processed it
+    owed_to: Sequence[str] = ()  # likewise, those of the destinations that have not acknowledged it
 
     def unnamed(self) -> Unnamed:
         """Describe a Sparkplug message for the interpreter."""

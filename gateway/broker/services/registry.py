@@ -95,7 +95,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "gateway.broker.services.resend.service:Resends",
         lambda settings: False,
         rows=("resend ",),
-        commands=("resend", "resend_check", "resend_progress", "resend_copies", "resend_unnamed"),
+        commands=("resend", "resend_check", "resend_progress", "resend_copies", "resend_unnamed", "rescue"),
         in_status=False,
     ),
     Registration(

@@ -41,6 +41,7 @@ class Closure(NamedTuple):
     at: int  # UTC ms
     note: str = ""
     copies_end: int = 0  # of a resend to one destination: the log offset after its copies; 0 = an acknowledgement
+    gap_end: int = 0  # of a rescue: where its gap ended, which a later one may prolong
 
     def pack(self) -> bytes:
         return zlib.compress(json.dumps(self, separators=(",", ":")).encode())

@@ -134,6 +134,10 @@ class Recorder:
         misdated.record_deliveries(self._ledger)
         self.save()
 
+    @property
+    def ledger(self) -> Ledger:
+        return self._ledger
+
     # The core's outcomes
 
     def offset_ms(self) -> int:

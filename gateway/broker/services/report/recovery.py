@@ -3,9 +3,12 @@
 from typing import Final
 
 from gateway.broker.core.model.message import PROVISIONAL
+from gateway.broker.core.model.outcomes import UNCERTAIN
 from gateway.broker.services.report import stops
 from gateway.broker.services.report.clock_steps import ClockSteps
 from gateway.broker.services.report.ledger import Ledger
+from gateway.broker.services.report.records import ALL
+from gateway.broker.services.report.sources import ANY
 from gateway.broker.services.report.state import (
     DOWNTIME,
     SAVE_MS,
@@ -15,9 +18,11 @@ from gateway.broker.services.report.state import (
 )
 from gateway.common.status.report import (
     INPUT_OFFLINE,
+    RESTORE,
 )
 
 DOWNTIMES_MAX: Final = 20  # that wait for a correction of the clock
+STALE_CLOCK_MS: Final = 3_600_000  # how long the gap of a stale store waits for one
 
 
 def recover(ledger: Ledger, clock: ClockSteps, previous: Previous, era: str) -> int:
@@ -59,6 +64,7 @@ def recover(ledger: Ledger, clock: ClockSteps, previous: Previous, era: str) -> 
             if cut_off:
                 state.stops.append(Stop(*state.downtimes[-1], dict.fromkeys(cut_off, 0)))
         ledger.pending.update(missed)
+        _follow_stale_start(ledger, previous, alive, same_boot)
     if not same_boot:
         state.era, state.unsynchronised, state.earlier = era, None, max(previous.alive or 0, state.earlier)
         state.began = state.began or recorded_to
@@ -75,6 +81,17 @@ def recover(ledger: Ledger, clock: ClockSteps, previous: Previous, era: str) -> 
     _restore_outcomes(ledger)
     clock.follow_synchronisation()
     return recorded_to
+
+
+def _follow_stale_start(ledger: Ledger, previous: Previous, alive: int, same_boot: bool) -> None:
+    """Prolong the gap of a stale store if the machine was restarted before its clock could show that gap's end."""
+    state = ledger.state
+    if state.unsynchronised is None or alive - state.stale_since > STALE_CLOCK_MS:
+        state.stale_since = 0
+    if state.stale_since and not same_boot:
+        ledger.pending.add((ALL, ANY, RESTORE, UNCERTAIN), state.stale_since, ledger.utc())
+    if previous.witness is not None and previous.witness.is_stale:
+        state.stale_since = state.stale_since or alive
 
 
 def _compared_with_era(ledger: Ledger, previous: Previous, era: str, clock_is_behind: bool) -> Previous:

@@ -163,6 +163,9 @@ class State:
     clock_errors: list[ClockError] = field(default_factory=list)  # of the latest gaps with the cause MISDATED
     stopped_sources: list[str] = field(default_factory=list)  # those that were sending at QoS 0 when this run stopped
     stops: list[Stop] = field(default_factory=list)  # that are not in the records yet
+    stale_since: int = 0  # where the gap of a stale store begins, while an unset clock may hide its end
+    unrescued: tuple[int, int] | None = None  # the time of a twin (see ``twin``) whose rescue has not succeeded
+    elsewhere: list[tuple[int, int]] = field(default_factory=list)  # the times of twins, whose messages the log lacks
 
 
 def add_downtime(records: Records, ended: int, started: int) -> None:
@@ -282,6 +285,10 @@ def _end_of_run(state: State, mark: Mark, previous: Previous, at: _Times) -> Rec
     found = Records()
     witness = previous.witness or Witness()
     ended, saved = at.alive, at.saved
+    if witness.is_stale:  # the run may not have ended there, but continued on another copy of the folder
+        found.add((ALL, ANY, RESTORE, UNCERTAIN), min(saved, at.now), at.end)
+        if not witness.has_records_beyond(mark):
+            return found
     if previous.crashed and at.alive < previous.written <= min(at.alive + SAVE_MS, at.now):
         ended = previous.written
     if witness.has_records_beyond(mark):

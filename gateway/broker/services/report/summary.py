@@ -217,6 +217,13 @@ def restore_gaps(stored: Stored, query: Query) -> list[tuple[str, Gap]]:
     ]
 
 
+def recorded_gaps(stored: Stored, query: Query, with_filled: bool = False) -> list[Gap]:
+    """Return the gaps and interruptions, without judging whom they concern."""
+    summary = _Summary(stored, query)
+    gaps = list(summary.gaps())
+    return gaps + summary.filled_gaps if with_filled else gaps
+
+
 @final
 class _Summary:
     """One report in the making. The constructor gathers the period's totals and intervals from three places: the stored
@@ -231,7 +238,7 @@ class _Summary:
         self._mark, self._ignored = stored_mark(stored.rows), stored_ignored(stored.rows)
         self._filled, self.acknowledged = Closed(stored.rows, True), Closed(stored.rows, False)
         self.open: list[Gap] = []  # those of the last report
-        self._filled_gaps: list[Gap] = []  # each with the number of its messages that were resent
+        self.filled_gaps: list[Gap] = []  # each with the number of its messages that were resent
         self._add_declared()
         self._totals: dict[int, dict[int, list[int]]] = {}  # by destination and hour
         self._intervals: dict[Key, list[Interval]] = {}
@@ -313,7 +320,7 @@ class _Summary:
         self._add(repairing)
         for id, source, cause, first, last, messages in self._filled.of_cause(TABLE_LOST):
             if self._touches(first, last):
-                self._filled_gaps.append(Gap(id, source, cause, UNCERTAIN, first, last, messages, 0))
+                self.filled_gaps.append(Gap(id, source, cause, UNCERTAIN, first, last, messages, 0))
 
     def _precedes_records(self) -> bool:
         return self._query.first < self._mark.first - PADDING_MS
@@ -325,6 +332,8 @@ class _Summary:
             add_downtime(found, first, last)
         for stop in self._state.stops:
             stops.add_gaps(found, stop)
+        if self._state.unrescued is not None:
+            found.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), *self._state.unrescued)
         if self._state.expired:
             found.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), 0, self._state.expired)
         if (self._mark.inherited and not self._query.clip) or (self._query.fixed_start and self._precedes_records()):
@@ -370,7 +379,7 @@ class _Summary:
         filled = left = min(self._filled.messages(gap), gap.messages)
         if not filled:
             return [gap]
-        self._filled_gaps.append(gap._replace(messages=filled))
+        self.filled_gaps.append(gap._replace(messages=filled))
         hours = self._totals.get(gap.id, {})
         index = DEAD_LETTERED if gap.kind == DEAD else DROPPED
         for hour in range(gap.first // HOUR_MS, gap.last // HOUR_MS + 1) if gap.first else hours:
@@ -387,9 +396,11 @@ class _Summary:
         """
         own = [gap._replace(id=destination.id) for destination in self.receivers_at(gap.last)]
         rescued = {each: until for each in own if (until := self._filled.until(each)) is not None}
+        prolonged = [each for each in rescued if 0 < self._filled.latest(each).gap_end < gap.last]
+        rescued = {each: until for each, until in rescued.items() if each not in prolonged}
         if not rescued:
             return [gap]
-        self._filled_gaps += [each._replace(last=until) for each, until in rescued.items()]
+        self.filled_gaps += [each._replace(last=until) for each, until in rescued.items()]
         downtime = gap._replace(id=INTERRUPTIONS, cause=GATEWAY_DOWN, first=min(rescued.values()))
         left = [
             each for each in own if each not in rescued and not self.destinations[each.id].is_ignored(self._ignored)
@@ -665,7 +676,7 @@ class _Summary:
     def _filled_rows(self, selected: list[Destination]) -> list[FilledRow]:
         names = {destination.id: destination.name for destination in selected}
         rows: list[FilledRow] = []
-        for gap in sorted(self._filled_gaps, key=lambda gap: (gap.first, gap)):
+        for gap in sorted(self.filled_gaps, key=lambda gap: (gap.first, gap)):
             if gap.id in names:
                 resend = self._filled.latest(gap)
                 row: FilledRow = {

@@ -19,6 +19,7 @@ from zlib import crc32
 from gateway.broker.core.status.outcome_port import OutcomePort
 from gateway.broker.services.report.archive import PREFIX
 from gateway.broker.services.report.records import DETAILS, Records, Step
+from gateway.broker.store.admin import stale
 from gateway.broker.store.db.connection import DATABASE, beside
 from gateway.broker.store.db.journal import ENDING as JOURNAL
 from gateway.common.util.files import copy_owner, sync_folder
@@ -49,6 +50,7 @@ class Witness(NamedTuple):
     unsaved_mark: int = 0  # a database with this mark or a lower one lacks the last records; 0 = all were saved
     saved: int = 0  # the time of the last records that it has
     unsaved: str = ""  # the gaps among the others, in base64
+    is_stale: bool = False  # read from the note of ``store.admin.stale``
 
     def has_records_beyond(self, mark: Mark) -> bool:
         """Tell whether a database with this mark lacks the last records."""
@@ -67,6 +69,11 @@ def stored_mark(rows: Mapping[str, bytes]) -> Mark:
 
 def read_witness(data_dir: Path) -> Witness | None:
     """Return None without the file. A damaged one still shows that a gateway has recorded here."""
+    witness = _read_file(data_dir)
+    return (witness or Witness())._replace(is_stale=True) if stale.is_noted(data_dir) else witness
+
+
+def _read_file(data_dir: Path) -> Witness | None:
     try:
         crc, _, text = (data_dir / FILE).read_bytes().rstrip().partition(b" ")
         return Witness(*json.loads(text)[: len(Witness._fields)]) if int(crc) == crc32(text) else Witness()
@@ -87,7 +94,7 @@ def last_written(data_dir: Path) -> int:
 
 def write_witness(data_dir: Path, witness: Witness) -> None:
     """Write and sync the file, if the disk allows it. An outdated witness proves less, but nothing wrong."""
-    text = json.dumps(witness).encode()
+    text = json.dumps(witness._replace(is_stale=False)).encode()
     with suppress(OSError), open(os.open(data_dir / FILE, os.O_RDWR | os.O_CREAT, 0o600), "r+b", 0) as file:
         new = not os.fstat(file.fileno()).st_size
         file.write((b"%d %s" % (crc32(text), text)).ljust(_FILE_BYTES - 1) + b"\n")
@@ -95,6 +102,8 @@ def write_witness(data_dir: Path, witness: Witness) -> None:
         if new:
             copy_owner(file.fileno(), data_dir)
             sync_folder(data_dir)
+        if not witness.unsaved_mark:  # the gaps of this run's start are on disk
+            stale.clear(data_dir)
 
 
 @final

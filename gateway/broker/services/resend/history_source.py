@@ -1,11 +1,10 @@
 """Read the history for a resend, in a thread."""
 
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.history.reader import Reading
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.resend.waiting import StoppedError, Waits
 from gateway.broker.store.admin.history_files import why_not_other_folder
@@ -15,7 +14,7 @@ BATCH_BYTES: Final = 1 << 20
 _MESSAGE_BYTES: Final = 500  # RAM of a message, without its content
 
 
-async def messages_of(reading: Reading, waits: Waits) -> AsyncGenerator[StoredMessage, None]:
+async def messages_of(reading: Iterable[StoredMessage], waits: Waits) -> AsyncGenerator[StoredMessage, None]:
     """Raises StoppedError."""
     messages = iter(reading)
     try:

@@ -9,7 +9,7 @@ from collections import Counter, deque
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from pathlib import Path
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple
 
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP
 from gateway.broker.core.model.history_coverage import Coverage, Hole
@@ -32,6 +32,7 @@ from gateway.broker.services.resend.window import Window
 from gateway.common.base.commands import is_command
 from gateway.common.base.destinations import describe
 from gateway.common.base.topics import matches
+from gateway.common.status.drop_reasons import EXPIRED, REFUSED
 from gateway.common.status.history import CRASH, DAMAGE, UNREADABLE
 from gateway.common.status.resend import Period, Resend
 from sparkplug._cache.interpreter import DEATHS
@@ -54,7 +55,6 @@ class _Deferred(NamedTuple):
     copy: Message
 
 
-@final
 class Job:
     """``start`` is the first log offset of the broker's present run, and ``decoded`` the prefix of decoded topics.
 
@@ -190,6 +190,8 @@ class Job:
             log = RetainedLog(self._turn, self._waits, period, self._start, self._end)
             await self._copy_all(log, log.messages())
             self._missing += log.missing
+            if (recorder := self._context.recorder) is not None:
+                self._missing += [(first, last) for first, last in recorder.ledger.state.elsewhere]
         self.state["percent"] = 100
 
     def _selection(self, end: int) -> Selection:
@@ -286,7 +288,7 @@ class Job:
             return
         if self._foreign is not None and message.expires_at:  # it counts by that gateway's uptime
             message.expires_at = max(1, message.expires_at + self._foreign.clock.offset_ms - port.clock.offset_ms)
-        for queue in [*state["queues"], *self._services_for(stored, name)]:
+        for queue in self._queues_for(stored, name):
             target, addressed_id = self._target(queue, name, stored.arrived), self._addressed_id(queue, stored)
             if target is None or (message.is_copy and not addressed_id):  # such a message is for one queue alone
                 continue
@@ -299,15 +301,24 @@ class Job:
                 state["own"] += 1
             elif message.expires_at and message.expires_at <= self._turn.now():
                 state["expired"] += 1
+                self._leave_out(queue, stored, EXPIRED)
             else:
                 gets_values = port.names_metrics(target)
                 copy, unnamed = self._copier.copy(stored, name, gets_values)
                 state["unnamed"] += unnamed
                 if unnamed and gets_values:
                     state["unnamed_as_gaps"] = state.get("unnamed_as_gaps", 0) + 1
+                elif unnamed:
+                    self._leave_out(queue, stored, REFUSED)
                 if copy is not None:
                     self._date_if_foreign(copy, message, addressed_id)
                     await self._queue(queue, stored, copy, becomes_gap=unnamed and gets_values)
+
+    def _queues_for(self, stored: StoredMessage, topic: str) -> list[str]:
+        return [*self.state["queues"], *self._services_for(stored, topic)]
+
+    def _leave_out(self, queue: str, stored: StoredMessage, cause: str) -> None:
+        """Called if a queue gets no full copy. That is a loss only in a rescue, after which the original is gone."""
 
     def _target(self, queue: str, topic: str, arrived: int) -> Target | None:
         """A database has also lost the rows of the topics that its output took then, and no longer does."""

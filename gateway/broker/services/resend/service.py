@@ -10,6 +10,7 @@ from gateway.broker.auth.policy import Access, AccessError
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.resend.job import ROW_KEY, Job
+from gateway.broker.services.resend.rescue_progress import PROGRESS_KEY, unpack_progress
 from gateway.common.base.acl import DEVICE
 from gateway.common.base.destinations import (
     DEAD_LETTERS,
@@ -63,6 +64,7 @@ class Resends(Service):
         self._states: deque[Resend] = deque(maxlen=RESULTS_MAX)
         self._job: Job | None = None  # the latest
         self._task: asyncio.Task[None] | None = None
+        self._rescue_progress = unpack_progress(context.take_rows(PROGRESS_KEY).get(PROGRESS_KEY, b""))
 
     def configure(self, settings: Settings) -> None:
         self._settings = settings
@@ -108,6 +110,8 @@ class Resends(Service):
             corrected = started["queues"] if request.get("correct_times") else []
             self.context.turn.router.arrivals.correct_copies_for(corrected)
             return started
+        if name == "rescue":
+            return self._start_rescue(str(request.get("folder", "")), since)
         if name == "resend_copies":
             copies = self._job.copies if self._job and self._job.state["id"] == request.get("id") else {}
             return ([*key, count] for key, count in copies.items())
@@ -164,10 +168,7 @@ class Resends(Service):
                 )
             )
         self._require_source(destination, queues, folder)
-        if self._job is not None and "first_offset" in self._job.state:  # a repair gives way, and continues later
-            self.cancel(self._job.state["id"])
-        if self._job is not None and not self._job.state["done"]:
-            raise CommandError(f"a resend to {', '.join(self._job.state['queues'])} is in progress: try again")
+        self._require_turn()
         job = self._new_job(self._next_id(), queues, first, last)
         if request.get("own_times"):
             job.state["own_times"] = True
@@ -175,6 +176,32 @@ class Resends(Service):
             job.state["folder"] = folder
         self._run(job)
         return job.state
+
+    def _start_rescue(self, folder: str, since: str) -> Resend:
+        from gateway.broker.services.resend.rescue import Rescue  # few gateways need it
+
+        port, recorder = self.context.turn.router.resends, self.context.recorder
+        if not folder or not since.isdecimal() or recorder is None or self.context.history is None:
+            raise CommandError("a rescue needs a folder, a time in UTC ms, and a store")
+        self._require_source("", [], folder)
+        if isinstance(self._job, Rescue):  # its caller has gone
+            self.cancel(self._job.state["id"])
+        self._require_turn()
+        declared = [name for name in port.declared_queues() if port.has_queue(name)]
+        others = {known.name for known in recorder.ledger.destinations.by_sid.values() if known.may_be_ignored}
+        job = Rescue(self.context, self._next_id(), declared, int(since), self._settings.decoded_prefix)
+        job.state["folder"] = folder
+        job.progress = self._rescue_progress
+        # A device could take a late copy for the newest command.
+        job.undeclared = {name for name in others - recorder.ignored() if not self._device_among([name])}
+        self._run(job)
+        return job.state
+
+    def _require_turn(self) -> None:
+        if self._job is not None and "first_offset" in self._job.state:  # a repair gives way, and continues later
+            self.cancel(self._job.state["id"])
+        if self._job is not None and not self._job.state["done"]:
+            raise CommandError(f"a resend to {', '.join(self._job.state['queues'])} is in progress: try again")
 
     def _next_id(self) -> int:
         return max(self.context.utc(), self._states[-1]["id"] + 1 if self._states else 0)

@@ -7,26 +7,35 @@ import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from itertools import count
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.arrival_clock import ArrivalClock
+from gateway.broker.core.model.backlog import PRIORITY_SID_STEP
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import Segment
 from gateway.broker.core.model.offset_ranges import overlaps
-from gateway.broker.core.model.record_format import Corrupt, Entry, Reader, unpack_segment_targets
+from gateway.broker.core.model.record_format import Corrupt, Entry, Reader, SessionState, unpack_segment_targets
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
 from gateway.broker.core.sparkplug.births import KEY, LATE_KEY
-from gateway.broker.store.admin.queue_reader import QueueError, Warn, id_range, read_state, target_lists
+from gateway.broker.store.admin.queue_reader import (
+    QueueError,
+    Warn,
+    id_range,
+    owed_target,
+    read_state,
+    session_state,
+    target_lists,
+)
 from gateway.broker.store.db.connection import beside, connect_read_only, file_bytes, one_line
 from gateway.broker.store.db.damage.read_errors import retrying
 from gateway.broker.store.db.journal import JournalContent
 from gateway.broker.store.db.records import intact, read_records
 from gateway.broker.store.salvage.write_ahead_log import hidden_commits
 from gateway.broker.store.space import DOWNLOAD_PREFIX, Room
-from gateway.common.base.destinations import POSITION_KEYS
+from gateway.common.base.destinations import DEAD_LETTERS, POSITION_KEYS, SERVICE, kind_of
 from gateway.common.system.clock import KEY_WALL_MS
 
 _GROUP_BYTES: Final = 1 << 20  # of neighbouring rows that are decoded together
@@ -109,6 +118,8 @@ class StoredLog:
             warn(line)
         self.meta = state.meta
         self.sids = {name: sid for sid, name, *_ in state.sessions}
+        self._receivers = {sid: name for name, sid in self.sids.items() if kind_of(name) not in (SERVICE, DEAD_LETTERS)}
+        self._cursors = state.cursors
         self.births = [birth for key, data in state.bridge if (birth := _birth_of(key, data))]
         self._positions = {key: int(data) for key, data in state.bridge if data.isdigit()}
         self.clock = ArrivalClock()
@@ -125,6 +136,19 @@ class StoredLog:
             for queue, key in POSITION_KEYS.items()
             if self.sids.get(queue) in sids and entry.message.offset > self._positions.get(key, 0)
         ]
+
+    def owed_to(self, entry: Entry) -> list[str]:
+        """Return the queues of the destinations that have yet to acknowledge a message."""
+        return [
+            self._receivers[sid]
+            for target in entry.targets
+            if (sid := target.sid % PRIORITY_SID_STEP) in self._receivers
+            if owed_target(entry.message.offset, [target], sid, self._states) is not None
+        ]
+
+    @cached_property
+    def _states(self) -> dict[int, SessionState]:
+        return {sid: session_state(data) for sid, data in self._cursors.items()}
 
     def entries(
         self,

@@ -126,7 +126,7 @@ def queue_users(database: Path) -> dict[str, str]:
         with closing(retrying(lambda: connect_read_only(database))) as db:
             state, _pending = retrying(lambda: read_state(db, journal))
         cursors = state.cursors
-        return {name: _state(cursors[sid]).user if sid in cursors else "" for sid, name, *_ in state.sessions}
+        return {name: session_state(cursors[sid]).user if sid in cursors else "" for sid, name, *_ in state.sessions}
     except (sqlite3.Error, OSError) as error:
         raise QueueError(f"{database}: {one_line(error)}") from error
 
@@ -157,7 +157,7 @@ def _waiting(
     db: sqlite3.Connection, state: Snapshot, pending: Pending, own: int, show: Callable[[int], None], warn: Warn
 ) -> Iterator[Waiting]:
     first, last = id_range(db, pending)
-    states = {sid: _state(data) for sid, data in state.cursors.items()}
+    states = {sid: session_state(data) for sid, data in state.cursors.items()}
     gaps = _gaps(state.meta.get(META_KEY, ""))
     clock = ArrivalClock()
     clock.load(state.meta)
@@ -239,7 +239,7 @@ def _of_segment(
     segment = Segment(segment_id)
     segment.last_commit_at = since
     for entry in LogRow(segment, records.removeprefix(PARTIAL)).all() or ():
-        target = _owed(entry.message.offset, entry.targets, own, states)
+        target = owed_target(entry.message.offset, entry.targets, own, states)
         if target is not None:
             message = entry.message
             arrived, state = clock.time_of(message, target.sid)
@@ -247,7 +247,9 @@ def _of_segment(
             yield Waiting(message, qos, since, message.expires_at, arrived, CLOCK_NAMES.get(state, ""))
 
 
-def _owed(seq: int, targets: list[StoredTarget], own: int, states: dict[int, SessionState]) -> StoredTarget | None:
+def owed_target(
+    seq: int, targets: list[StoredTarget], own: int, states: dict[int, SessionState]
+) -> StoredTarget | None:
     for target in targets:
         if target.sid % PRIORITY_SID_STEP == own:
             state = states.get(target.sid)
@@ -256,7 +258,7 @@ def _owed(seq: int, targets: list[StoredTarget], own: int, states: dict[int, Ses
     return None
 
 
-def _state(data: bytes) -> SessionState:
+def session_state(data: bytes) -> SessionState:
     try:
         return unpack_state(data)
     except Corrupt:

@@ -1,0 +1,132 @@
+"""What the pair does with the gateway's store: doubt a stale one, and rescue the loser's after a split.
+
+Call these functions as the gateway's user. They import late, since the resident service imports this module.
+"""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from gateway.common.errors import NoBrokerError, RefusedError
+
+if TYPE_CHECKING:
+    from gateway.common.settings.table import Settings
+    from gateway.common.status.resend import Resend
+
+BROKER_WAIT_S: Final = 180
+_POLL_S: Final = 0.25
+
+
+class RescueError(Exception):
+    """The message is one line for the owner."""
+
+
+def note_doubt(data_dir: Path) -> None:
+    """Have the stopped broker record a gap from its last records to its next start. Raises RescueError."""
+    from gateway.broker.store.admin import stale
+    from gateway.broker.store.db.connection import DATABASE
+
+    with _as_rescue_error():
+        if (data_dir / DATABASE).exists():
+            stale.note(data_dir)
+
+
+def files_to_rescue(data_dir: Path, since_ms: int) -> list[str]:
+    """List the files of a stopped broker that ``deliver`` needs, relative to its folder. Raises RescueError."""
+    from gateway.broker.history import tail
+    from gateway.broker.services.report import witness
+    from gateway.broker.store.admin.history_files import FOLDER, MANIFEST
+    from gateway.broker.store.db import journal
+    from gateway.broker.store.db.connection import DATABASE
+    from gateway.common.status.outputs import NAME_FILE
+
+    with _as_rescue_error():
+        if not (data_dir / DATABASE).exists():
+            return []
+        paths = [data_dir / (DATABASE + ending) for ending in ("", "-wal", "-shm", journal.ENDING)]
+        paths += [data_dir / witness.FILE, data_dir / NAME_FILE, data_dir / FOLDER / MANIFEST]
+        paths += tail.files(data_dir / FOLDER, since_ms)
+        return [str(path.relative_to(data_dir)) for path in paths if path.is_file() and not path.is_symlink()]
+
+
+def require_room(config: Path, size_bytes: int) -> None:
+    """Raise RescueError unless the data folder has room for the other box's files."""
+    from gateway.broker.store.space import NoRoomError, room_of
+
+    settings = _settings_in(config)
+    with _as_rescue_error():
+        try:
+            room_of(settings).require(settings.data_dir, size_bytes)
+        except NoRoomError as error:
+            raise RescueError(f"the copy of the other box's store {error.strerror}") from error
+
+
+def deliver(config: Path, folder: Path, since_ms: int) -> int:
+    """Queue the messages that only the other box has, and return their number once they are on disk.
+
+    Raises RescueError. Another call continues where this one has stopped, also with a new copy of the folder.
+    """
+    settings = _settings_in(config)
+    with _as_rescue_error():
+        if not any(folder.iterdir()):  # that box had no store
+            return 0
+        state = _run_rescue(settings.control_socket, folder.absolute(), since_ms)
+    _audit(settings.data_dir, state)
+    if state["error"]:
+        raise RescueError(state["error"])
+    return state["messages"]
+
+
+def _run_rescue(control_socket: Path, folder: Path, since_ms: int) -> "Resend":
+    from gateway.broker.net.control_client import ask
+
+    request: dict[str, object] = {"cmd": "rescue", "folder": str(folder), "since": str(max(since_ms, 0))}
+    answered_at = time.monotonic()
+    while True:  # the broker bounds each of its waits
+        try:
+            state: Resend = ask(control_socket, request)
+        except NoBrokerError:
+            if time.monotonic() - answered_at > BROKER_WAIT_S:
+                raise
+        else:
+            if state["done"]:
+                return state
+            request = {"cmd": "resend_progress", "id": state["id"]}
+            answered_at = time.monotonic()
+        time.sleep(_POLL_S)
+
+
+def _audit(data_dir: Path, state: "Resend") -> None:
+    from gateway.common.installation import audit_log
+    from gateway.common.system.clock import read_clocks
+
+    entry = audit_log.AuditEntry(
+        time_ms=read_clocks().wall_ms,
+        author="the pair",
+        role="",
+        address="",
+        operation="pair.rescue",
+        details=f"since={state['from']} messages={state['messages']}",
+        result=audit_log.FAILED if state["error"] else audit_log.OK,
+    )
+    with suppress(OSError):  # the messages are queued all the same
+        audit_log.append(data_dir, entry)
+
+
+def _settings_in(config: Path) -> "Settings":
+    from gateway.common.settings.table import SettingsError, Sources, load
+
+    try:
+        return load(Sources(config))
+    except SettingsError as error:
+        raise RescueError(" ".join(str(error).split())) from error
+
+
+@contextmanager
+def _as_rescue_error() -> Iterator[None]:
+    try:
+        yield
+    except (OSError, NoBrokerError, RefusedError) as error:
+        raise RescueError(str(error)) from error
