@@ -56,7 +56,7 @@ from gateway.common.base.store_batch import Snapshot
 from gateway.common.installation import pair
 from gateway.common.installation.facts import volatile_reason
 from gateway.common.settings.table import TABLE, Settings, SettingsError, Sources, load
-from gateway.common.status.process import ProcessStatus
+from gateway.common.status.process import PairPart, ProcessStatus
 from gateway.common.system import process
 from gateway.common.system.boards import NONE
 from gateway.common.system.boards import board as board_of
@@ -405,8 +405,9 @@ class Broker:
         self._services.configure(settings)
 
     def _own_status(self, now: int) -> ProcessStatus:
-        status: ProcessStatus = {
+        return {
             **self._faults.report(),
+            **_pair_part(),
             "board": self._board_name,
             "wear": self._wear.report(now),
             "safe_mode": self._safe_mode.report(),
@@ -415,9 +416,6 @@ class Broker:
             "read_only": self._read_only or None,
             "listeners": [str(listener) for listener in self._access.listeners.all],
         }
-        if pair_status := pair.read_status():
-            status["pair"] = pair_status
-        return status
 
     def _after_turn(self, now: int) -> None:
         self._bridge.run(now)
@@ -607,6 +605,11 @@ class Broker:
             self._log.defect(str(context.get("message")), error)
         else:
             self._log.noise("event loop", f"event loop: {context.get('message')}")
+
+
+def _pair_part() -> PairPart:
+    status = pair.read_status()
+    return {"pair": status} if status else {}
 
 
 def _era(boot_id: str, database: Path) -> str:

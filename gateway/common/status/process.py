@@ -41,14 +41,17 @@ class CertificateRow(CertificateFile):
     user: NotRequired[str]  # if it is a client's certificate, which has no file here
 
 
-class ProcessStatus(SettingsStatus):
+class PairPart(TypedDict):
+    pair: NotRequired[PairStatus]  # absent on a single gateway
+
+
+class ProcessStatus(SettingsStatus, PairPart):
     board: str
     wear: WearStatus
     safe_mode: SafeModeStatus | None
     certificates: list[CertificateRow]
     read_only: str | None  # why the disk cannot be written
     listeners: list[str]
-    pair: NotRequired[PairStatus]  # absent on a single gateway
 
 
 class FlappingBan(TypedDict):
