@@ -29,6 +29,7 @@ from gateway.cli.main import app, main
 from gateway.consumer.app import Consumer
 from tests.compat.release import Gateway, configure
 from tests.compat.scenario import birth, fill
+from tests.support.doctor_page import severities
 from tests.support.process.command import Result, reusing_commands
 from tests.support.process.harness import free_port, gateway_root
 
@@ -316,7 +317,7 @@ def source_code() -> str:
 def literals(docs: Path) -> Iterator[str]:
     """Search the source code for the public names that a healthy gateway never prints."""
     source = source_code()
-    for code in re.findall(r"^\| `(\w+)` \| (?:error|warning|note)", (docs / "doctor.md").read_text(), re.MULTILINE):
+    for code in severities((docs / "doctor.md").read_text()):
         if f'"{code}"' in source:
             yield f"doctor-code {code}"
     for name in re.findall(r"^\| `(\w+)`", (docs / "metrics.md").read_text(), re.MULTILINE):

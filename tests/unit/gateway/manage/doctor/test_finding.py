@@ -7,6 +7,7 @@ from pathlib import Path
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.problems.findings import SEVERITIES
 from gateway.manage.doctor.finding import Finding, Flow, Report, ranked
+from tests.support.doctor_page import severities
 
 ROOT = Path(__file__).parents[5]
 LOSSES = (
@@ -81,6 +82,6 @@ def test_documentation_lists_every_finding_code_with_its_severity() -> None:
         if problem.diagnosis:
             found.setdefault(problem.diagnosis.code or problem.code, set()).add(problem.diagnosis.severity)
     page = (ROOT / "docs/reference/doctor.md").read_text()
-    listed = dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", page, re.MULTILINE))
+    listed = severities(page)
     assert listed.keys() == found.keys()
     assert {code: severity for code, severity in listed.items() if severity not in found[code]} == {}
