@@ -5,6 +5,7 @@ import getpass
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -12,8 +13,8 @@ import typer
 
 from gateway import __version__
 from gateway.appliance.provisioning import emergency as emergencies
-from gateway.appliance.provisioning import ssh
-from gateway.appliance.provisioning.applying import ERRORS, has_card_errors
+from gateway.appliance.provisioning import pair_section, ssh
+from gateway.appliance.provisioning.applying import ERRORS, Outcome, has_card_errors
 from gateway.appliance.provisioning.boot_steps import FAT, PLACES, ask_for_reset, start
 from gateway.appliance.provisioning.console import Actions, View, addresses, answer, screen
 from gateway.appliance.provisioning.console_login import ConsoleLogin
@@ -32,6 +33,7 @@ from gateway.broker.server import last_good, start_check
 from gateway.cli.common.terminal import confirm
 from gateway.cli.common.terminal import shown as printable
 from gateway.common.errors import NoBrokerError, NotStartedError, RefusedError
+from gateway.common.installation import pair
 from gateway.common.installation.facts import Facts, about, read
 from gateway.common.settings.file import stamp
 from gateway.common.settings.ports import ports_of
@@ -66,7 +68,12 @@ def _facts() -> Facts:
 @app.command()
 def provision() -> None:
     """Prepare the disk and apply forebay.toml from the boot partition. Runs at every boot."""
-    outcome = start(_facts(), read_clocks().wall_ms, stamp(), lambda line: typer.echo(f"forebay: {line}", err=True))
+    steps: Callable[[Facts, int, str, Callable[[str], None]], Outcome] = start
+    if (PLACES.own / pair_section.FOLDER).exists() or pair_section.is_on_card(FAT):
+        from gateway.appliance.pair import boot  # a single gateway does not load it
+
+        steps = boot.start
+    outcome = steps(_facts(), read_clocks().wall_ms, stamp(), lambda line: typer.echo(f"forebay: {line}", err=True))
     if outcome.applied:
         typer.echo(f"forebay: forebay.toml applied, {len(outcome.errors)} errors", err=True)
 
@@ -86,7 +93,8 @@ def console() -> None:
         except KeyboardInterrupt:
             continue
         try:
-            typer.echo(answer(line, _ask, actions))
+            # A standby has neither the users nor the setting that asks for a login.
+            typer.echo(_shown() if pair.is_standby() else answer(line, _ask, actions))
         except (OSError, EOFError, AuthError, AccessError, RefusedError, SettingsError) as error:
             typer.echo(f"forebay: {error}")
 
@@ -163,7 +171,7 @@ def _shown() -> str:
     if not facts.is_writable:
         notes.append(f"data partition {facts.data_state}: {facts.data_reason}")
     needs_login = ConsoleLogin(PLACES).is_required()
-    broker_notes = _broker_notes()
+    broker_notes = [] if pair.is_standby() else _broker_notes()
     if needs_login and broker_notes:  # they can quote the settings
         broker_notes = ["the broker does not run as configured: log in to the web UI to see the cause"]
     notes += broker_notes
@@ -177,6 +185,13 @@ def _shown() -> str:
         notes.append("the stored network is damaged, so some ports offer no services: put [network] on the card")
     if result := usb.last_result():
         notes.append(f"USB update: {result}")
+    board, floating = str(about().get("board", "")), []
+    if status := pair.read_status():
+        floating = [f"{ip} (floating)" for ip in status["addresses"]]
+        notes.append(f"the pair is {status['state']}: {status['reason']}".removesuffix(": "))
+    if pair.is_standby():
+        notes.append("this box of a pair is not active: manage the gateway at its floating address")
+        return screen(View(hostname(PLACES), __version__, board, addresses(), "", notes, web_port=None, has_menu=False))
     code, port = "", None
     try:
         code = "" if needs_login else valid_setup_code(PLACES)
@@ -191,11 +206,13 @@ def _shown() -> str:
             ]
     except (AuthError, AccessError, SettingsError) as error:
         notes.append("the settings or the users cannot be read" if needs_login else str(error))
-    authority, board = served_authority(PLACES), str(about().get("board", ""))
+    authority = served_authority(PLACES)
     shown = fingerprint(authority) if authority else ""
     allowed = sides(read_host(PLACES.own).networks, damaged)
     closed = [name for name in interfaces() if MANAGEMENT not in allowed.get(name, allowed["*"])]
-    return screen(View(hostname(PLACES), __version__, board, addresses(), code, notes, shown, port, closed))
+    return screen(
+        View(hostname(PLACES), __version__, board, [*floating, *addresses()], code, notes, shown, port, closed)
+    )
 
 
 if __name__ == "__main__":  # without the other commands it starts faster

@@ -7,9 +7,10 @@ No failure here stops the gateway. Each is reported as a line in ``forebay-error
 import contextlib
 import hashlib
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
@@ -49,6 +50,14 @@ _MISNAMED: Final = {  # editors add an extension, and file managers hide it
 Writable = Callable[[], AbstractContextManager[None]]  # makes the card writable during a with block
 
 
+class Scope(Enum):
+    """How much of the card applies. A box of a pair has the gateway's folders only once it is active."""
+
+    ALL = auto()
+    NEW_BOX = auto()  # all of it, to folders from which a new pair starts; the card gets no CA, which may not be used
+    HOST = auto()  # only the box's own sections; the others stay due
+
+
 @final
 @dataclass(frozen=True, slots=True)
 class Outcome:
@@ -65,12 +74,20 @@ class Outcome:
     error_codes: frozenset[str] = frozenset()  # of the errors that have one
 
 
-def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts: bool = True) -> Outcome:
+def apply(
+    places: Places,
+    writable_fat: Writable,
+    now_ms: int,
+    stamp: str,
+    lasts: bool = True,
+    scope: Scope = Scope.ALL,
+    hosts: Sequence[str] = (),
+) -> Outcome:
     """Provision for one boot. ``now_ms`` is UTC, and ``stamp`` is the timestamp for file names.
 
     It reads the card, applies what was edited, wipes the applied secrets, and reports the errors on the card and to the
     broker. If ``lasts`` is false (storage is not persistent), passwords stay on the card, because the next boot needs
-    them again.
+    them again. ``hosts`` are further names for the certificate.
     """
     errors = [
         f"{n}: expected the name {cards.FILE}{hint}" for n, hint in _MISNAMED.items() if (places.fat / n).exists()
@@ -84,7 +101,8 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
     record, is_new = _last_applied(places, data, card, files)
     if card.networks and damaged_networks(places.own):
         record.pop("network", None)  # so that it is applied again
-    if card.networks and record.get("network") != record_of(card)["network"]:
+    on_card = record_of(card)
+    if any(item in on_card and record.get(item) != on_card[item] for item in ("network", "pair")):
         is_new = True  # a port was missing, and may have been attached since
     changes = Changes(places, card, files, record, step, stamp)
     edited = changes.edited() if is_new else []
@@ -96,25 +114,23 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
     if is_new:
         errors += card.errors
         changes.apply_host()
-    step("certificate", lambda: identity.make_certificate(places, now_ms, stamp))
-    if is_new and card.is_toml:
+    step("certificate", lambda: identity.make_certificate(places, now_ms, stamp, hosts))
+    if is_new and card.is_toml and scope != Scope.HOST:
         changes.apply_gateway()
     step("users", lambda: _as_gateway(places, card_users.recover_admins))
-    _audit(places, now_ms, "card.apply", [item for item in edited if item in changes.applied], audit_log.OK)
-    invalid = [f"invalid entries of {cards.FILE}"] if is_new and card.errors else []  # they may have no name
-    failed = [item for item in edited if item not in changes.applied]
-    _audit(places, now_ms, "card.apply", failed + invalid, audit_log.FAILED)
+    _audit_edits(places, now_ms, edited, changes.applied, has_invalid=is_new and bool(card.errors))
     _audit(places, now_ms, "card.ssh", [ssh.fingerprint(key) for key in ssh_keys], audit_log.OK)
     code: list[str] = []
-    step("setup code", lambda: code.append(offer_setup_code(places)))
+    notices: dict[str, bytes | None] = {}  # files for the card; None deletes one
+    if scope == Scope.ALL:
+        step("setup code", lambda: code.append(offer_setup_code(places)))
+        step("ca.crt", lambda: notices.update(identity.card_files(places, files)))
 
     secrets = _wiped(data, changes, errors) if data is not None and is_new and card.is_toml and lasts else {}
-    notices: dict[str, bytes | None] = {}  # files for the card; None deletes one
-    step("ca.crt", lambda: notices.update(identity.card_files(places, files)))
     # The errors file is written anew, deleted if the whole card is in effect, or else kept from an earlier boot.
     if is_new or (unread and (data is None or not (places.fat / ERRORS).exists())):
         notices[ERRORS] = _report(errors) if errors else None
-    elif not errors and not card.errors and record_of(card).items() <= record.items():
+    elif not errors and not card.errors and on_card.items() <= record.items():
         notices[ERRORS] = None
     else:
         notices[ERRORS] = _card_errors(places.fat) or None
@@ -127,13 +143,20 @@ def apply(places: Places, writable_fat: Writable, now_ms: int, stamp: str, lasts
             f"the card cannot be written ({error.strerror or error}){': passwords stay on it' if secrets else ''}"
         )
     if is_new:
-        step(str(places.applied), lambda: _note_applied(places, record))
-    if is_news or errors or not report:
+        step(str(places.applied), lambda: _note_applied(places, record, is_whole=scope != Scope.HOST))
+    if is_news or errors or not report or hosts:  # in a pair, the broker may know the errors of the other card
         lines = dict.fromkeys([*report.decode(errors="replace").splitlines()[2:], *map(_line, errors)])
         with contextlib.suppress(OSError):
             _as_gateway(places, partial(_tell_broker, list(lines)))
     codes = frozenset(error.parts.code for error in errors if isinstance(error, Message))
     return Outcome([_line(error) for error in errors], is_new, "".join(code), ssh_keys, codes)
+
+
+def _audit_edits(places: Places, now_ms: int, edited: list[str], applied: set[str], has_invalid: bool) -> None:
+    _audit(places, now_ms, "card.apply", [item for item in edited if item in applied], audit_log.OK)
+    invalid = [f"invalid entries of {cards.FILE}"] if has_invalid else []  # they may have no name
+    failed = [item for item in edited if item not in applied]
+    _audit(places, now_ms, "card.apply", failed + invalid, audit_log.FAILED)
 
 
 def _audit(places: Places, now_ms: int, operation: str, items: list[str], result: str) -> None:
@@ -310,8 +333,9 @@ def _last_applied(places: Places, data: bytes | None, card: Card, files: Mapping
     return record_of(card), False
 
 
-def _note_applied(places: Places, record: Record) -> None:
+def _note_applied(places: Places, record: Record, is_whole: bool = True) -> None:
+    """Unless the whole card was applied, it still counts as changed the next time."""
     data = _read(places.fat, cards.FILE, []) or b""
     saved = {"card": _digest(data), "files": _files_digest(read_files(places.fat, cards.parse(data))), "items": record}
     replace_durably(places.own / _RECORD, json.dumps(saved).encode(), 0o600)
-    replace_durably(places.applied, _digest(data).encode(), 0o600)
+    replace_durably(places.applied, _digest(data).encode() if is_whole else b"", 0o600)

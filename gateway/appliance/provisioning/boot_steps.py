@@ -12,7 +12,7 @@ from typing import Final
 
 from gateway.appliance import systemd
 from gateway.appliance.provisioning import ssh
-from gateway.appliance.provisioning.applying import Outcome, apply
+from gateway.appliance.provisioning.applying import Outcome, Scope, apply
 from gateway.appliance.provisioning.disk_growth import GrowthError, grow
 from gateway.appliance.provisioning.effects import Places, give, hold_listeners, hostname
 from gateway.appliance.provisioning.fat import remounted
@@ -32,11 +32,13 @@ _CABLE_S: Final = 5  # for Ethernet auto-negotiation
 _PORT_S: Final = 15  # for a port on USB to appear
 
 
-def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> Outcome:
-    """Run all steps for one boot."""
+def start(
+    facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None], scope: Scope = Scope.ALL, data_bytes: int = 0
+) -> Outcome:
+    """Run all steps for one boot. The data partition grows to ``data_bytes``, by default to the end of the disk."""
     if facts.is_writable:
         try:
-            for line in grow(facts.disk, facts.data, DATA, str(about().get("disk_id", "")), uuid.uuid4):
+            for line in grow(facts.disk, facts.data, DATA, str(about().get("disk_id", "")), uuid.uuid4, data_bytes):
                 say(line)
         except GrowthError as error:
             say(f"data partition: {error}")
@@ -48,7 +50,7 @@ def start(facts: Facts, now_ms: int, stamp: str, say: Callable[[str], None]) -> 
         if not give_all():
             say(f"there is no user {USER}")
     places = dataclasses.replace(PLACES, ports=_ports_at_boot, links=_links_at_boot)
-    outcome = apply(places, lambda: writable(FAT), now_ms, stamp, facts.is_writable)
+    outcome = apply(places, lambda: writable(FAT), now_ms, stamp, facts.is_writable, scope)
     with _reporting_failure(say):
         ssh.enable(outcome.ssh_keys)
     with _reporting_failure(say):
@@ -93,8 +95,10 @@ def _links_at_boot(expected: set[str]) -> list[str]:
 def _hold_sockets(say: Callable[[str], None]) -> None:
     """Let systemd hold the listening sockets, so that they stay open while the broker starts or restarts."""
     try:
-        hold_listeners(PLACES, HELD)
-        systemd.run("systemctl", "daemon-reload")
+        try:
+            hold_listeners(PLACES, HELD)
+        finally:  # a pair has changed other units too
+            systemd.run("systemctl", "daemon-reload")
     except (SettingsError, OSError) as error:
         say(f"{SOCKET}: {error}")
 

@@ -18,6 +18,7 @@ from gateway.appliance.provisioning.network import (
     parse_wifi,
     table_of,
 )
+from gateway.appliance.provisioning.pair_section import PairSection, parse_pair
 from gateway.appliance.provisioning.ssh import parse_keys
 from gateway.appliance.provisioning.topology import parse_networks
 from gateway.broker.auth.passwords import is_name
@@ -33,7 +34,18 @@ BYTES_MAX: Final = 262_144  # a Raspberry Pi would parse a much longer file for 
 SECRET: Final = "password"
 PASSWORD_CHARS_MIN: Final = 8
 PLACEHOLDERS: Final = ("at least 8 characters", "remote password")  # in the shipped file
-_SECTIONS: Final = ("hostname", "ssh_keys", "network", "wifi", "user", "uplink", "collector", "output", "settings")
+_SECTIONS: Final = (
+    "hostname",
+    "ssh_keys",
+    "network",
+    "wifi",
+    "pair",
+    "user",
+    "uplink",
+    "collector",
+    "output",
+    "settings",
+)
 T = TypeVar("T")
 
 
@@ -77,6 +89,7 @@ class Card:
     errors: list[str] = field(default_factory=list)
     is_toml: bool = True
     may_omit: set[str] = field(default_factory=set)  # sections that are certainly absent, rather than misspelled
+    pair: PairSection | None = None
 
     @property
     def network(self) -> Network | None:
@@ -127,6 +140,7 @@ def parse(data: bytes) -> Card:
     card.ssh_keys = read("ssh_keys", table.get("ssh_keys"), parse_keys) or ()
     card.networks = read("network", table.get("network"), parse_networks) or ()
     card.wifi = read("wifi", table.get("wifi"), parse_wifi)
+    card.pair = read("pair", table.get("pair"), parse_pair)
     card.users = rows("user", _user)
     card.uplinks = rows("uplink", _named_table)
     card.collectors = rows("collector", _collector)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any, Final, final
 
-from gateway.appliance.provisioning import card_files, card_users, effects
+from gateway.appliance.provisioning import card_files, card_users, effects, pair_section
 from gateway.appliance.provisioning.card import SECRET, Card, Preset, User, is_secret
 from gateway.appliance.provisioning.card_files import CardFile
 from gateway.appliance.provisioning.effects import Places
@@ -52,6 +52,8 @@ def _items(card: Card) -> Iterator[tuple[str, Mapping[str, Any]]]:
         yield "network", tables if isinstance(tables, dict) else {"entries": tables}
     if card.wifi is not None:
         yield "wifi", dataclasses.asdict(card.wifi)
+    if card.pair is not None:
+        yield "pair", dataclasses.asdict(card.pair)
     yield from ((label(_SETTINGS, key), {key: value}) for key, value in card.settings.items())
     yield from ((label("uplink", row["name"]), row) for row in card.uplinks)
     yield from ((label("output", row["name"]), row) for row in card.outputs)
@@ -99,13 +101,20 @@ class Changes:
         if card.hostname:
             self._apply("hostname", partial(effects.name_machine, places, card.hostname))
         if card.networks:
-            self._apply("network", partial(effects.apply_network, places, card.networks, None))
+            self._apply("network", self._network)
         elif self._has_lost_network():
             if self._step("network", partial(effects.use_dhcp, places)):
                 del self.record["network"]
                 self.applied.add("network")
         if card.wifi is not None:
             self._apply("wifi", partial(effects.apply_network, places, (), card.wifi))
+        if card.pair is not None:
+            self._apply("pair", partial(effects.apply_pair, places, card.pair))
+
+    def _network(self) -> None:
+        if paired := pair_section.stored(self._places.own):
+            pair_section.require_compatible(self._card.pair or paired, self._card.networks)
+        effects.apply_network(self._places, self._card.networks, None)
 
     def apply_gateway(self) -> None:
         with as_owner_of(self._places.data):

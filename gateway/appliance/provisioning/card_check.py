@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 from gateway.appliance.provisioning import card as cards
+from gateway.appliance.provisioning import pair_section
 from gateway.appliance.provisioning.applying import Outcome, apply
 from gateway.appliance.provisioning.card_files import is_name, read_files
 from gateway.appliance.provisioning.effects import Places
@@ -21,8 +22,8 @@ from gateway.common.util.text import TextError
 from gateway.connectors.presets.collector_config import WITHOUT_SPARKPLUG
 
 _SETTINGS = {key.partition(".")[0] for key in TABLE}
-_CARD_ONLY = {"hostname", "ssh_keys", "network", "wifi", "user", "settings"} - _SETTINGS
-_CARD_LINE = re.compile(rb"(^|[\r\n])[^\w#]{0,3}(hostname\W*=|\[+(network|wifi|user|settings)\])|\A{\\rtf")
+_CARD_ONLY = {"hostname", "ssh_keys", "network", "wifi", "pair", "user", "settings"} - _SETTINGS
+_CARD_LINE = re.compile(rb"(^|[\r\n])[^\w#]{0,3}(hostname\W*=|\[+(network|wifi|pair|user|settings)\])|\A{\\rtf")
 
 
 def is_card(path: Path) -> bool:
@@ -88,7 +89,7 @@ def trial(path: Path) -> Outcome:
     with tempfile.TemporaryDirectory(prefix="forebay-card-") as name:
         top = Path(name)
         places = Places(top / "card", top / "own", top / "etc" / cards.FILE, top / "data")
-        for folder in (places.fat, places.own, places.data):
+        for folder in (places.fat, places.own, places.own / pair_section.FOLDER, places.data):
             folder.mkdir()
         (places.own / "machine-id").write_text("0" * 32)
         (places.fat / cards.FILE).write_bytes(read_card(path))

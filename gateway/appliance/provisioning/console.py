@@ -27,6 +27,7 @@ class View(NamedTuple):
     fingerprint: str = ""
     web_port: int | None = 8443
     closed: Collection[str] = ()  # interfaces on which the firewall blocks management
+    has_menu: bool = True
 
 
 def addresses() -> list[str]:
@@ -47,7 +48,8 @@ def screen(view: View) -> str:
         lines += ["", f"  setup code {view.code}", "  Use it with forebay login, or as the password of the user setup."]
         lines += ["  It is valid until there is an admin."]
     lines += [f"  note       {note}" for note in view.notes]
-    lines += ["", "  Enter: refresh   a: add an admin   u: add an operator   r: reboot   f: factory reset", ""]
+    menu = "   a: add an admin   u: add an operator   r: reboot   f: factory reset" if view.has_menu else ""
+    lines += ["", f"  Enter: refresh{menu}", ""]
     return "\n".join(lines)
 
 

@@ -17,11 +17,13 @@ class GrowthError(Exception):
     """The disk could not be changed. The message is one line."""
 
 
-def new_table(dump: str, disk_bytes: int, shipped_id: str, make_id: Callable[[], UUID]) -> str | None:
+def new_table(
+    dump: str, disk_bytes: int, shipped_id: str, make_id: Callable[[], UUID], data_bytes: int = 0
+) -> str | None:
     """Return the new partition table for the output of ``sfdisk --dump``, or None if it needs no change.
 
-    The last partition grows to the end of the disk. A disk that still has ``shipped_id`` gets new ids. Raises
-    GrowthError.
+    The last partition grows to ``data_bytes``, by default to the end of the disk. A disk that still has ``shipped_id``
+    gets new ids. Raises GrowthError.
     """
     head, rows = _parsed(dump)
     if not rows or "label-id" not in head:
@@ -29,7 +31,7 @@ def new_table(dump: str, disk_bytes: int, shipped_id: str, make_id: Callable[[],
     sector = int(head.get("sector-size", SECTOR))
     last = dict(_fields(rows[-1][1]))
     end = (int(last["start"]) + int(last["size"])) * sector
-    grows = disk_bytes - end > SLACK_BYTES
+    grows = int(last["size"]) * sector < data_bytes if data_bytes else disk_bytes - end > SLACK_BYTES
     renamed = head["label-id"].lower() == shipped_id.lower()
     if not grows and not renamed:
         return None
@@ -40,7 +42,11 @@ def new_table(dump: str, disk_bytes: int, shipped_id: str, make_id: Callable[[],
     lines = [f"{key}: {value}" for key, value in head.items() if key in ("label", "label-id", "unit", "sector-size")]
     lines.append("")
     for at, (device, text) in enumerate(rows):
-        fields = [(key, value) for key, value in _fields(text) if not (grows and at == len(rows) - 1 and key == "size")]
+        fields = _fields(text)
+        if grows and at == len(rows) - 1:
+            fields = [(key, value) for key, value in fields if key != "size"]
+            if data_bytes:
+                fields.append(("size", str(data_bytes // sector)))
         if renamed and is_gpt:
             fields = [(key, str(make_id()).upper() if key == "uuid" else value) for key, value in fields]
         lines.append(f"{device} : " + ", ".join(f"{key}={value}" if value else key for key, value in fields))
@@ -64,11 +70,13 @@ def _fields(text: str) -> list[tuple[str, str]]:
     return [(key.strip(), value.strip()) for key, _, value in pairs]
 
 
-def grow(disk: str, data: str, mounted: Path, shipped_id: str, make_id: Callable[[], UUID]) -> list[str]:
+def grow(
+    disk: str, data: str, mounted: Path, shipped_id: str, make_id: Callable[[], UUID], data_bytes: int = 0
+) -> list[str]:
     """Grow the mounted data partition, and return one line per action. Raises GrowthError."""
     steps = []
     dump = _run(["sfdisk", "--dump", disk])
-    table = new_table(dump, _bytes(disk), shipped_id, make_id)
+    table = new_table(dump, _bytes(disk), shipped_id, make_id, data_bytes)
     if table is not None:
         # the other partitions are in use, so update only the last one in the kernel
         _run(["sfdisk", "--no-reread", "--force", "--no-tell-kernel", disk], table)

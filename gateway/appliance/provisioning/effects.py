@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, cast, final
 
-from gateway.appliance.provisioning import setup_code
+from gateway.appliance.provisioning import pair_section, setup_code
 from gateway.appliance.provisioning.card import Preset
 from gateway.appliance.provisioning.host import Ports, damaged_networks, read_host, write_files, write_host
 from gateway.appliance.provisioning.network import CardError, Network, Wifi, with_stored_password
@@ -121,6 +121,10 @@ def apply_network(places: Places, networks: tuple[Network, ...], wifi: Wifi | No
     write_host(places.own, dataclasses.replace(host, networks=networks or host.networks, wifi=wifi), places.ports)
     if networks:
         _remove_damaged_networks(places)
+
+
+def apply_pair(places: Places, section: pair_section.PairSection) -> None:
+    pair_section.store(places.own, section, read_host(places.own).networks, places.links({section.link}))
 
 
 def use_dhcp(places: Places) -> None:

@@ -1,7 +1,7 @@
 """The default-deny nftables firewall of a flashed gateway.
 
 ``forebay-firewall.service`` runs this module before the network starts, and after each change of the settings file or
-the network. It is the only caller of ``nft``. The network does not start until it has succeeded once.
+the network. A box of a pair also reloads it when it takes over. The network does not start until it is loaded.
 
 A side is a network interface, with the services that it offers. The listeners that the loaded rules admit are recorded
 in FIREWALL_STATE.
@@ -21,6 +21,7 @@ from gateway.appliance.provisioning.host import damaged_networks, read_host
 from gateway.appliance.provisioning.network import MANAGEMENT, MQTT, NTP, SSH, Network
 from gateway.appliance.updates.network_check import FIREWALL_STATE
 from gateway.broker.net import served_https
+from gateway.common.installation.pair import FIREWALL_RULES
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
 from gateway.common.system.impersonate import as_owner_of
 from gateway.common.util.files import file_version, replace
@@ -72,14 +73,16 @@ def sides(networks: Sequence[Network], damaged: bool = False) -> dict[str, tuple
     return {**found, **trunks, "*": tuple(service for service in DEFAULT if service not in placed and not damaged)}
 
 
-def ruleset(networks: Sequence[Network], listeners: Collection[Listener], damaged: bool = False) -> str:
+def ruleset(
+    networks: Sequence[Network], listeners: Collection[Listener], damaged: bool = False, pair_rules: Sequence[str] = ()
+) -> str:
     """Return a script that replaces the table in one transaction.
 
     Inbound connections are not tracked: a change applies to open ones too, and clients cannot fill the conntrack table.
     """
     services, listeners = sides(networks, damaged), _exclusive(listeners)
     named = ", ".join(f'"{link}"' for link in services if link != "*")
-    rules = list(_ALWAYS)
+    rules = [*_ALWAYS, *pair_rules]
     for link, allowed in services.items():
         side = f'iifname "{link}" ' if link != "*" else f"iifname != {{ {named} }} " if named else ""
         rules += dict.fromkeys(
@@ -132,8 +135,10 @@ def refresh(root: Path) -> None:
     own = root / "data/appliance"
     if damaged := damaged_networks(own):
         print(f"{', '.join(damaged)}: damaged; only ports with an intact entry offer services", file=sys.stderr)
+    of_pair = root / FIREWALL_RULES
+    pair_rules = of_pair.read_text().splitlines() if of_pair.exists() else []
     script = (root / FIREWALL_STATE).with_suffix(".nft")
-    replace(script, ruleset(read_host(own).networks, [*listeners, *ssh], bool(damaged)).encode(), 0o600)
+    replace(script, ruleset(read_host(own).networks, [*listeners, *ssh], bool(damaged), pair_rules).encode(), 0o600)
     systemd.run("nft", "-f", str(script))
     replace(root / FIREWALL_STATE, json.dumps(listeners).encode(), 0o644)
 

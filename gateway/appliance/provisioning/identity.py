@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
+from gateway.appliance.provisioning import pair_section
 from gateway.appliance.provisioning.effects import Places, hostname, set_keys
 from gateway.appliance.provisioning.host import read_host
 from gateway.appliance.provisioning.topology import static_addresses
@@ -36,7 +37,9 @@ def make_certificate(
     ``hosts`` are further names and addresses for it. ``bind_to`` are the addresses of the new TLS listeners.
     """
     folder, name = places.data / "ca", hostname(places)
-    names = renewal.machine_names(name, [*static_addresses(read_host(places.own).networks), *hosts])
+    pair = pair_section.stored(places.own)
+    floating = [] if pair is None else pair.ips
+    names = renewal.machine_names(name, [*static_addresses(read_host(places.own).networks), *floating, *hosts])
     with as_owner_of(places.data):
         present = flat(tomllib.loads(read(places.settings)))
         if "tls.cert" in present:
@@ -73,13 +76,14 @@ def card_files(places: Places, owners_files: Collection[str]) -> dict[str, bytes
     if der is None:
         return {}
     name = CA_FILE if CA_FILE not in map(str.lower, owners_files) and _is_ours(places.fat) else OTHER_CA_FILE
-    host = hostname(places)
+    host, pair = hostname(places), pair_section.stored(places.own)
+    address = f"{host.partition('.')[0]}.local" if pair is None else pair.ips[0]
     lines = [
         f"Gateway: {host}",
         f"CA certificate: {name}",
         f"SHA-256 fingerprint: {fingerprint(der)}",
         "",
-        f'Compare it with the one that "forebay login {host.partition(".")[0]}.local" shows.',
+        f'Compare it with the one that "forebay login {address}" shows.',
     ]
     text = "".join(f"{line}\r\n" for line in lines)
     return {name: ssl.DER_cert_to_PEM_cert(der).encode(), FINGERPRINT_FILE: text.encode()}

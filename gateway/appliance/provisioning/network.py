@@ -20,7 +20,7 @@ SERVICES: Final = (MQTT, MANAGEMENT, SSH, NTP)
 _HOST: Final = re.compile(
     r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*"
 )
-_INTERFACE: Final = re.compile(r"[A-Za-z0-9_.-]{1,15}")
+INTERFACE: Final = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 _AUTOMATIC: Final = "# the port was chosen automatically"
 _ALLOW: Final = "# allow"  # networkd has no key for the firewall
 _NAME_MAX: Final = 15
@@ -134,7 +134,7 @@ def parse_network(value: object) -> Network:
     table = Section("network", value, tuple(field.name for field in dataclasses.fields(Network)))
     address = _address(table.text("address", DHCP))
     interface = table.text("interface")
-    if interface and not _INTERFACE.fullmatch(interface):
+    if interface and not INTERFACE.fullmatch(interface):
         raise CardError(f'network.interface = "{interface}": expected a name such as "eth0"')
     gateway = table.text("gateway")
     if gateway and not _is_address(gateway):
@@ -301,7 +301,7 @@ def network_from_file(text: str) -> Network:
 
 def chosen_port(text: str) -> str:
     """Return the port that ``network_file`` chose for a static address without an interface, or ""."""
-    found = re.search(f"^{_AUTOMATIC}\nName=({_INTERFACE.pattern})$", text, re.MULTILINE)
+    found = re.search(f"^{_AUTOMATIC}\nName=({INTERFACE.pattern})$", text, re.MULTILINE)
     return found[1] if found else ""
 
 

@@ -6,7 +6,7 @@ import time
 from functools import partial
 
 from gateway.appliance import systemd
-from gateway.appliance.provisioning import firewall, network_trial, topology
+from gateway.appliance.provisioning import firewall, network_trial, pair_section, topology
 from gateway.appliance.provisioning.host import Host, damaged_networks, read_files, read_host
 from gateway.appliance.provisioning.network import chosen_port
 from gateway.appliance.root_service.call import Call, System
@@ -41,6 +41,7 @@ def change(call: Call) -> NetworkChange:
     before = read_host(system.own)
     host = before.changed(call.value("changes", dict))
     if host.networks != before.networks:
+        pair_section.require_compatible(pair_section.stored(system.own), host.networks)
         topology.require_ports(host.networks, ports_of(system))
         current = [address for address in addresses() if address.interface in ports_of(system)]
         topology.require_free_subnets(host.networks, before.networks, current)

@@ -26,6 +26,7 @@ from gateway.appliance.root_service import backup_settings, network
 from gateway.appliance.root_service.call import Call, System
 from gateway.appliance.root_service.power import restart_gateway, stop_gateway
 from gateway.broker.server import start_check
+from gateway.common.installation.pair import is_member
 from gateway.common.installation.privileged import PrivilegedError
 from gateway.common.settings.lock import settings_lock
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
@@ -52,7 +53,8 @@ def restore(call: Call) -> RestoreStatus:
         manifest = backups.verify_upload(descriptor, settings, data_only)
     backups.require_settled_version(manifest, system.root)
     machine, host = manifest.machine, None
-    if machine is not None and system.is_appliance and not data_only:
+    # Each box of a pair keeps its own name and network.
+    if machine is not None and system.is_appliance and not data_only and not is_member(system.root):
         try:
             host = read_host(system.own).changed(machine)
         except CardError as error:

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import re
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
@@ -94,3 +95,8 @@ def read_history(folder: Path) -> UpdateHistory:
 def plain(journal: UpdateHistory) -> StoredHistory:
     values = dataclasses.asdict(journal)
     return {"slots": values["slots"], "pending": values["pending"], "ended": values["ended"]}
+
+
+def release_numbers(version: str) -> list[int]:
+    """Return the form of a version that can be compared."""
+    return [int(part) for part in re.findall(r"\d+", version)[:3]]

@@ -1,4 +1,7 @@
-"""The update operations, shared by the local CLI, the root service and the USB stick unit. They need root."""
+"""The update operations, shared by the local CLI, the root service and the USB stick unit. They need root.
+
+On a box of a pair they include the standby. Its module is imported late, since a single gateway must not load it.
+"""
 
 import fcntl
 import os
@@ -19,6 +22,7 @@ from gateway.appliance.updates.update_steps import LEAVE, Updates, Verdict, down
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.broker.store.db.migrations import MIN_READER, SCHEMA, min_reader_of
 from gateway.broker.store.space import Room, room_of
+from gateway.common.installation.pair import is_member
 from gateway.common.installation.slots import SWITCHING, TRIAL, NoApplianceError, appliance
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
 from gateway.common.status.appliance import NextBoot, UpdateCheck, UpdateStatus
@@ -82,6 +86,10 @@ class Updater:
             updates.require_ready()
             with _verified(updates, source, progress, self._room()) as bundle, self._switching():
                 updates.require_fit(bundle, self._data_min_reader(), no_rollback)
+                if is_member(self._root):
+                    from gateway.appliance.pair.updating import install_on_standby
+
+                    install_on_standby(bundle, no_rollback, progress)
                 network_check.remember(self._root, updates.where.state_dir, updates.where.boot_id)
                 updates.install(bundle, no_rollback, progress)
         return {"boots_next": bundle.holds.version}
@@ -90,20 +98,36 @@ class Updater:
         with _translated():
             return self._updates().status()
 
-    def rollback(self) -> NextBoot:
-        with self._exclusive() as updates, self._switching():
-            return {"boots_next": updates.roll_back(self._data_min_reader())}
+    def rollback(self, data_min_reader: int = 0) -> NextBoot:
+        """A standby has no store, and is told the ``data_min_reader``."""
+        with self._exclusive() as updates:
+            if is_member(self._root):
+                from gateway.appliance.pair.updating import roll_back_standby
+
+                if not roll_back_standby(self._data_min_reader()):
+                    return {"boots_next": updates.where.version}
+            with self._switching():
+                return {"boots_next": updates.roll_back(data_min_reader or self._data_min_reader())}
+
+    def gateway_problem(self, wait_s: float) -> str:
+        """Return "" as soon as this machine's gateway is healthy, or else why it is not."""
+        try:
+            with self._gateway() as settings:
+                return wait_for_health(settings.control_socket, wait_s)
+        except SettingsError as error:  # the other version may accept them
+            return f"the broker cannot start: {error}"
 
     def confirm(self, wait_s: float, failed: str = "") -> Verdict:
         """Keep a trial version if it is healthy. If the result is LEAVE (roll back), the caller must reboot."""
 
         def problem() -> str:
             end, pending = time.monotonic() + wait_s, updates.journal.pending
-            try:
-                with self._gateway() as settings:
-                    reason = wait_for_health(settings.control_socket, wait_s)
-            except SettingsError as error:  # the other version may accept them
-                return f"the broker cannot start: {error}"
+            if is_member(self._root):
+                from gateway.appliance.pair.updating import trial_problem
+
+                reason = trial_problem(self.gateway_problem, wait_s)
+            else:
+                reason = self.gateway_problem(wait_s)
             if reason or (pending is not None and pending.asked):  # a rollback may be the cure for the network
                 return reason
             boot_id = pending.boot_id if pending is not None else ""

@@ -6,12 +6,12 @@ A stick may stay plugged in, so each bundle is installed only once, and never on
 import contextlib
 import hashlib
 import os
-import re
 import sys
 from pathlib import Path
 from typing import Final
 
 from gateway.appliance.updates import update_sources
+from gateway.appliance.updates.update_history import release_numbers
 from gateway.appliance.updates.update_sources import SourceError
 from gateway.appliance.updates.updater import ROOT, UpdateError, Updater
 from gateway.broker.store.db.connection import StoreError
@@ -34,7 +34,7 @@ def install_once(root: Path, bundle: Path) -> tuple[bool, str]:
         if identity in installed:
             return False, f"{bundle.name} was installed before; the stick can be removed"
         found = updater.check(str(bundle), lambda _percent, _step: None)
-        if _numbers(found["version"]) < _numbers(where.version):
+        if release_numbers(found["version"]) < release_numbers(where.version):
             return False, f"{bundle.name} is older than the running version {where.version}; it was not installed"
         _tell(root, f"installing {bundle.name}; do not remove the stick")
         updater.install(str(bundle), False, lambda _percent, _step: None)
@@ -72,10 +72,6 @@ def _identity(bundle: Path) -> str:
     with bundle.open("rb") as file:
         file.seek(max(0, os.fstat(file.fileno()).st_size - _SIGNATURE_BYTES))
         return hashlib.sha256(file.read()).hexdigest()
-
-
-def _numbers(version: str) -> list[int]:
-    return [int(part) for part in re.findall(r"\d+", version)[:3]]
 
 
 if __name__ == "__main__":

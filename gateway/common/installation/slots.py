@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.common.installation.facts import Facts, about, read
+from gateway.common.installation.pair import UNSETTLED
 
 SLOTS: Final = ("a", "b")
 BOOT_ENV: Final = "run/forebay-boot.env"  # the boot disk, its slots and the data partition, as the initramfs found them
@@ -116,5 +117,5 @@ def _remount(boot: Path, how: str) -> None:
 
 
 def may_switch(root: Path) -> bool:
-    """Tell whether the next boot may start another version, which must be able to open the message store."""
-    return (root / TRIAL).exists() or (root / SWITCHING).exists()
+    """Tell whether the next boot or takeover may start another version, which must be able to open the store."""
+    return any((root / marker).exists() for marker in (TRIAL, SWITCHING, UNSETTLED))

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 INTERFACES: Final = Path("/sys/class/net")
+PAIR_LINK: Final = ("169.254.0.1", "169.254.0.2")  # the cable of a standby pair, which no client can reach
 _IPV6: Final = Path("/proc/self/net/if_inet6")
 _SIOCGIFADDR: Final = 0x8915
 _SIOCGIFFLAGS: Final = 0x8913
@@ -25,18 +26,23 @@ class Address(NamedTuple):
 
 def addresses() -> list[Address]:
     """Return each interface's IPv4 address, then the stable global IPv6 addresses."""
-    found = []
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        for name in interfaces():
-            with contextlib.suppress(OSError):  # it has none
-                answer = _ioctl(sock, _SIOCGIFADDR, struct.pack("256s", name.encode()[:15]))
-                found.append(Address(socket.inet_ntoa(answer[20:24]), name))
+    found = [Address(ip, name) for name in interfaces() if (ip := ipv4_of(name))]
     with contextlib.suppress(OSError):
         for line in _IPV6.read_text().splitlines():
             digits, _, _, scope, flags, name = line.split()
             if int(scope, 16) == _GLOBAL_SCOPE and not int(flags, 16) & _IFA_F_TEMPORARY:
                 found.append(Address(str(ipaddress.IPv6Address(int(digits, 16))), name))
-    return found
+    return [address for address in found if address.ip not in PAIR_LINK]
+
+
+def ipv4_of(interface: str) -> str:
+    """Return an interface's first IPv4 address, or ""."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        try:
+            answer = _ioctl(sock, _SIOCGIFADDR, struct.pack("256s", interface.encode()[:15]))
+        except OSError:
+            return ""
+    return socket.inet_ntoa(answer[20:24])
 
 
 def wired_ports() -> list[str]:

@@ -41,7 +41,7 @@ def check(gateway: Gateway, url: str = "") -> UpdateCheck:
     return privileged.update_check(url)
 
 
-@operation("POST", "/update/rollback", ADMIN)
+@operation("POST", "/update/rollback", ADMIN, slow=True)
 def rollback(gateway: Gateway) -> NextBoot:
     """Boot the version in the other slot next."""
     return privileged.update_rollback()
