@@ -181,7 +181,7 @@ class Rules:
         if self._rescuer and (active is None or active.boot_id != self._rescuer):
             return Action.DISCONNECT  # no other disk may overwrite this one
         if view.own.has_address and self._may_serve(view, now):
-            if mirror.peer_is_primary or (self._is_vouched and self._is_thawing(now)):
+            if mirror.peer_is_primary or (mirror.link == Link.CONNECTED and self._is_thawing(now)):
                 return Action.DISCONNECT if now - self._unblocked_at >= ABANDON_S else None
             return Action.START if now - self._vouched_at <= VOUCHED_S else Action.START_IN_DOUBT
         if peer is None or now < self._next_try:
@@ -222,10 +222,11 @@ class Rules:
         mirror, own, peer = view.mirror, view.own, view.peer
         if mirror.link == Link.CONNECTED:
             self._has_dialed, self._refusals, self._rescuer, self._retry_s = False, 0, "", RETRY_S
-            # DRBD has compared the disks. If this one is whole now, it is not the older.
-            self._is_vouched |= mirror.peer_disk != Disk.NONE and peer is not None and peer.condition.was_mirror
-        else:
+        if mirror.link != Link.CONNECTED or self._is_thawing(now):
             self._is_vouched = False
+        elif mirror.peer_disk != Disk.NONE and peer is not None:
+            # DRBD has compared the disks. If this one is whole now, it is not the older.
+            self._is_vouched = peer.condition.was_mirror
         if mirror.link == Link.OFF and self._has_dialed and self._action is None:
             self._has_dialed = False
             self._refusals += 1
@@ -238,7 +239,7 @@ class Rules:
             self.served_alone = True
         if _serving_peer(view) is not None:
             self._served_at = self._yields_until = now
-        if self._is_vouched and not self._is_thawing(now):
+        if self._is_vouched:
             self._vouched_at = now
         if own.has_address or not own.has_cable:
             self._unopposed_at = now
