@@ -38,7 +38,7 @@ def test_boot_runs_every_step_despite_failures_and_respects_a_disk_that_does_not
     machine.make_folder.side_effect = OSError("full")
     machine.apply.return_value = Mock(errors=["typo"], ssh_keys=("key",))
     boot_steps.start(Mock(is_writable=is_writable), 5, "stamp", said.append)
-    assert (machine.grow.called, machine.apply.call_args.args[2:]) == (is_writable, (5, "stamp", is_writable))
+    assert (machine.grow.called, machine.apply.call_args.args[2:5]) == (is_writable, (5, "stamp", is_writable))
     assert said[1:] == ["full", "full", "typo"]
     assert machine.give_all.called and machine.socket.sethostname.called and machine.hold_listeners.called
     machine.ssh.enable.assert_called_once_with(("key",))

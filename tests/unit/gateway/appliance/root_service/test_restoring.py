@@ -24,7 +24,7 @@ from gateway.appliance.root_service.call import Call, System
 from gateway.broker.auth.passwords import Passwords
 from gateway.broker.auth.policy import Access
 from gateway.broker.store.db.migrations import COMPRESSED, create
-from gateway.common.installation import facts, privileged
+from gateway.common.installation import facts, pair, privileged
 from gateway.common.installation.privileged import PrivilegedError
 from gateway.common.installation.slots import SWITCHING, TRIAL
 from gateway.common.settings.file import edited
@@ -269,3 +269,11 @@ def test_restore_waits_for_an_unconfirmed_network_change(call):
     network_trial.begin(call.system.own, Host("new"), list, 60)
     with pytest.raises(PrivilegedError, match="not confirmed yet"):
         restoring.restore(call)
+
+
+def test_box_of_a_pair_keeps_its_name_and_network(service: System, backup: Path) -> None:
+    (service.root / pair.RUNTIME).mkdir()
+    before = read_host(service.own)
+    assert restored(backup)["state"] == "done"
+    assert read_host(service.own) == before
+    assert "boss" in service.places.users.read_text()

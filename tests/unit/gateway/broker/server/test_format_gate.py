@@ -6,6 +6,7 @@ import pytest
 
 from gateway.broker.server.format_gate import PROVEN_MS, FormatGate
 from gateway.broker.store.driver import KEY_RUNNING
+from gateway.common.installation.pair import UNSETTLED
 from gateway.common.installation.slots import SWITCHING, TRIAL
 
 USED = {KEY_RUNNING: 0}
@@ -19,12 +20,12 @@ def test_store_changes_format_after_a_stable_period_on_a_non_appliance_host(tmp_
     assert gate.rows("compressed", 5) == SWITCH and gate.rows("compatible", 2 * PROVEN_MS) == {}
 
 
-@pytest.mark.parametrize("marker", [TRIAL, SWITCHING])
+@pytest.mark.parametrize("marker", [TRIAL, SWITCHING, UNSETTLED])
 @pytest.mark.parametrize("meta", [USED, {}])
 def test_appliance_changes_format_only_after_the_update_is_confirmed(
     tmp_path: Path, marker: str, meta: dict[str, int]
 ) -> None:
-    (tmp_path / "run").mkdir()
+    (tmp_path / marker).parent.mkdir(parents=True)
     for name in ("run/forebay-boot.env", marker):
         (tmp_path / name).touch()
     gate = FormatGate(meta, 0, tmp_path)

@@ -1,0 +1,28 @@
+import pytest
+
+from gateway.appliance.pair import status
+from gateway.appliance.pair.rules import Disk, Link, Mirror
+from tests.unit.gateway.appliance.pair.samples import ACTIVE, EQUAL, SECTION, STANDBY
+
+
+@pytest.mark.parametrize(
+    ("mirror", "other", "text"),
+    [
+        (EQUAL, STANDBY, "protected: "),
+        (EQUAL, None, "unprotected: box b does not answer"),
+        (EQUAL, STANDBY._replace(has_disk=False), "unprotected: the disk of box b has failed"),
+        (EQUAL, STANDBY._replace(has_cable=False), "unprotected: box b has no connection"),
+        (EQUAL, STANDBY._replace(failure="watchdog"), "unprotected: box b has failed: watchdog"),
+        (EQUAL, STANDBY._replace(version="0.5.9"), "unprotected: the standby runs the older version"),
+        (EQUAL._replace(peer_disk=Disk.PARTIAL), STANDBY, "unprotected: the standby's disk is being copied: 40%"),
+        (Mirror(Link.OFF, Disk.WHOLE), STANDBY, "unprotected: the disks are not connected"),
+        (
+            Mirror(Link.OFF, Disk.WHOLE),
+            STANDBY._replace(is_split=True, rescue_error="no room"),
+            "split: nothing is overwritten: no room",
+        ),
+    ],
+)
+def test_state_has_its_reason(mirror, other, text):
+    found = status.describe(SECTION, mirror, ACTIVE, other, "", 47)
+    assert f"{found['state']}: {found['reason']}".startswith(text)

@@ -1,0 +1,108 @@
+import dataclasses
+import socket
+from unittest import mock
+
+import pytest
+
+from gateway.appliance.pair import election, heartbeat, memory, supervisor
+from gateway.appliance.pair.box import Box
+from gateway.appliance.pair.jobs import Result
+from gateway.common.installation.pair import RUNTIME, SWITCH, UNSETTLED, read_status
+from tests.unit.gateway.appliance.pair.samples import EQUAL, SECTION, loopback_ends
+
+
+def stand_in(root, letter, ends):
+    (root / RUNTIME).mkdir(parents=True)
+    box = mock.Mock(Box, root=root, folder=root, ends=ends, section=dataclasses.replace(SECTION, box=letter))
+    answers = {
+        "mirror": EQUAL,
+        "volume_bytes": 1,
+        "partition_bytes": 1,
+        "has_cable": True,
+        "has_volume_errors": False,
+        "take_failure": "",
+        "is_disk_hung": False,
+        "has_valid_clock": True,
+        "create_volume": "volume",
+    }
+    for name, answer in answers.items():
+        getattr(box, name).return_value = answer
+    return box
+
+
+def finished_job(work):
+    try:
+        result = Result(work())
+    except OSError as error:
+        result = Result(error=str(error))
+    return mock.Mock(result=lambda: result)
+
+
+class Pair:
+    """Two supervisors with real heartbeats, on a simulated clock."""
+
+    def __init__(self, top):
+        self.now, self.elected = 0.0, None
+        self.a, self.b = (
+            stand_in(top / letter, letter, ends) for letter, ends in zip("ab", loopback_ends(), strict=True)
+        )
+        with mock.patch("time.monotonic", return_value=self.now):
+            self.supervisors = {
+                "a": supervisor.Supervisor(self.a, "0.6.0", "1"),
+                "b": supervisor.Supervisor(self.b, "0.6.0", "2"),
+            }
+
+    def run(self):
+        for _ in range(24):
+            self.now += heartbeat.INTERVAL_S
+            for each in self.supervisors.values():
+                each._step(self.now)
+            candidates = [letter for letter, each in self.supervisors.items() if each._priority is not None]
+            if self.elected not in candidates:
+                self.elected = min(candidates, default=None)
+
+
+@pytest.fixture
+def pair(tmp_path, monkeypatch):
+    pair = Pair(tmp_path)
+    monkeypatch.setattr(supervisor, "Job", finished_job)
+    monkeypatch.setattr(election, "is_elected", lambda section: section.box == pair.elected)
+    pair.run()
+    yield pair
+    for each in pair.supervisors.values():
+        each._listener.close()
+        each._heartbeats._socket.close()
+
+
+def test_box_a_founds_the_pair(pair):
+    assert (pair.a.start.call_count, pair.b.start.call_count) == (1, 0)
+    assert read_status(pair.b.root)["state"] == "protected"
+    assert memory.load(pair.b.folder).volume_id == "volume"
+
+
+def test_switch_hands_over_once_and_without_doubt(pair):
+    (pair.a.root / SWITCH).touch()
+    pair.run()
+    pair.b.start.assert_called_once_with(in_doubt=False, peer_hostname=socket.gethostname())
+    assert not (pair.a.root / SWITCH).exists()
+
+
+def test_failed_broker_hands_over_with_an_alarm(pair):
+    pair.a.take_failure.return_value = "watchdog"
+    pair.run()
+    found = read_status(pair.b.root)
+    assert (found["this"]["role"], found["reason"]) == ("active", "box a has failed: watchdog")
+
+
+def test_box_that_cannot_stop_reboots(pair):
+    pair.a.stop.side_effect = OSError("busy")
+    pair.supervisors["a"].end()
+    pair.run()
+    assert pair.a.reboot.called
+
+
+def test_trial_of_the_standby_closes_the_gates(pair):
+    assert not (pair.a.root / UNSETTLED).exists()
+    (pair.b.root / supervisor.TRIAL).touch()
+    pair.run()
+    assert (pair.a.root / UNSETTLED).exists()
