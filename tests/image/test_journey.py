@@ -20,8 +20,8 @@ import trustme
 
 from gateway.common.system.clock import read_clocks
 from tests.image.conftest import Built
-from tests.image.laptop import READY, Laptop, boot, fingerprint_on, setup_code_on
-from tests.image.machine import BOOT_S, Machine, free_port
+from tests.image.laptop import READY, Laptop, allow_ssh, boot, fingerprint_on, setup_code_on, ssh
+from tests.image.machine import BOOT_S, MIB, Machine, free_port
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.mqtt.wire_format import WireError
@@ -150,8 +150,8 @@ def test_setup_code_is_invalid_after_setup_and_ssh_is_off(plant: Journey) -> Non
     since = len(plant.first.said())
     plant.first.type("\n")
     assert "setup code" not in plant.first.wait_for(READY, since)
-    with socket.create_connection(("127.0.0.1", plant.first.ports[22]), 120) as ssh, suppress(ConnectionResetError):
-        assert ssh.recv(100) == b""
+    with socket.create_connection(("127.0.0.1", plant.first.ports[22]), 120) as sock, suppress(ConnectionResetError):
+        assert sock.recv(100) == b""
 
 
 def test_uplink_forwards_messages_with_a_client_certificate(plant: Journey) -> None:
@@ -240,6 +240,7 @@ def test_a_usb_stick_updates_the_gateway_once(plant: Journey) -> None:
     subprocess.run(["/sbin/mkfs.vfat", "-F", "32", stick], check=True, capture_output=True)
     subprocess.run(["mcopy", "-i", stick, plant.bundle, "::"], check=True)
     gateway.kill()
+    allow_ssh(gateway)  # for the next step, which then needs no boot of its own
     gateway.extra += ["-device", "qemu-xhci", "-drive", f"if=none,id=stick,format=raw,readonly=on,file={stick}"]
     gateway.extra += ["-device", "usb-storage,drive=stick,removable=on"]
     since = len(gateway.said())
@@ -249,3 +250,16 @@ def test_a_usb_stick_updates_the_gateway_once(plant: Journey) -> None:
     status = plant.laptop.until("--gateway line-4 update status")
     assert (status["slot"], [row["outcome"] for row in status["ended"]]) == ("b", ["confirmed"])
     stick.unlink()
+
+
+def test_a_single_gateway_has_nothing_of_a_pair(plant: Journey) -> None:
+    gateway = plant.spare
+    assert "drbd" not in ssh(gateway, "cat /proc/modules")
+    processes = ssh(gateway, "ps -e -ww -o unit:64,args")
+    assert "forebay.service" in processes
+    assert "keepalived" not in processes and "forebay-pair" not in processes
+    table = json.loads(subprocess.check_output(["/sbin/sfdisk", "--json", gateway.disk]))
+    partitions = table["partitiontable"]["partitions"]
+    assert [partition["name"] for partition in partitions] == gateway.parts
+    data = partitions[-1]
+    assert gateway.disk.stat().st_size - (data["start"] + data["size"]) * 512 < 2 * MIB

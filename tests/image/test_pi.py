@@ -15,7 +15,8 @@ import pytest
 from gateway.appliance.image.initrd import module_name
 from tests.image import device_tree
 from tests.image.conftest import Built
-from tests.image.machine import MIB, unpack
+from tests.image.laptop import allow_ssh, boot, ssh
+from tests.image.machine import MIB, Machine, unpack
 from tests.image.pi import STAGES, Model, faults, mbr_faults, models
 
 IMAGE = "rpi5" if os.environ.get("FOREBAY_IMAGE", "").rstrip("/").endswith("rpi5") else "rpi"
@@ -144,3 +145,19 @@ def test_initrd_can_reboot_the_board(pi: Pi) -> None:
     """The watchdog has no device tree node; its driver is built in."""
     assert "bcm2835_wdt" in pi.early
     assert pi.drives("brcm,bcm2712-pm" if IMAGE == "rpi5" else "brcm,bcm2835-pm")
+
+
+@pytest.mark.usefixtures("pi")
+def test_root_file_system_has_the_drbd_module(built: Built) -> None:
+    files = subprocess.check_output(["unsquashfs", "-l", built.folder / "slot/root.squashfs"], text=True)
+    assert {"drbd", "lru_cache"} <= set(re.findall(r"/(\w+)\.ko\b", files))
+
+
+@pytest.mark.skipif(IMAGE != "rpi", reason="QEMU has no Raspberry Pi 5")
+@pytest.mark.timeout(2400)
+@pytest.mark.usefixtures("pi")
+def test_booted_pi_loads_the_drbd_module(gateway: Machine) -> None:
+    allow_ssh(gateway)
+    gateway.grow(4 << 30)
+    boot(gateway)
+    assert "version: 8.4" in ssh(gateway, "modprobe drbd && cat /proc/drbd")
