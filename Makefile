@@ -36,7 +36,7 @@ SAMPLED = and not exhaustive
 test-all: SAMPLED =
 test-all: compile test test-slow  ## run both tiers on the optimised build, with every case of each matrix, of which test-slow runs a sample
 
-image: $(if $(filter inputs,$(TASK)),.venv/.peers) $(if $(filter test journey inputs recovery import plant syslog replay upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=test, journey, inputs, recovery, import, plant, syslog, replay, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
+image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter test journey inputs recovery import plant syslog replay pair upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=test, journey, inputs, recovery, import, plant, syslog, replay, pair, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
 
 container: $(if $(filter test,$(TASK)),.venv/.peers .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=test tests it with podman

@@ -101,7 +101,7 @@ class Machine:
         command = [*COMMANDS[self._arch], "-m", "1024", "-display", "none", "-nodefaults"]
         command += [] if self.reboots else ["-no-reboot"]
         # writeback gives the guest a write cache, and its flushes reach the file
-        drive = f"file={self.disk},format=raw,cache=writeback"
+        drive = f"file={self.disk},format=raw,cache=writeback,node-name=medium,file.node-name=medium-file"
         restrict = "on" if self.restricted else "off"
         command += ["-netdev", f"user,id=net,restrict={restrict},{forwards}"]
         if self._arch == "pi":
@@ -184,12 +184,23 @@ class Machine:
             time.sleep(1)  # what is sent before the socket closes may be thrown away
 
     def press_power_button(self) -> None:
-        with socket.socket(socket.AF_UNIX) as sock, sock.makefile("rb") as answers:
+        self.qmp("system_powerdown")
+
+    def qmp(self, command: str, arguments: dict[str, Any] | None = None) -> Any:
+        """Run a command of QEMU's monitor, and return its result."""
+        with socket.socket(socket.AF_UNIX) as sock, sock.makefile("rb") as lines:
+            sock.settimeout(120)
             sock.connect(str(self._folder / "qmp.sock"))
-            answers.readline()
-            for command in ("qmp_capabilities", "system_powerdown"):
-                sock.sendall(b'{"execute": "%s"}\n' % command.encode())
-                answers.readline()
+            lines.readline()
+            for request in ({"execute": "qmp_capabilities"}, {"execute": command, "arguments": arguments or {}}):
+                sock.sendall(json.dumps(request).encode() + b"\n")
+                answer = next(answer for answer in map(json.loads, lines) if "event" not in answer)
+                assert "return" in answer, answer
+            return answer["return"]
+
+    def send_signal(self, number: int) -> None:
+        assert self._process is not None
+        self._process.send_signal(number)
 
     def is_running(self) -> bool:
         return self._process is not None and self._process.poll() is None

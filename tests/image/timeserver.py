@@ -1,4 +1,4 @@
-"""A minimal NTP server for chrony on loopback port 123, whose time the test sets."""
+"""A minimal NTP server for chrony on port 123, whose time the test sets."""
 
 import contextlib
 import socket
@@ -15,13 +15,13 @@ _ALIKE_S: Final = 1 << 16  # root delay and dispersion count in these parts of a
 
 
 @contextlib.contextmanager
-def time_server(seconds: float) -> Iterator[list[float]]:
+def time_server(seconds: float, address: str = "127.0.0.1") -> Iterator[list[float]]:
     """Serve a clock that starts at Unix time ``seconds``. Yield the monotonic times of the requests."""
     assert seconds + SINCE_1900_S < ERA_S, "the time protocol's own count begins anew before that"
     begun = time.monotonic()
     asked: list[float] = []
     sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    sock.bind(("127.0.0.1", 123))
+    sock.bind((address, 123))
     sock.settimeout(0.2)
     ending = threading.Event()
 
