@@ -24,7 +24,9 @@ HOUR = 3_600_000
 async def resend(site, since=0, start=1, each_step=None):
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
-    job = Job(SimpleNamespace(turn=turn, history=None), 1, ["historian"], since, site.utc + 9 * HOUR, start)
+    job = Job(
+        SimpleNamespace(turn=turn, history=None, recorder=None), 1, ["historian"], since, site.utc + 9 * HOUR, start
+    )
     await job.run()
     return job.state
 
@@ -128,7 +130,7 @@ async def test_resumed_resend_sends_nothing_from_beyond_its_end():
         site.put(payload=b"%04d" % number)
     received(site)
     turn = SimpleNamespace(router=site.b.router, now=lambda: site.b.now, touch=lambda: site.b.advance(1000))
-    job = Job(SimpleNamespace(turn=turn, history=None), 1, ["historian"], 0, site.utc + HOUR, 1)
+    job = Job(SimpleNamespace(turn=turn, history=None, recorder=None), 1, ["historian"], 0, site.utc + HOUR, 1)
     job.resume(job.state, 0, end)
     await job.run()
     assert received(site) == [0]
@@ -137,7 +139,9 @@ async def test_resumed_resend_sends_nothing_from_beyond_its_end():
 def job_for(site, since=0, until=None, each_step=None):
     b = site.b
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, touch=each_step or (lambda: b.advance(1000)))
-    return Job(SimpleNamespace(turn=turn, history=None), 1, ["historian"], since, until or site.utc + HOUR, 1)
+    return Job(
+        SimpleNamespace(turn=turn, history=None, recorder=None), 1, ["historian"], since, until or site.utc + HOUR, 1
+    )
 
 
 def with_log(topic_filter="#"):
