@@ -23,7 +23,6 @@ global_defs {{
     vrrp_mcast_group4 {_GROUP}
     vrrp_garp_master_refresh 10
     vrrp_higher_prio_send_advert true
-    vrrp_priority -20
     vrrp_no_swap
     max_auto_priority -1
     dynamic_interfaces

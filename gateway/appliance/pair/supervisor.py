@@ -14,7 +14,7 @@ from gateway.appliance.pair import election, memory, status
 from gateway.appliance.pair.box import Box, say
 from gateway.appliance.pair.heartbeat import INTERVAL_S, Heartbeat, Heartbeats, bound_socket
 from gateway.appliance.pair.jobs import Job
-from gateway.appliance.pair.rules import Action, Disk, Link, Mirror, Phase, Rules, View
+from gateway.appliance.pair.rules import Action, Disk, Mirror, Phase, Rules, View
 from gateway.common.installation import pair as files
 from gateway.common.installation.slots import SWITCHING, TRIAL
 from gateway.common.status.pair import PairStatus
@@ -138,8 +138,7 @@ class Supervisor:
             mirror,
             own.as_peer().condition,
             None if other is None else other.as_peer(),
-            # Only a pair that is being created has a whole disk without a volume. A box may have lost its memory.
-            has_volume=bool(self._memory.volume_id) or (mirror.disk == Disk.WHOLE and mirror.link != Link.CONNECTED),
+            has_volume=bool(self._memory.volume_id),
             must_stop=self._is_ending or self._box.has_volume_errors(),
             switch_asked=self._switch_request.exists(),
         )

@@ -21,8 +21,9 @@ _ON_VOLUME: Final = (
     "forebay-trim.service",
 )
 _ONLY_WHILE_SERVING: Final = f"[Unit]\nConditionPathExists=/{SERVING}\n"
-_REPORTS_FAILURE: Final = f"""
+_OF_BROKER: Final = f"""
 [Service]
+CPUWeight=500
 ExecStopPost=+/bin/sh -c '[ $$SERVICE_RESULT = success ] || echo "the broker ended ($$SERVICE_RESULT)" >{FAILURE}'
 """
 
@@ -32,7 +33,7 @@ def hold_back() -> None:
     for unit in _ON_VOLUME:
         drop_in = _DROP_INS / f"{unit}.d" / "pair.conf"
         drop_in.parent.mkdir(parents=True, exist_ok=True)
-        drop_in.write_text(_ONLY_WHILE_SERVING + (_REPORTS_FAILURE if unit == SERVICE else ""))
+        drop_in.write_text(_ONLY_WHILE_SERVING + (_OF_BROKER if unit == SERVICE else ""))
 
 
 def start() -> None:

@@ -3,9 +3,11 @@
 Besides the plant port and the direct link it has a service port, so that SSH works whichever cable is cut.
 """
 
+import contextlib
 import itertools
 import json
 import os
+import select
 import shlex
 import signal
 import subprocess
@@ -34,7 +36,7 @@ class Box:
         self.folder = folder / self.name
         self.folder.mkdir()
         self.is_frozen = self.has_disk_errors = False
-        self._last_status = None
+        self._last_status = self._shell = None
         self.machine = Machine(self.folder, "amd64", built.manifest)
         self.machine.cores, self.machine.reboots, self.machine.ports = 1, True, {}
         unpack(built.image, self.machine.disk)
@@ -54,7 +56,7 @@ class Box:
         """The script works from any shell. Its commands share one connection, since a login takes seconds."""
         namespace = subprocess.check_output(["ip", "netns", "identify", str(os.getpid())], text=True).strip()
         options = ["BatchMode=yes", "StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "IdentitiesOnly=yes"]
-        options += ["LogLevel=ERROR", "ConnectTimeout=15", "ServerAliveInterval=10"]
+        options += ["LogLevel=ERROR", "ConnectTimeout=60", "ServerAliveInterval=30"]
         options += ["ControlMaster=auto", "ControlPersist=600", f"ControlPath={self.folder}/ssh.sock"]
         words = ["ip", "netns", "exec", namespace, "ssh", "-F", "/dev/null", "-i", str(self.folder / "key")]
         words += [*(f"-o{option}" for option in options), "-p", str(self.machine.ports[22]), "root@127.0.0.1"]
@@ -69,6 +71,7 @@ class Box:
         if self.machine.is_running():
             say(f"{self.name}: power off")
         self.machine.kill()
+        self._close_shell()
         self.is_frozen = self.has_disk_errors = False
 
     def destroy(self):
@@ -128,10 +131,29 @@ class Box:
         assert done.returncode == 0, f"{self.name}: {done}"
         return done.stdout.strip()
 
+    def _poll(self, builtins):
+        """Return the line that a lasting shell prints, or "". A new process would cost the guest a second."""
+        if self.is_frozen or not self.machine.is_running():
+            return ""
+        if self._shell is None:
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
+            self._shell = subprocess.Popen([self.folder / "ssh", "exec bash"], bufsize=0, **pipes)
+        with contextlib.suppress(BrokenPipeError):
+            self._shell.stdin.write(f"{builtins}\n".encode())
+            if select.select([self._shell.stdout], [], [], 120)[0] and (line := self._shell.stdout.readline()):
+                return line.decode().strip()
+        self._close_shell()
+        return ""
+
+    def _close_shell(self):
+        if self._shell is not None:
+            with self._shell:
+                self._shell.kill()
+            self._shell = None
+
     def status(self):
         """Return the pair's status as this box sees it, or {} if it tells none."""
-        done = self.attempt(f"cat /{STATUS}")
-        status = json.loads(done.stdout) if done.returncode == 0 else {}
+        status = json.loads(self._poll(f'text=; read -r text </{STATUS}; printf "%s\\n" "$text"') or "{}")
         if status and status != self._last_status:
             roles = f"{status['this']['role']}, the other {status['other']['role']}"
             say(f"{self.name}: {roles}: {status['state']} {status['reason']}")
@@ -145,7 +167,7 @@ class Box:
         return self.status().get("reason", "")
 
     def serves(self):
-        return self.attempt(f"test -e /{SERVING}").returncode == 0
+        return self._poll(f"test -e /{SERVING}; echo $?") == "0"
 
     def broker_run(self):
         """Return an id that changes with each start of the broker, or "" without an answer."""

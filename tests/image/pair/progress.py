@@ -2,8 +2,8 @@
 
 import time
 
-STEP_S = 300  # for a takeover or a delivery
-BOOT_S = 600  # for anything that includes a boot or a copy of the volume
+STEP_S = 450  # for a takeover or a delivery
+BOOT_S = 900  # for anything that includes a boot or a copy of the volume
 
 
 def now_ms():
