@@ -123,6 +123,8 @@ def _leave(why: str) -> None:
 
 
 def _reset() -> None:
+    if pair.is_member():
+        raise RefusedError("nothing was deleted, since the other box has a copy: to reset a pair, flash both boxes")
     ask_for_reset()
     reboot()
 

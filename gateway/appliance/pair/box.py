@@ -18,6 +18,8 @@ from gateway.appliance.provisioning import applying, boot_steps, firewall, pair_
 from gateway.appliance.provisioning.boot_steps import PLACES
 from gateway.appliance.provisioning.effects import hold_listeners
 from gateway.appliance.provisioning.pair_section import PairSection
+from gateway.appliance.root_service import network
+from gateway.appliance.root_service.call import System
 from gateway.broker.auth.renewal import machine_names
 from gateway.common.installation.facts import Facts
 from gateway.common.installation.pair import ROOT
@@ -88,7 +90,13 @@ class Box:
         return volume.has_errors()
 
     def take_failure(self) -> str:
-        return units.take_failure() if self._facts.is_writable else f"its data partition is {self._facts.data_state}"
+        return units.take_failure()
+
+    def defect(self) -> str:
+        """Return what makes this box the worse one to serve, or ""."""
+        if not self._facts.is_writable:
+            return f"its data partition is {self._facts.data_state}"
+        return next((f"{port} has no cable" for port in self.section.interface[1:] if not has_cable(port)), "")
 
     def is_disk_hung(self, now: float) -> bool:
         progress = partition.progress_of(Path(self._facts.disk))
@@ -110,6 +118,13 @@ class Box:
                 time.clock_settime(time.CLOCK_REALTIME, active.clock_ms / 1000)
             if active.clock_is_valid and not clock.was_set():
                 (ROOT / clock.SET_MARK).touch()
+
+    def join(self) -> None:
+        """The other box has the gateway already, so this card must not change it."""
+        try:
+            applying.skip_gateway(PLACES)
+        except OSError as error:
+            say(str(error))
 
     def create_volume(self) -> str:
         if drbd.read().disk == Disk.PARTIAL:
@@ -160,6 +175,8 @@ class Box:
         except OSError as error:  # what counts is that the volume is free
             say(str(error))
         self._release()
+        with contextlib.suppress(OSError):  # nobody can confirm a change of this box's network any more
+            network.revert(System(ROOT, PLACES.settings, PLACES.data, PLACES.own))
 
     def rescue(self, equal_at_ms: int) -> None:
         try:

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance.provisioning.pair_section import PairSection
+from gateway.common.system.addresses import has_cable
 from gateway.common.util.files import replace
 
 CONFIG: Final = "keepalived.conf"  # both are in the runtime folder
@@ -56,13 +57,25 @@ def stand(runtime: Path, priority: int | None) -> None:
 
 
 def is_elected(section: PairSection) -> bool:
+    return _is_local(section.ips[0])
+
+
+def lacks_address(section: PairSection) -> bool:
+    """Tell whether a further port has lost its address, which keepalived adds only at an election."""
+    further = zip(section.ips[1:], section.interface[1:], strict=True)
+    return any(has_cable(port) and not _is_local(ip) for ip, port in further)
+
+
+def _is_local(ip: str) -> bool:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
-            probe.bind((section.ips[0], 0))
+            probe.bind((ip, 0))
         except OSError:
             return False
     return True
 
 
 def firewall_rule(section: PairSection) -> str:
-    return f'iifname "{section.interface[0]}" ip daddr {_GROUP} ip protocol 112 accept'
+    """Admit only advertisements of this pair's first address, since another pair may have the same router id."""
+    first_address = f"@nh,224,32 0x{socket.inet_aton(section.ips[0]).hex()}"  # behind the headers of IP and VRRP
+    return f'iifname "{section.interface[0]}" ip daddr {_GROUP} ip protocol 112 {first_address} accept'

@@ -1,7 +1,7 @@
 """The takeover rules of one box, as a state machine without I/O.
 
-1. A box stands for election if its disk is whole and the other box does not serve. After a boot, it first waits two
-   minutes for the other disk, unless it last served alone.
+1. A box stands for election if its disk is whole and the other box does not serve. After a boot, or if the other has
+   served without it, it first waits two minutes for the other disk, unless it last served alone.
 2. The elected box serves. Unless the other disk has just vouched for its own, it records a gap first.
 3. It stops if its volume fails, or if it is outvoted. For any lesser reason, it stops only if the other can take over.
 4. If DRBD refuses to join the disks, the standby is overwritten only after the active box has queued its messages.
@@ -16,6 +16,7 @@ VOUCHED_S: Final = 2.0  # if the election takes longer after the link's loss, th
 FROZEN_S: Final = 2.0  # between two steps; the other box's DRBD may have dropped this one meanwhile
 THAW_S: Final = 5.0  # until DRBD here has noticed that too
 OUTVOTED_S: Final = 10.0  # without the address; keepalived also drops it briefly when its port is reconfigured
+UNPLUGGED_S: Final = 5.0  # a port is also down briefly when it is reconfigured
 YIELD_S: Final = 15.0  # out of the election after a stop
 ABANDON_S: Final = 30.0  # for a box of which only the kernel still answers
 REDIAL_S: Final = 2.0
@@ -107,6 +108,7 @@ class Rules:
         self._waits_until = now if served_alone else now + ALONE_S
         self._yields_until = now
         self._is_vouched = False
+        self._is_behind = False  # the other box has served without the link
         self._is_stale = False  # it serves from a disk that had probably fallen behind
         # when each of these was last true
         self._stepped_at = now
@@ -114,6 +116,8 @@ class Rules:
         self._vouched_at = -math.inf
         self._unopposed_at = now
         self._unblocked_at = now
+        self._plugged_at = now
+        self._undefeated_at = now
         self._served_at = now
         # joining the disks
         self._has_dialed = False
@@ -136,6 +140,7 @@ class Rules:
             self._frozen_at = now
         self._stepped_at = now
         self._remember(view, now)
+        self._wait_if_behind(view, now)
         action = None
         if self._action is None:
             action = self._as_standby(view, now) if self.phase == Phase.STANDBY else self._as_active(view, now)
@@ -204,7 +209,7 @@ class Rules:
         if peer is None:
             return None
         peer_is_sounder = peer.condition.is_sound and not own.is_sound
-        if can_switch(view) and (view.switch_asked or peer_is_sounder or not own.has_cable):
+        if can_switch(view) and (view.switch_asked or peer_is_sounder or now - self._plugged_at >= UNPLUGGED_S):
             return Action.STOP
         return Action.CONNECT if mirror.link == Link.OFF and now >= self._next_try else None
 
@@ -230,8 +235,6 @@ class Rules:
         if mirror.link == Link.OFF and self._has_dialed and self._action is None:
             self._has_dialed = False
             self._refusals += 1
-        if mirror.link == Link.CONNECTED or self.is_split:
-            self._waits_until = now
 
         if mirror.is_equal:
             self.served_alone = self._is_stale = False
@@ -241,10 +244,24 @@ class Rules:
             self._served_at = self._yields_until = now
         if self._is_vouched:
             self._vouched_at = now
+        if own.has_cable:
+            self._plugged_at = now
         if own.has_address or not own.has_cable:
             self._unopposed_at = now
         if peer is not None or not own.has_address:
             self._unblocked_at = now
+
+    def _wait_if_behind(self, view: View, now: float) -> None:
+        """Without the link, a reboot of the active box or of a switch must not hand the gateway to an old disk."""
+        is_losing = self.is_candidate and view.own.has_cable and not view.own.has_address
+        if not is_losing or self.served_alone:
+            self._undefeated_at = now
+        if view.mirror.link == Link.CONNECTED or (self.is_split and view.peer is not None):
+            self._is_behind, self._waits_until = False, now
+        elif now - self._undefeated_at >= OUTVOTED_S:
+            self._is_behind = True
+        elif self._is_behind and view.own.has_address:
+            self._is_behind, self._waits_until = False, now + ALONE_S
 
 
 def can_switch(view: View) -> bool:

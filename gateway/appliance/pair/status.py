@@ -1,7 +1,7 @@
 """Describe the pair to its owner."""
 
 from gateway.appliance.pair.heartbeat import Heartbeat
-from gateway.appliance.pair.rules import Link, Mirror, Phase
+from gateway.appliance.pair.rules import Disk, Link, Mirror, Phase
 from gateway.appliance.provisioning.pair_section import PairSection
 from gateway.appliance.updates.update_history import release_numbers
 from gateway.common.status.pair import ABSENT, ACTIVE, PROTECTED, SPLIT, STANDBY, UNPROTECTED, PairBox, PairStatus
@@ -45,6 +45,8 @@ def _trouble(letter: str, box: Heartbeat) -> str:
 def _mirror_trouble(mirror: Mirror, copied_percent: int) -> str:
     if mirror.link != Link.CONNECTED:
         return "the disks are not connected"
+    if mirror.disk == mirror.peer_disk == Disk.PARTIAL:
+        return "neither disk has a whole copy: if that lasts, switch both boxes off and flash both"
     return "" if mirror.is_equal else f"the standby's disk is being copied: {copied_percent // 10 * 10}%"
 
 

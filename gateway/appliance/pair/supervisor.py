@@ -24,6 +24,7 @@ ELECTION_STEP_S: Final = 0.1
 SILENT_S: Final = 0.9  # then the rules do without the other box
 ABSENT_S: Final = 5.0  # then the status does
 FAILURE_S: Final = 300.0  # for so long after a failure, a box gets the gateway only as a last resort
+REELECTION_S: Final = 60.0
 STOP_S: Final = 120.0
 HANDOVER_S: Final = 15.0  # for which a box that shuts down stays connected, to vouch for the other
 SAVE_MS: Final = 600_000  # between two saves while only the time has changed
@@ -58,6 +59,7 @@ class Supervisor:
         self._is_ending = False
         self._served_at = -math.inf
         self._priority: int | None = None  # that keepalived has
+        self._next_reelection = -math.inf
         self._status: PairStatus | None = None
 
     def run(self, keep_alive: Callable[[], None]) -> None:
@@ -102,7 +104,7 @@ class Supervisor:
 
         own = own._replace(phase=rules.phase, priority=rules.priority)
         self._heartbeats.send(own)
-        self._tell_keepalived()
+        self._tell_keepalived(own, now)
         self._publish_status(mirror, own, now)
         self._answer_requests()
         if rules.phase != Phase.STANDBY:
@@ -125,7 +127,7 @@ class Supervisor:
             has_address=election.is_elected(box.section),
             has_cable=box.has_cable(),
             has_disk=mirror.disk != Disk.NONE,
-            failure=self._failure if now - self._failed_at < FAILURE_S else "",
+            failure=self._failure if now - self._failed_at < FAILURE_S else box.defect(),
             is_split=rules.is_split and rules.phase == Phase.STANDBY,
             rescue_error=self._rescue_error,
             equal_at_ms=self._memory.equal_at_ms,
@@ -146,6 +148,8 @@ class Supervisor:
     def _remember(self, mirror: Mirror, own: Heartbeat, other: Heartbeat | None) -> None:
         known = self._memory._replace(served_alone=self._rules.served_alone)
         if other is not None:
+            if other.volume_id and not known.volume_id:
+                self._box.join()
             known = known._replace(
                 volume_id=known.volume_id or other.volume_id,
                 peer_is_settled=other.version == own.version and not other.may_change_version,
@@ -217,8 +221,10 @@ class Supervisor:
         elif action in _STARTS and result.error:
             self._failure, self._failed_at = result.error, now
 
-    def _tell_keepalived(self) -> None:
+    def _tell_keepalived(self, own: Heartbeat, now: float) -> None:
         priority = self._rules.priority if self._rules.is_candidate else None
+        if own.has_address and now >= self._next_reelection and election.lacks_address(self._box.section):
+            priority, self._next_reelection = None, now + REELECTION_S  # for one step
         if priority != self._priority:
             election.stand(self._box.root / files.RUNTIME, priority)
             self._priority = priority

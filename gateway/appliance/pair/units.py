@@ -18,9 +18,9 @@ _ON_VOLUME: Final = (
     "forebay-smart.service",
     "forebay-syslog.service",
     "forebay-syslog-restart.path",
-    "forebay-trim.service",
 )
-_ONLY_WHILE_SERVING: Final = f"[Unit]\nConditionPathExists=/{SERVING}\n"
+# DRBD would overwrite all free space on a disk that cannot discard, and copy it to one that was absent.
+_NEVER: Final = ("forebay-trim.service", "fstrim.service")
 _OF_BROKER: Final = f"""
 [Service]
 CPUWeight=500
@@ -30,21 +30,26 @@ ExecStopPost=+/bin/sh -c '[ $$SERVICE_RESULT = success ] || echo "the broker end
 
 def hold_back() -> None:
     """Keep them from starting at boot. This takes effect with systemd's next reload."""
-    for unit in _ON_VOLUME:
+    texts = dict.fromkeys(_ON_VOLUME, f"[Unit]\nConditionPathExists=/{SERVING}\n")
+    texts |= dict.fromkeys(_NEVER, f"[Unit]\nConditionPathExists=!/{RUNTIME}\n")
+    texts[SERVICE] += _OF_BROKER
+    for unit, text in texts.items():
         drop_in = _DROP_INS / f"{unit}.d" / "pair.conf"
         drop_in.parent.mkdir(parents=True, exist_ok=True)
-        drop_in.write_text(_ONLY_WHILE_SERVING + (_OF_BROKER if unit == SERVICE else ""))
+        drop_in.write_text(text)
 
 
 def start() -> None:
     FAILURE.unlink(missing_ok=True)
     (ROOT / SERVING).touch()
-    run("systemctl", "start", "--no-block", _TARGET)
+    # The path unit starts early in a boot, and still watches the file that the volume now hides.
+    run("systemctl", "restart", "--no-block", _TARGET, "forebay-firewall.path")
 
 
 def stop() -> None:
     (ROOT / SERVING).unlink(missing_ok=True)
-    run("systemctl", "stop", _TARGET, *_ON_VOLUME, "forebay-root.service")
+    # During a shutdown, the order of units would make the socket wait for the end of the caller.
+    run("systemctl", "stop", "--job-mode=ignore-dependencies", _TARGET, *_ON_VOLUME, "forebay-root.service")
 
 
 def take_failure() -> str:

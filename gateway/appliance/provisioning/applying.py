@@ -5,6 +5,7 @@ No failure here stops the gateway. Each is reported as a line in ``forebay-error
 """
 
 import contextlib
+import dataclasses
 import hashlib
 import json
 from collections.abc import Callable, Mapping, Sequence
@@ -150,6 +151,16 @@ def apply(
             _as_gateway(places, partial(_tell_broker, list(lines)))
     codes = frozenset(error.parts.code for error in errors if isinstance(error, Message))
     return Outcome([_line(error) for error in errors], is_new, "".join(code), ssh_keys, codes)
+
+
+def skip_gateway(places: Places) -> None:
+    """Count the card's gateway sections as applied, also those that have failed. Raises OSError."""
+    data = _read(places.fat, cards.FILE, [])
+    if data is not None:
+        card = cards.parse(data)
+        record, _ = _last_applied(places, data, card, read_files(places.fat, card))
+        of_gateway = record_of(dataclasses.replace(card, hostname="", networks=(), wifi=None, pair=None))
+        _note_applied(places, record | of_gateway)
 
 
 def _audit_edits(places: Places, now_ms: int, edited: list[str], applied: set[str], has_invalid: bool) -> None:

@@ -88,9 +88,9 @@ def _floating(text: str) -> str:
 
 def is_on_card(fat: Path) -> bool:
     """Tell whether the card's author seems to want a pair. A typing error must not make the box a single gateway."""
-    for path in (*fat.glob("forebay.toml*"), fat / "forebay.txt"):
+    for name in ("forebay.toml", "forebay.toml.txt", "forebay.toml.toml", "forebay.txt"):
         try:
-            with path.open("rb") as file:
+            with (fat / name).open("rb") as file:
                 if _ON_CARD.search(file.read(1 << 20).replace(b"\0", b"")):
                     return True
         except OSError:

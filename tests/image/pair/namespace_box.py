@@ -89,6 +89,12 @@ class NamespaceBox(Box):
     def has_cable(self):
         return True
 
+    def join(self):
+        pass
+
+    def defect(self):
+        return ""
+
     def take_failure(self):
         return ""
 

@@ -55,7 +55,7 @@ def test_7_update_costs_one_switch(plant, built, tmp_path):
         return command.done() and all(confirmed_version(box) == "99.0.0" for box in plant.boxes.values())
 
     active, standby = plant.active(), plant.standby()
-    broker_runs = {}
+    broker_runs, console_before = {}, len(active.machine.said())
     bundle = make_bundle(tmp_path, built, "99.0.0")
     plant.historian.cut_cable()
     with plant.device("update") as device, ThreadPoolExecutor(1) as laptop:
@@ -66,6 +66,7 @@ def test_7_update_costs_one_switch(plant, built, tmp_path):
         device.expect_service()
     bundle.unlink()
     assert list(broker_runs.values()) == [active.name, standby.name]
+    assert "pair: rebooting" not in active.machine.said()[console_before:]  # it has shut down cleanly
     assert plant.active().broker_run() in broker_runs
     plant.historian.connect_cable()
     plant.historian.expect_acknowledged(device)

@@ -6,6 +6,7 @@ import pytest
 
 from gateway.appliance.provisioning.effects import Places
 from gateway.cli import appliance
+from gateway.common.errors import RefusedError
 
 SINGLE_GATEWAY = """
 import pathlib, sys
@@ -38,3 +39,14 @@ def test_console_of_a_standby_shows_the_state_and_has_no_menu(tmp_path, capsys):
     assert shown.count("the pair is protected\n") == 2
     assert "factory reset" not in shown
     assert not answer.called
+
+
+def test_factory_reset_of_a_pair_is_refused(monkeypatch):
+    reset = mock.Mock()
+    monkeypatch.setattr(appliance.pair, "is_member", lambda: True)
+    with (
+        mock.patch.multiple(appliance, read=mock.Mock(), ask_for_reset=reset, reboot=reset),
+        pytest.raises(RefusedError, match="flash both boxes"),
+    ):
+        appliance.reset(yes=True)
+    assert not reset.called

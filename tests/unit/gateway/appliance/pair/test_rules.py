@@ -76,3 +76,19 @@ def test_spare_does_not_inherit_the_word_of_the_box_that_it_replaces(rules):
 
 def test_box_without_a_disk_cannot_vouch(rules):
     assert rules.step(ELECTED._replace(mirror=EQUAL._replace(peer_disk=Disk.NONE)), 0) == Action.START_IN_DOUBT
+
+
+def test_standby_that_has_fallen_behind_lets_the_active_box_return(rules):
+    unelected = ALONE._replace(own=MIRRORING.own)
+    rules.step(MIRRORING, 0)
+    assert actions(rules, unelected, range(1, 60)) == {}
+    assert actions(rules, ALONE, [60]) == {}
+    assert not rules.is_candidate
+    assert actions(rules, unelected, range(61, 182)) == {}
+    assert actions(rules, ALONE, [182]) == {182: Action.START_IN_DOUBT}
+
+
+def test_only_a_lasting_loss_of_the_cable_causes_a_switch(rules):
+    actions(rules, ELECTED, [0])
+    unplugged = ELECTED._replace(own=ELECTED.own._replace(has_cable=False, has_address=False))
+    assert actions(rules, unplugged, range(1, 10)) == {5: Action.STOP}

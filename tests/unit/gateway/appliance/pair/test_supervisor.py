@@ -21,6 +21,7 @@ def stand_in(root, letter, ends):
         "has_cable": True,
         "has_volume_errors": False,
         "take_failure": "",
+        "defect": "",
         "is_disk_hung": False,
         "has_valid_clock": True,
         "create_volume": "volume",
@@ -106,3 +107,16 @@ def test_trial_of_the_standby_closes_the_gates(pair):
     (pair.b.root / supervisor.TRIAL).touch()
     pair.run()
     assert (pair.a.root / UNSETTLED).exists()
+
+
+def test_only_the_box_that_joins_skips_its_card(pair):
+    assert (pair.a.join.call_count, pair.b.join.call_count) == (0, 1)
+
+
+def test_lost_further_address_causes_one_election_and_no_switch(pair, monkeypatch):
+    stand = mock.Mock()
+    monkeypatch.setattr(election, "lacks_address", lambda section: True)
+    monkeypatch.setattr(election, "stand", stand)
+    pair.run()
+    assert [call.args[1] for call in stand.call_args_list] == [None, 3]
+    assert not pair.a.stop.called

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.appliance.provisioning.applying import ERRORS, Scope, apply
+from gateway.appliance.provisioning.applying import ERRORS, Scope, apply, skip_gateway
 from gateway.appliance.provisioning.card import parse
 from gateway.appliance.provisioning.effects import hostname
 from gateway.appliance.provisioning.pair_section import FOLDER, PairSection, is_on_card, stored
@@ -109,6 +109,15 @@ def test_card_of_a_spare_does_not_change_the_gateway(box):
     assert "boss" not in users(active)
     assert "allow_anonymous" not in active.settings.read_text()
     assert (box.fat / "ca.crt").exists()
+
+
+def test_spare_with_a_copy_of_a_wiped_card_has_no_errors(box):
+    assert applied(box, Scope.NEW_BOX, PAIR + USER.replace("boss-secret", "")) != []
+    skip_gateway(box)
+    active = on_volume(box)
+    assert applied(active, Scope.ALL) == []
+    assert not (box.fat / "forebay-errors.txt").exists()
+    assert applied(active, Scope.ALL, 'hostname = "renamed"\n' + card(box)) == []
 
 
 def test_later_edit_keeps_its_secret_until_the_takeover(box):
