@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance import systemd
-from gateway.appliance.pair import channel, drbd, memory, partition, rescue, stores, units, updating, volume
+from gateway.appliance.pair import channel, drbd, memory, partition, rescue, stores, trial, units, updating, volume
 from gateway.appliance.pair.heartbeat import Heartbeat
 from gateway.appliance.pair.link import ends_of
 from gateway.appliance.pair.rules import Disk, Mirror
@@ -64,7 +64,8 @@ class Box:
 
     def close(self) -> None:
         self._release()
-        drbd.down()
+        with contextlib.suppress(OSError):  # a failure would turn a power-off into a reset
+            drbd.down()
 
     # Observations
 
@@ -143,7 +144,7 @@ class Box:
 
     def erase(self) -> None:
         drbd.down()
-        drbd.erase(self._partition)
+        drbd.reset_metadata(self._partition)
         drbd.up(self._partition)
 
     def start(self, in_doubt: bool, peer_hostname: str) -> None:
@@ -180,15 +181,16 @@ class Box:
 
     def rescue(self, equal_at_ms: int) -> None:
         try:
-            drbd.promote(self.ends)
-            volume.mount()
+            with rescue.announcing_failure(self.ends, equal_at_ms):
+                drbd.promote(self.ends)
+                volume.mount()
             say(f"the active box has queued {rescue.send(self.ends, volume.DATA, equal_at_ms)} messages of this disk")
         finally:
             self._release()
 
     def answer(self, accepted: socket.socket, is_active: bool) -> None:
         os.nice(10)  # the gateway comes first
-        as_active = {rescue.VERB: partial(rescue.receive, PLACES), **updating.ACTIVE_HANDLERS}
+        as_active = {rescue.VERB: partial(rescue.receive, PLACES), trial.VERB: trial.answer}
         channel.answer(accepted, self.ends, as_active if is_active else updating.STANDBY_HANDLERS)
 
     def reboot(self, reason: str) -> None:

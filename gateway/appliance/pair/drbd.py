@@ -75,6 +75,11 @@ def erase(partition: Path) -> None:
     """Make the disk a blank one. DRBD must be down."""
     with partition.open("r+b") as device:
         device.write(bytes(1 << 20))  # the superblock
+    reset_metadata(partition)
+
+
+def reset_metadata(partition: Path) -> None:
+    """Make the disk need a full copy. DRBD must be down."""
     run("drbdmeta", "--force", _MINOR, "v08", str(partition), "internal", "create-md")
 
 

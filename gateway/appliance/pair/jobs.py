@@ -39,9 +39,13 @@ class Job:
 
     def interrupt(self) -> None:
         self._process.kill()
+        if self._process.pid is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self._process.pid, signal.SIGKILL)
 
 
 def _run(work: Callable[[], str | None], sender: Connection) -> None:
+    os.setpgid(0, 0)  # so that an interruption also ends its commands
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     os.nice(5)  # heartbeats are more urgent
     try:

@@ -53,6 +53,7 @@ class Supervisor:
         self._listener.listen()
         self._running: Running | None = None
         self._last_action: Action | None = None
+        self._saving: Job | None = None
         self._requests: list[Job] = []
         self._failure, self._failed_at = "", -math.inf
         self._rescue_error = ""
@@ -158,17 +159,22 @@ class Supervisor:
         is_mirrored = mirror.is_equal and other is not None and Phase.SERVING in (own.phase, other.phase)
         if is_mirrored or own.clock_ms < known.equal_at_ms:  # a clock that is behind gives new messages earlier times
             known = known._replace(equal_at_ms=own.clock_ms)
-        self._memory = known
+        before, self._memory = self._memory, known
+        if known.peer_is_settled != before.peer_is_settled:
+            self._set_gates()
 
         if mirror.is_equal and 0 <= known.equal_at_ms - self._saved.equal_at_ms < SAVE_MS:
             known = known._replace(equal_at_ms=self._saved.equal_at_ms)  # an earlier time only makes a rescue longer
-        if known != self._saved:
-            self._saved = known
-            self._set_gates()
-            try:
-                memory.save(self._box.folder, known)
-            except OSError as error:
-                say(f"the pair's state cannot be saved: {error}")
+        self._save(known)
+
+    def _save(self, known: memory.Memory) -> None:
+        """Save in a job, since this loop has to notice a disk that hangs."""
+        if self._saving is not None and (result := self._saving.result()):
+            self._saving = None
+            if result.error:
+                say(f"the pair's state cannot be saved: {result.error}")
+        if self._saving is None and known != self._saved:
+            self._saved, self._saving = known, Job(partial(memory.save, self._box.folder, known))
 
     def _set_gates(self) -> None:
         """Keep new formats and settings out of the volume unless both boxes can read them."""

@@ -34,7 +34,7 @@ VERBS: Final[Mapping[str, Callable[[Call], Mapping[str, object] | None]]] = {
         _bundle(call), call.value("no_rollback", bool), call.progress
     ),
     "update_status": lambda call: _updater(call).status(),
-    "update_rollback": lambda call: _updater(call).rollback(),
+    "update_rollback": lambda call: _updater(call).rollback(progress=call.progress),
     "machine_backup": network.backup,
     "restore": restoring.restore,
     "restore_status": restoring.status,

@@ -128,6 +128,15 @@ class Updates:
         self.journal.write()
         return version
 
+    def cancel_pending(self) -> None:
+        """Boot the running version next, although another was installed."""
+        pending = self.journal.pending
+        if pending is not None and pending.slot != self.where.slot:
+            with writable(self.where.boot):
+                self.loader.set_primary(self.where.slot)
+                self.loader.set_bad(pending.slot)
+            self._failed(pending.version, "it was cancelled before its first boot")
+
     def confirm(self, problem: Callable[[], str], data_min_reader: Callable[[], int] = lambda: 0) -> Verdict:
         """Confirm or roll back a trial, once per boot. ``problem`` says why the gateway is unhealthy, or is ""."""
         pending, slot = self.journal.pending, self.where.slot

@@ -1,6 +1,6 @@
 """The update operations, shared by the local CLI, the root service and the USB stick unit. They need root.
 
-On a box of a pair they include the standby. Its module is imported late, since a single gateway must not load it.
+On a box of a pair they include the standby. That code is imported late, since a single gateway must not load it.
 """
 
 import fcntl
@@ -89,7 +89,8 @@ class Updater:
                 if is_member(self._root):
                     from gateway.appliance.pair.updating import install_on_standby
 
-                    install_on_standby(bundle, no_rollback, progress)
+                    if not install_on_standby(bundle, no_rollback, progress):
+                        return self._stay(updates)
                 network_check.remember(self._root, updates.where.state_dir, updates.where.boot_id)
                 updates.install(bundle, no_rollback, progress)
         return {"boots_next": bundle.holds.version}
@@ -98,14 +99,14 @@ class Updater:
         with _translated():
             return self._updates().status()
 
-    def rollback(self, data_min_reader: int = 0) -> NextBoot:
+    def rollback(self, data_min_reader: int = 0, progress: Progress = lambda _percent, _step: None) -> NextBoot:
         """A standby has no store, and is told the ``data_min_reader``."""
         with self._exclusive() as updates:
             if is_member(self._root):
                 from gateway.appliance.pair.updating import roll_back_standby
 
-                if not roll_back_standby(self._data_min_reader()):
-                    return {"boots_next": updates.where.version}
+                if not roll_back_standby(self._data_min_reader(), updates.status()["other"]["can_boot"], progress):
+                    return self._stay(updates)
             with self._switching():
                 return {"boots_next": updates.roll_back(data_min_reader or self._data_min_reader())}
 
@@ -123,7 +124,7 @@ class Updater:
         def problem() -> str:
             end, pending = time.monotonic() + wait_s, updates.journal.pending
             if is_member(self._root):
-                from gateway.appliance.pair.updating import trial_problem
+                from gateway.appliance.pair.trial import trial_problem
 
                 reason = trial_problem(self.gateway_problem, wait_s)
             else:
@@ -166,6 +167,12 @@ class Updater:
     def reboot(self) -> None:
         with _translated():
             systemd.reboot()
+
+    def _stay(self, updates: Updates) -> NextBoot:
+        """Keep the running version, which the standby now has too."""
+        updates.cancel_pending()
+        (self._root / SWITCHING).unlink(missing_ok=True)
+        return {"boots_next": updates.where.version}
 
     def _updates(self) -> Updates:
         where = appliance(self._root)

@@ -13,7 +13,7 @@ def ended(outcome):
 
 
 def install(version="0.7.0"):
-    updating.install_on_standby(mock.Mock(holds=mock.Mock(version=version)), False, mock.Mock())
+    return updating.install_on_standby(mock.Mock(holds=mock.Mock(version=version)), False, mock.Mock())
 
 
 @contextlib.contextmanager
@@ -23,7 +23,7 @@ def standby(beat=STANDBY):
     requests.request.return_value.__enter__.return_value.receive.return_value = {}
     requests.ask.return_value = ended(CONFIRMED)
     pair = status.describe(SECTION, EQUAL, ACTIVE, beat, "", 0)
-    with mock.patch.multiple(updating, channel=requests, read_status=lambda: pair, _ends=object, POLL_S=0):
+    with mock.patch.multiple(updating, channel=requests, read_status=lambda: pair, own_ends=object, POLL_S=0):
         yield requests
 
 
@@ -59,5 +59,17 @@ def test_old_release_and_unready_standby_are_refused(version, error):
 )
 def test_rollback_spares_the_older_box(version, here, there):
     with standby(STANDBY._replace(version=version)) as requests:
-        assert updating.roll_back_standby(5) == here
+        assert updating.roll_back_standby(5, True, mock.Mock()) == here
     assert requests.ask.called == there
+
+
+def test_standby_is_not_rolled_back_if_the_active_box_cannot_follow():
+    with standby() as requests, pytest.raises(OSError, match="no version to roll back to"):
+        updating.roll_back_standby(5, False, mock.Mock())
+    assert not requests.ask.called
+
+
+def test_older_spare_catches_up_alone():
+    with standby(STANDBY._replace(version="0.5.9")) as requests:
+        assert not install(ACTIVE.version)
+    assert requests.request.called
