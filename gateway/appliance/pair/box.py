@@ -190,7 +190,7 @@ class Box:
 
     def answer(self, accepted: socket.socket, is_active: bool) -> None:
         os.nice(10)  # the gateway comes first
-        as_active = {rescue.VERB: partial(rescue.receive, PLACES), trial.VERB: trial.answer}
+        as_active: dict[str, channel.Handler] = {rescue.VERB: partial(rescue.receive, PLACES), trial.VERB: trial.answer}
         channel.answer(accepted, self.ends, as_active if is_active else updating.STANDBY_HANDLERS)
 
     def reboot(self, reason: str) -> None:
