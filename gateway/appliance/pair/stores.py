@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from gateway.common.errors import NoBrokerError, RefusedError
 
@@ -31,6 +31,12 @@ def note_doubt(data_dir: Path) -> None:
     with _as_rescue_error():
         if (data_dir / DATABASE).exists():
             stale.note(data_dir)
+
+
+def note_split(config: Path, since_ms: int) -> None:
+    """Have the running broker show a gap until ``deliver`` succeeds. Raises RescueError."""
+    with _as_rescue_error():
+        _ask(_settings_in(config).control_socket, cmd="rescue_expect", since=since_ms)
 
 
 def files_to_rescue(data_dir: Path, since_ms: int) -> list[str]:
@@ -70,32 +76,26 @@ def deliver(config: Path, folder: Path, since_ms: int) -> int:
     """
     settings = _settings_in(config)
     with _as_rescue_error():
-        if not any(folder.iterdir()):  # that box had no store
-            return 0
-        state = _run_rescue(settings.control_socket, folder.absolute(), since_ms)
+        state: Resend = _ask(settings.control_socket, cmd="rescue", folder=str(folder.absolute()), since=since_ms)
+        while not state["done"]:  # the broker bounds each of its waits
+            time.sleep(_POLL_S)
+            state = _ask(settings.control_socket, cmd="resend_progress", id=state["id"])
     _audit(settings.data_dir, state)
     if state["error"]:
         raise RescueError(state["error"])
     return state["messages"]
 
 
-def _run_rescue(control_socket: Path, folder: Path, since_ms: int) -> "Resend":
+def _ask(control_socket: Path, **request: object) -> Any:
+    """Wait for a broker that is starting or busy."""
     from gateway.broker.net.control_client import ask
 
-    request: dict[str, object] = {"cmd": "rescue", "folder": str(folder), "since": str(max(since_ms, 0))}
-    answered_at = time.monotonic()
-    while True:  # the broker bounds each of its waits
-        try:
-            state: Resend = ask(control_socket, request)
-        except NoBrokerError:
-            if time.monotonic() - answered_at > BROKER_WAIT_S:
-                raise
-        else:
-            if state["done"]:
-                return state
-            request = {"cmd": "resend_progress", "id": state["id"]}
-            answered_at = time.monotonic()
+    deadline = time.monotonic() + BROKER_WAIT_S
+    while time.monotonic() < deadline:
+        with suppress(NoBrokerError):
+            return ask(control_socket, request)
         time.sleep(_POLL_S)
+    return ask(control_socket, request)
 
 
 def _audit(data_dir: Path, state: "Resend") -> None:

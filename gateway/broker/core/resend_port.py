@@ -19,7 +19,7 @@ from gateway.broker.core.log.durable_queue import is_queued, online
 from gateway.broker.core.log.retention import backlog_bytes, trim_retained_log
 from gateway.broker.core.log.scan import next_batch, pin, schedule_read
 from gateway.broker.core.log.segments import row_of, unpin
-from gateway.broker.core.log.write_stall import disk_behind, uncommitted_bytes
+from gateway.broker.core.log.write_stall import disk_behind, no_room, uncommitted_bytes
 from gateway.broker.core.model.backlog import Backlog
 from gateway.broker.core.model.broker_state import Core, SegmentRead
 from gateway.broker.core.model.log_row import LogRow
@@ -42,6 +42,7 @@ from gateway.common.base.topics import matches
 FILL_PERCENT: Final = 92
 RELEASE_PERCENT: Final = 96  # above this share of the quota, the pinned segments must make room for live traffic
 QUEUE_PERCENT: Final = 90  # copies may fill this share of a queue's own limit; the rest is left to live traffic
+SHORT_QUEUE_PERCENT: Final = 1  # of the quota
 UNCOMMITTED_BYTES: Final = 262_144  # more copies than this would delay the publishers' acknowledgements
 DEFERRED_MS: Final = 30_000  # longer than a collector that acknowledges in batches takes
 SKIP_MIN: Final = ID_BLOCK // 2  # a restart can skip at least this many offsets, although no message is missing
@@ -341,14 +342,15 @@ class ResendPort:
         freed = core.open_commit.freed_bytes + (committing.freed_bytes if committing is not None else 0)
         return quota != 0 and core.quota.fill(quota) - freed > quota * RELEASE_PERCENT // 100
 
-    def obstacle(self, target: Target, size: int, now: int) -> str:
-        """Return why a copy of this size has to wait, or "". A copy must never displace a queued message."""
+    def obstacle(self, target: Target, size: int, now: int, is_rescue: bool = False) -> str:
+        """Return why a copy of this size has to wait, or "". Only in a rescue may it displace a queued message."""
         core = self._core
         if disk_behind(core) or uncommitted_bytes(core) > UNCOMMITTED_BYTES:
             return "the disk does not take the messages"
         quota: i64 = core.limits.store_bytes_max
         fill: i64 = core.quota.fill(quota) + uncommitted_bytes(core) + size
-        if quota and (core.quota.evicting or fill > quota * FILL_PERCENT // 100):
+        is_nearly_full = quota != 0 and (core.quota.evicting or fill > quota * FILL_PERCENT // 100)
+        if is_nearly_full and not (is_rescue and _may_pass_through(core, target)):
             trim_retained_log(core, now)
             if core.open_commit.freed_bytes:
                 core.open_commit.schedule(now)
@@ -390,6 +392,14 @@ class ResendPort:
         copy.cannot_refuse = True
         send_to_owner(core, backlog, now)
         return copy
+
+
+def _may_pass_through(core: Core, target: Target) -> bool:
+    """A forgotten session can keep the store full for ever, so a short queue takes copies as it takes live messages."""
+    backlog = target.backlog
+    if backlog is None or no_room(core):
+        return False
+    return backlog.bytes < core.limits.store_bytes_max * SHORT_QUEUE_PERCENT // 100
 
 
 def _is_nearly_full(core: Core, session: Session, size: int) -> bool:

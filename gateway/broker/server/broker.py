@@ -376,7 +376,9 @@ class Broker:
 
     def _gate_provenance(self, settings: Settings) -> None:
         """Store the provenance of messages only when no earlier release can open the store any more."""
-        self._router.arrivals.set_provenance_stored(not self._format_gate.expects_rollback(settings.store_format))
+        expects_rollback = self._format_gate.expects_rollback(settings.store_format)
+        # Every release that can run a pair knows it, and a rescue needs it for the keys of rows.
+        self._router.arrivals.set_provenance_stored(not expects_rollback or pair.is_member())
 
     def _stamp_rows(self, now: int) -> dict[str, int | str]:
         """Return the metadata to save with the periodic clock stamp: the wear, and a due switch of the format."""

@@ -95,7 +95,15 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "gateway.broker.services.resend.service:Resends",
         lambda settings: False,
         rows=("resend ",),
-        commands=("resend", "resend_check", "resend_progress", "resend_copies", "resend_unnamed", "rescue"),
+        commands=(
+            "resend",
+            "resend_check",
+            "resend_progress",
+            "resend_copies",
+            "resend_unnamed",
+            "rescue",
+            "rescue_expect",
+        ),
         in_status=False,
     ),
     Registration(

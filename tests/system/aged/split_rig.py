@@ -31,6 +31,7 @@ class Split(NamedTuple):
         copy = gateway.folder / "data/rescue"
         shutil.rmtree(copy, ignore_errors=True)
         names = stores.files_to_rescue(source, since)
+        stores.note_split(gateway.config, since)
         stores.require_room(gateway.config, sum((source / name).stat().st_size for name in names))
         for name in names:
             (copy / name).parent.mkdir(parents=True, exist_ok=True)

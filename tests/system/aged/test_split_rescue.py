@@ -11,7 +11,9 @@ import pytest
 
 from gateway.appliance.pair import stores
 from gateway.appliance.pair.stores import RescueError
+from gateway.broker.server import format_gate
 from gateway.broker.services.mapping.clock_wait import ClockWait
+from gateway.common.installation import pair
 from gateway.common.status.outputs import NAME_FILE
 from sparkplug.sparkplug_b_pb2 import Payload
 from tests.support.aged import life
@@ -24,7 +26,7 @@ from tests.support.mqtt.wire_format import Will
 from tests.support.peers.databases import PASSWORD, USER
 from tests.support.process.harness import free_port
 from tests.support.sparkplug import spb_bytes as spb
-from tests.system.aged.history_rig import send_counts
+from tests.system.aged.history_rig import numbers_in, send_counts
 from tests.system.aged.split_rig import cut_power, drained, gaps, serve, split_after
 
 HISTORY_OFF = 'application_log.history = "off"'
@@ -153,6 +155,45 @@ def test_full_store_refuses_and_a_retry_continues(gateway_folder):
         assert split.rescue(gateway) == 200
         assert received + drained(gateway) == list(range(450))
         assert gaps(gateway, split.since) == []
+
+
+def test_store_that_a_forgotten_session_has_filled_lets_the_copies_through(gateway_folder):
+    split = split_after(gateway_folder, lambda gateway: gateway.collector("panel", "works/#").close())
+    with split.run(split.loser) as gateway:
+        life.send_traces(gateway.wire("plc"), range(500, 600))
+    with split.run(split.winner, 200) as gateway:
+        archive = gateway.collector(ARCHIVE, *TOPICS)
+        life.send_traces(gateway.wire("plc"), range(500))
+        split.rescue(gateway)
+        time.sleep(5)
+        assert numbers_in(archive.received) == list(range(600))
+        assert {gap["destination"] for gap in gateway.json("report")["gaps"]} == {"panel"}
+
+
+def test_split_without_a_rescue_is_a_lasting_gap_that_the_owner_can_accept(gateway_folder):
+    split = split_after(gateway_folder)
+    with split.run(split.winner, 200) as gateway:
+        stores.note_split(gateway.config, split.since)
+        time.sleep(1)
+        put_back = cut_power(gateway)
+    put_back()
+    with split.run(split.winner, 210) as gateway:
+        assert ("no_records", None) in gaps(gateway, split.since)
+        gateway.run("report --acknowledge flashed", None)
+        split.rescue(gateway, since=split.at + 190_000)  # of a later split
+        [gap] = [gap for gap in gateway.json("report")["gaps"] if gap["cause"] == "no_records"]
+    assert gap["acknowledged"]
+
+
+@pytest.mark.parametrize("side", ["winner", "loser"])
+def test_collector_that_first_connects_during_the_split(gateway_folder, side):
+    split = split_after(gateway_folder, settings=life.collector_settings("yard", "yard/#"))
+    with split.run(getattr(split, side)) as gateway:
+        drained(gateway, "yard", ["yard/#"])
+    serve(split, split.loser, [1], "yard/count", after_s=30)
+    with split.run(split.winner, 200) as gateway:
+        split.rescue(gateway)
+        assert (drained(gateway, "yard", ["yard/#"]), gaps(gateway, split.since)) == ([1], [])
 
 
 def test_destination_of_the_loser_alone_must_be_added(gateway_folder):
@@ -286,8 +327,8 @@ def send_values(gateway, first):
     time.sleep(5)
 
 
-@pytest.mark.parametrize(("age", "has_same_name"), [(AGED, True), (NEW, False)])
-def test_each_value_of_both_sides_is_one_row(gateway_folder, postgresql, has_same_name):
+@pytest.mark.parametrize(("age", "mishap"), [(AGED, None), (NEW, "other name"), (NEW, "update")])
+def test_each_value_of_both_sides_is_one_row(gateway_folder, postgresql, monkeypatch, mishap):
     output = f"""[[output]]
 name = "db"
 type = "postgresql"
@@ -299,6 +340,8 @@ topics = ["line/#", "spBv1.0/line/#"]
 """
     with virtual_outputs():
         split = split_after(gateway_folder, lambda gateway: send_values(gateway, 100), output)
+        monkeypatch.setattr(pair, "is_member", lambda root=None: True)
+        monkeypatch.setattr(format_gate, "may_switch", lambda root: mishap == "update")
         with split.run(split.loser) as gateway:
             send_values(gateway, 200)
             gateway.run("output pause db")
@@ -308,14 +351,14 @@ topics = ["line/#", "spBv1.0/line/#"]
             time.sleep(2)
             put_back = cut_power(gateway)
         put_back()
-        if not has_same_name:
+        if mishap == "other name":
             (split.loser / "data" / NAME_FILE).write_text("other\n")
         stores.note_doubt(split.winner / "data")
         with split.run(split.winner, 6) as gateway:
             send_values(gateway, 400)
             gateway.machine.skip(200)
             for _ in range(2):
-                assert split.rescue(gateway) == (46 if has_same_name else 23)
+                assert split.rescue(gateway) == (23 if mishap == "other name" else 46)
                 time.sleep(10)
             assert {cause for cause, _ in gaps(gateway, split.since)} <= {"crash"}
             gateway.run(f"backup {gateway_folder}/daily.backup --history")

@@ -107,7 +107,7 @@ class RescueRecords:
         state = self._ledger.state
         if state.unrescued is not None:
             earlier_first, earlier_last = state.unrescued
-            if earlier_last < first:  # that twin was given up
+            if earlier_first < first:  # the folders have been equal since, so that twin was given up
                 self._ledger.pending.add((ALL, ANY, NO_RECORDS, UNCERTAIN), earlier_first, earlier_last)
         state.unrescued = (first, last)
 

@@ -34,7 +34,7 @@ from gateway.broker.store.admin.history_files import FOLDER
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.base.commands import is_command
-from gateway.common.base.destinations import ENGINE_ID, describe, is_replay, output_name
+from gateway.common.base.destinations import ENGINE_ID, describe, output_name
 from gateway.common.status.drop_reasons import DAMAGED
 from gateway.common.status.history import RESET
 from gateway.common.status.outputs import NAME_FILE
@@ -84,8 +84,6 @@ class Rescue(Job):
         self._recorder = context.recorder
         self._records = RescueRecords(context.recorder.ledger)
         self._removed = {known.name for known in context.recorder.ledger.destinations.by_id.values() if known.removed}
-        # While an earlier release may return, the store does not keep a copy's original offset.
-        self._without_keys = set(queues) if context.expects_rollback() else set()
         self._twin: _Twin
         self._left_out = Records()  # by the twin's ids
         self._stopped: set[str] = set()  # the queues that get no more copies in this attempt
@@ -197,9 +195,8 @@ class Rescue(Job):
 
     def _would_double(self, queue: str, stored: StoredMessage) -> bool:
         """Tell whether the twin has delivered a message whose copy could get another key in a database."""
-        if queue in stored.owed_to or ENGINE_ID in stored.owed_to or is_replay(queue):
-            return False
-        return queue in self._without_keys or (self._twin.has_other_name and bool(output_name(queue)))
+        is_delivered = queue not in stored.owed_to and ENGINE_ID not in stored.owed_to
+        return is_delivered and self._twin.has_other_name and bool(output_name(queue))
 
     def _is_required(self, queue: str, stored: StoredMessage) -> bool:
         """Tell whether either folder declares a destination, unless the owner has removed it here."""
@@ -242,7 +239,7 @@ class Rescue(Job):
             if not self._port.has_queue(queue):
                 return "it was removed"
             target = self._port.target(queue, topic)
-            return "" if target is None else self._port.obstacle(target, copy.size, self._turn.now())
+            return "" if target is None else self._port.obstacle(target, copy.size, self._turn.now(), is_rescue=True)
 
         try:
             await self._waits.until_clear(obstacle)

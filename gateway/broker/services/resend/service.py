@@ -110,6 +110,9 @@ class Resends(Service):
             corrected = started["queues"] if request.get("correct_times") else []
             self.context.turn.router.arrivals.correct_copies_for(corrected)
             return started
+        if name == "rescue_expect":
+            self._expect_rescue(since)
+            return None
         if name == "rescue":
             return self._start_rescue(str(request.get("folder", "")), since)
         if name == "resend_copies":
@@ -176,6 +179,16 @@ class Resends(Service):
             job.state["folder"] = folder
         self._run(job)
         return job.state
+
+    def _expect_rescue(self, since: str) -> None:
+        from gateway.broker.services.report.twin import RescueRecords  # few gateways need it
+
+        recorder = self.context.recorder
+        if not since.isdecimal() or recorder is None:
+            raise CommandError("a rescue needs a time in UTC ms, and a store")
+        RescueRecords(recorder.ledger).begin(int(since), max(int(since), self.context.utc()))
+        recorder.commit()
+        self.context.turn.touch()
 
     def _start_rescue(self, folder: str, since: str) -> Resend:
         from gateway.broker.services.resend.rescue import Rescue  # few gateways need it

@@ -48,11 +48,13 @@ def test_files_arrive_whole(tmp_path, store):
         assert rescue.send(ends, tmp_path / "loser", 100_000) == 7
 
 
-@pytest.mark.parametrize("step", ["require_room", "deliver"])
-def test_standby_learns_of_a_failure(tmp_path, store, step):
+@pytest.mark.parametrize("step", ["files_to_rescue", "require_room", "deliver"])
+def test_both_boxes_learn_of_a_failure(tmp_path, store, step):
     getattr(store, step).side_effect = stores.RescueError("no room")
-    with active_box(tmp_path) as ends, pytest.raises(OSError, match="no room"):
-        rescue.send(ends, tmp_path / "loser", 0)
+    with active_box(tmp_path) as ends, pytest.raises((OSError, stores.RescueError), match="no room"):
+        rescue.send(ends, tmp_path / "loser", 100_000)
+    store.note_split.assert_called_once_with(tmp_path / "forebay.toml", 40_000)
+    assert store.deliver.called == (step == "deliver")
 
 
 def test_wrong_key_is_refused(tmp_path, store):
