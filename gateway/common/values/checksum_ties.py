@@ -22,7 +22,7 @@ SERIES_MAX: Final = 50_000  # whose last reading is remembered
 STORED_RUNS_MAX: Final = 20_000  # beyond it, the oldest are forgotten
 STOPPED_MS: Final = 2000  # a time that is further from the arrival is not merely a coarse one
 UNSTORED_RUNS_MAX: Final = 64  # of one series and time
-_VALUE_BITS: Final = 20  # of a position, for the value's number within its message
+VALUE_BITS: Final = 20  # of a position, for the value's number within its message
 _TIE_STRIDE: Final = 7919  # a prime, so that its steps reach every tie
 _FIELDS: Final = 5  # of a stored run
 
@@ -87,7 +87,7 @@ class Origin:
         self.is_copy = is_copy  # its original was delivered with the usual ties, unless others are stored
         self.receiver = receiver
         self.key: int = hash(receiver)
-        self.position: int = offset << _VALUE_BITS  # counts on with each value
+        self.position: int = offset << VALUE_BITS  # counts on with each value
         self.is_logged: bool = offset != 0
         self.arrived = arrived
 
@@ -260,7 +260,7 @@ def _usual_tie(checksum: int) -> int:
 
 def _free_tie(history: SeriesRuns, position: int) -> int:
     """Derive a tie that no run of the history has from a place in the log."""
-    offset = position >> _VALUE_BITS
+    offset = position >> VALUE_BITS
     tie = offset % NS_PER_MS
     while tie in history.ties:
         tie = (tie + _TIE_STRIDE) % NS_PER_MS

@@ -317,6 +317,18 @@ def send_forces(gateway, forces):
     time.sleep(2)
 
 
+def output_to(postgresql):
+    return f"""[[output]]
+name = "db"
+type = "postgresql"
+url = "{postgresql.url()}"
+database = "plant"
+user = "{USER}"
+password = "{PASSWORD}"
+topics = ["line/#", "spBv1.0/line/#"]
+"""
+
+
 def send_values(gateway, first):
     """Send 22 values: undated, dated, and Sparkplug."""
     plc = gateway.wire("plc")
@@ -329,15 +341,7 @@ def send_values(gateway, first):
 
 @pytest.mark.parametrize(("age", "mishap"), [(AGED, None), (NEW, "other name"), (NEW, "update")])
 def test_each_value_of_both_sides_is_one_row(gateway_folder, postgresql, monkeypatch, mishap):
-    output = f"""[[output]]
-name = "db"
-type = "postgresql"
-url = "{postgresql.url()}"
-database = "plant"
-user = "{USER}"
-password = "{PASSWORD}"
-topics = ["line/#", "spBv1.0/line/#"]
-"""
+    output = output_to(postgresql)
     with virtual_outputs():
         split = split_after(gateway_folder, lambda gateway: send_values(gateway, 100), output)
         monkeypatch.setattr(pair, "is_member", lambda root=None: True)
@@ -366,3 +370,27 @@ topics = ["line/#", "spBv1.0/line/#"]
     assert values == [first + step for first in (100, 200, 300, 400) for step in range(22)]
     names = stores.files_to_rescue(split.loser / "data", split.since)
     assert len([name for name in names if name.endswith(".fbh")]) <= 2
+
+
+def send_under_stopped_clock(gateway, topic, stopped_at):
+    plc = gateway.wire("plc")
+    for number in range(10):
+        plc.publish_done(topic, b'{"timestamp":%d,"speed":%d}' % (stopped_at, 100 + number % 2))
+    time.sleep(5)
+
+
+@pytest.mark.parametrize("exact_times", ["true", "false"])
+@pytest.mark.parametrize("topic", ["line/press", "line/oven"])
+def test_stopped_clock_gives_all_rows_or_a_gap(gateway_folder, postgresql, exact_times, topic):
+    with virtual_outputs():
+        split = split_after(gateway_folder, settings=f"{output_to(postgresql)}exact_times = {exact_times}\n")
+        with split.run(split.loser) as gateway:
+            send_under_stopped_clock(gateway, "line/press", split.at)
+        with split.run(split.winner, 30) as gateway:
+            send_under_stopped_clock(gateway, topic, split.at)
+            split.rescue(gateway)
+            time.sleep(10)
+            found = set(gaps(gateway, split.since))
+    rows = sum(row.value in (100, 101) for row in postgresql.rows())
+    assert (rows == 20) == (topic == "line/oven")
+    assert found == (set() if rows == 20 else {("no_records", None)})

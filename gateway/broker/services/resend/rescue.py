@@ -29,6 +29,7 @@ from gateway.broker.services.report.twin import RescueRecords, compare, read_own
 from gateway.broker.services.resend.history_source import messages_of, require_other_folder
 from gateway.broker.services.resend.job import Job
 from gateway.broker.services.resend.rescue_progress import PROGRESS_KEY, RescueProgress, unpack_progress
+from gateway.broker.services.resend.shared_ties import may_collide, read_tied
 from gateway.broker.services.resend.waiting import StoppedError
 from gateway.broker.store.admin.history_files import FOLDER
 from gateway.broker.store.admin.report_reader import read_rows
@@ -38,7 +39,7 @@ from gateway.common.base.destinations import ENGINE_ID, describe, output_name
 from gateway.common.status.drop_reasons import DAMAGED
 from gateway.common.status.history import RESET
 from gateway.common.status.outputs import NAME_FILE
-from gateway.common.status.report import NO_SESSION
+from gateway.common.status.report import NO_RECORDS, NO_SESSION
 from gateway.common.util.threads import in_thread
 
 SAVE_MS: Final = 200  # a crash repeats the copies of this time
@@ -90,6 +91,7 @@ class Rescue(Job):
         self._is_copied = False  # the present message is in some queue
         self._earliest = since or context.utc()  # of the twin's own time
         self._latest = since
+        self._parted_at = 0  # the offset of the first message that only the twin has
 
     def _save(self, position: int) -> None:
         self._saved_messages = self.state["messages"]
@@ -105,7 +107,11 @@ class Rescue(Job):
         try:
             self._twin = await in_thread(partial(_examine, folder, history.data_dir, self.state["from"]))
             await self._check_progress(history, folder)
+            own_tied = await in_thread(partial(read_tied, history.data_dir))  # before the copies add to them
             reading = await self._copy_difference(history, folder)
+            twin_tied = await in_thread(partial(read_tied, folder))
+            if await in_thread(partial(may_collide, own_tied, twin_tied, self._parted_at)):
+                self._note_replaced_rows()
             if (await in_thread((folder / DATABASE).stat)).st_mtime_ns != self._twin.written_ns:
                 raise StoppedError(f"{folder} has changed meanwhile")
         except (StoreError, OSError) as error:
@@ -141,6 +147,11 @@ class Rescue(Job):
                 self._earliest = 0
         return reading
 
+    def _note_replaced_rows(self) -> None:
+        """Either side's rows may be the replaced ones, so the gap lasts until this rescue."""
+        first, last = min(self._earliest, self.state["to"]), max(self._latest, self.state["to"])
+        self._left_out.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), first, last)
+
     async def _note_hole(self, history: Keeper) -> None:
         """The history takes no copies, so a later resend must say that it lacks them."""
         first, last = min(self._earliest, self._latest), self._latest
@@ -169,6 +180,7 @@ class Rescue(Job):
     # One message
 
     async def _rescue(self, stored: StoredMessage) -> None:
+        self._parted_at = self._parted_at or stored.message.offset
         self._is_copied = False
         await self._copy(stored)
         self.state["messages"] += self._is_copied

@@ -1,0 +1,62 @@
+"""Find out whether a folder and its twin may have given the same ties to different readings.
+
+Under a device's stopped clock, both count on from the same state, so their rows replace each other in a database.
+The evidence is the state rows in which each has saved the readings that share a time.
+"""
+
+from collections import Counter
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from gateway.broker.store.admin.report_reader import read_rows
+from gateway.broker.store.db.connection import DATABASE
+from gateway.common.values import checksum_ties
+from gateway.common.values.ties import saved_rows
+from gateway.common.values.ties.rules import POSITIONS_PER_MESSAGE, STOPPED_READINGS
+
+_POSITIONS_BY_PREFIX: Final = {
+    saved_rows.ROW_PREFIX: POSITIONS_PER_MESSAGE,
+    checksum_ties.ROW_PREFIX: 1 << checksum_ties.VALUE_BITS,
+}
+_FIELDS: Final = 5  # of a line in either kind of row
+
+
+class SeriesTime(NamedTuple):
+    digest: int
+    time: int
+    is_exact: bool
+
+
+class TiedReading(NamedTuple):
+    series_time: SeriesTime
+    offset: int
+    line: bytes
+
+
+def read_tied(folder: Path) -> set[TiedReading]:
+    """It blocks, and raises StoreError."""
+    found: set[TiedReading] = set()
+    for prefix, positions in _POSITIONS_BY_PREFIX.items():
+        for _key, row in read_rows(folder / DATABASE, prefix).bridge:
+            for line in row.splitlines():
+                fields = [int(field) for field in line.split() if field.isdigit()]
+                if len(fields) == _FIELDS:
+                    digest, time, position = fields[:3]
+                    series_time = SeriesTime(digest, time, is_exact=prefix == saved_rows.ROW_PREFIX)
+                    found.add(TiedReading(series_time, position // positions, line))
+    return found
+
+
+def may_collide(own: set[TiedReading], twin: set[TiedReading], parted_at: int) -> bool:
+    """``parted_at`` is the offset of the first message that only the twin has, or 0."""
+    own_counts, twin_counts = _count_new(own, twin, parted_at), _count_new(twin, own, parted_at)
+    if own_counts.keys() & twin_counts.keys():
+        return True
+    # Without exact times, ties are given at delivery, so a side that has not delivered has no evidence.
+    counts = [count for series_time, count in (own_counts + twin_counts).items() if not series_time.is_exact]
+    return parted_at > 0 and max(counts, default=0) >= STOPPED_READINGS
+
+
+def _count_new(readings: set[TiedReading], others: set[TiedReading], parted_at: int) -> Counter[SeriesTime]:
+    new = [reading for reading in readings if reading not in others or 0 < parted_at <= reading.offset]
+    return Counter(reading.series_time for reading in new)
