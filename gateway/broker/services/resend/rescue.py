@@ -107,9 +107,9 @@ class Rescue(Job):
         try:
             self._twin = await in_thread(partial(_examine, folder, history.data_dir, self.state["from"]))
             await self._check_progress(history, folder)
-            own_tied = await in_thread(partial(read_tied, history.data_dir))  # before the copies add to them
+            own_tied = await in_thread(partial(read_tied, history.data_dir, is_own=True))  # copies add to them
             reading = await self._copy_difference(history, folder)
-            twin_tied = await in_thread(partial(read_tied, folder))
+            twin_tied = await in_thread(partial(read_tied, folder, is_own=False))
             if await in_thread(partial(may_collide, own_tied, twin_tied, self._parted_at)):
                 self._note_replaced_rows()
             if (await in_thread((folder / DATABASE).stat)).st_mtime_ns != self._twin.written_ns:

@@ -33,11 +33,11 @@ class TiedReading(NamedTuple):
     line: bytes
 
 
-def read_tied(folder: Path) -> set[TiedReading]:
+def read_tied(folder: Path, is_own: bool) -> set[TiedReading]:
     """It blocks, and raises StoreError."""
     found: set[TiedReading] = set()
     for prefix, positions in _POSITIONS_BY_PREFIX.items():
-        for _key, row in read_rows(folder / DATABASE, prefix).bridge:
+        for _key, row in read_rows(folder / DATABASE, prefix, is_own).bridge:
             for line in row.splitlines():
                 fields = [int(field) for field in line.split() if field.isdigit()]
                 if len(fields) == _FIELDS:

@@ -13,12 +13,15 @@ from gateway.broker.store.salvage.write_ahead_log import hidden_commits
 from gateway.common.base.store_batch import Snapshot
 
 
-def read_rows(database: Path, prefix: str) -> Snapshot:
-    """Return ``meta``, the counters, the rows of ``bridge`` with this prefix, and any damage. Raises StoreError."""
+def read_rows(database: Path, prefix: str, is_own: bool = False) -> Snapshot:
+    """Return ``meta``, the counters, the rows of ``bridge`` with this prefix, and any damage. Raises StoreError.
+
+    ``is_own``: this process serves the store, and would release its lock by testing it.
+    """
     if not database.is_file():
         raise StoreError(f"{database}: there is no database")
     try:
-        hidden = retrying(lambda: hidden_commits(database))
+        hidden = [] if is_own else retrying(lambda: hidden_commits(database))
         journal = retrying(lambda: JournalContent(database))
         with closing(retrying(lambda: connect_read_only(database))) as db:
             found = retrying(lambda: _read(db, journal, prefix))
