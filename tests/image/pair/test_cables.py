@@ -146,7 +146,7 @@ def test_3_rescue_without_room_overwrites_nothing(plant):
         fill_volume(box)
     reconnect(plant)
     winner = wait_for_winner(plant)
-    wait_until("the status names the lack of room", lambda: re.search("room|space", winner.reason()))
+    wait_until("the status names the lack of room", lambda: "must stay free" in winner.reason())
     check_for(20, "the other disk is not overwritten", is_untouched)
     plant.api.expect_alarm("pair_split")
     assert is_untouched()
