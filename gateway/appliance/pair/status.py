@@ -54,6 +54,8 @@ def _role_trouble(own: Heartbeat, other: Heartbeat) -> str:
     active, standby = (own, other) if own.phase == Phase.SERVING else (other, own)
     if active.phase != Phase.SERVING:
         return "no box is active yet"
+    if standby.may_change_version:
+        return "the standby is being updated"
     if release_numbers(standby.version) < release_numbers(active.version):
         return f"the standby runs the older version {standby.version}: install the update again"
     return ""

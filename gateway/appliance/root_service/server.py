@@ -16,6 +16,7 @@ from typing import Any, Final
 from gateway.appliance.provisioning.network import CardError
 from gateway.appliance.root_service import journal, network, power, restoring, switching
 from gateway.appliance.root_service.call import Call, System
+from gateway.appliance.updates.choice import updater_for
 from gateway.appliance.updates.update_sources import is_web
 from gateway.appliance.updates.updater import Source, UpdateError, Updater
 from gateway.broker.store.admin.backup import BackupError
@@ -136,7 +137,7 @@ def _receive(connection: socket.socket) -> tuple[str, dict[str, Any], int | None
 
 def _updater(call: Call) -> Updater:
     call.system.require_appliance()
-    return Updater(call.system.root, call.system.config)
+    return updater_for(call.system.root, call.system.config)
 
 
 def _bundle(call: Call) -> Source:

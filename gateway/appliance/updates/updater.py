@@ -1,7 +1,4 @@
-"""The update operations, shared by the local CLI, the root service and the USB stick unit. They need root.
-
-On a box of a pair they include the standby. That code is imported late, since a single gateway must not load it.
-"""
+"""The update operations, shared by the local CLI, the root service and the USB stick unit. They need root."""
 
 import fcntl
 import os
@@ -9,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, final
+from typing import Final
 
 from gateway.appliance import systemd
 from gateway.appliance.updates import network_check, rauc, update_sources
@@ -22,7 +19,6 @@ from gateway.appliance.updates.update_steps import LEAVE, Updates, Verdict, down
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.broker.store.db.migrations import MIN_READER, SCHEMA, min_reader_of
 from gateway.broker.store.space import Room, room_of
-from gateway.common.installation.pair import is_member
 from gateway.common.installation.slots import SWITCHING, TRIAL, NoApplianceError, appliance
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
 from gateway.common.status.appliance import NextBoot, UpdateCheck, UpdateStatus
@@ -52,7 +48,6 @@ def _translated() -> Iterator[None]:
         raise UpdateError(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
 
 
-@final
 class Updater:
     """Runs the update operations. Methods raise UpdateError, and SettingsError or StoreError if the gateway's data
     cannot be read.
@@ -86,13 +81,7 @@ class Updater:
             updates.require_ready()
             with _verified(updates, source, progress, self._room()) as bundle, self._switching():
                 updates.require_fit(bundle, self._data_min_reader(), no_rollback)
-                if is_member(self._root):
-                    from gateway.appliance.pair.updating import install_on_standby
-
-                    if not install_on_standby(bundle, no_rollback, progress):
-                        return self._stay(updates)
-                network_check.remember(self._root, updates.where.state_dir, updates.where.boot_id)
-                updates.install(bundle, no_rollback, progress)
+                self._install(updates, bundle, no_rollback, progress)
         return {"boots_next": bundle.holds.version}
 
     def status(self) -> UpdateStatus:
@@ -101,14 +90,8 @@ class Updater:
 
     def rollback(self, data_min_reader: int = 0, progress: Progress = lambda _percent, _step: None) -> NextBoot:
         """A standby has no store, and is told the ``data_min_reader``."""
-        with self._exclusive() as updates:
-            if is_member(self._root):
-                from gateway.appliance.pair.updating import roll_back_standby
-
-                if not roll_back_standby(self._data_min_reader(), updates.status()["other"]["can_boot"], progress):
-                    return self._stay(updates)
-            with self._switching():
-                return {"boots_next": updates.roll_back(data_min_reader or self._data_min_reader())}
+        with self._exclusive() as updates, self._switching():
+            return {"boots_next": self._roll_back(updates, data_min_reader or self._data_min_reader(), progress)}
 
     def gateway_problem(self, wait_s: float) -> str:
         """Return "" as soon as this machine's gateway is healthy, or else why it is not."""
@@ -123,12 +106,7 @@ class Updater:
 
         def problem() -> str:
             end, pending = time.monotonic() + wait_s, updates.journal.pending
-            if is_member(self._root):
-                from gateway.appliance.pair.trial import trial_problem
-
-                reason = trial_problem(self.gateway_problem, wait_s)
-            else:
-                reason = self.gateway_problem(wait_s)
+            reason = self.gateway_problem(wait_s)
             if reason or (pending is not None and pending.asked):  # a rollback may be the cure for the network
                 return reason
             boot_id = pending.boot_id if pending is not None else ""
@@ -168,11 +146,13 @@ class Updater:
         with _translated():
             systemd.reboot()
 
-    def _stay(self, updates: Updates) -> NextBoot:
-        """Keep the running version, which the standby now has too."""
-        updates.cancel_pending()
-        (self._root / SWITCHING).unlink(missing_ok=True)
-        return {"boots_next": updates.where.version}
+    def _install(self, updates: Updates, bundle: Bundle, no_rollback: bool, progress: Progress) -> None:
+        """The updater of a pair extends this step, ``_roll_back`` and ``gateway_problem``."""
+        network_check.remember(self._root, updates.where.state_dir, updates.where.boot_id)
+        updates.install(bundle, no_rollback, progress)
+
+    def _roll_back(self, updates: Updates, data_min_reader: int, progress: Progress) -> str:
+        return updates.roll_back(data_min_reader)
 
     def _updates(self) -> Updates:
         where = appliance(self._root)

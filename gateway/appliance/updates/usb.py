@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance.updates import update_sources
+from gateway.appliance.updates.choice import updater_for
 from gateway.appliance.updates.update_history import release_numbers
 from gateway.appliance.updates.update_sources import SourceError
 from gateway.appliance.updates.updater import ROOT, UpdateError, Updater
@@ -28,7 +29,7 @@ _SIGNATURE_BYTES: Final = 65_536  # a bundle ends with its signature, which cove
 def install_once(root: Path, bundle: Path) -> tuple[bool, str]:
     """Return whether the bundle was installed, and a line for the user."""
     try:
-        where, updater = appliance(root), Updater(root)
+        where, updater = appliance(root), updater_for(root)
         ledger = where.state_dir / _INSTALLED
         installed, identity = ledger.read_text().split() if ledger.exists() else [], _identity(bundle)
         if identity in installed:

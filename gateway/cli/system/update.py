@@ -171,10 +171,11 @@ def _local(root: Path, config: Path | None = None, data_dir: str | None = None) 
     """Yield this machine's updater. The root service uses the same updater for remote commands."""
     if not sys.platform.startswith("linux"):
         raise UsageError("this machine is no gateway: use --gateway NAME after forebay login")
-    from gateway.appliance.updates.updater import UpdateError, Updater
+    from gateway.appliance.updates.choice import updater_for
+    from gateway.appliance.updates.updater import UpdateError
 
     try:
-        yield Updater(root, config, data_dir)
+        yield updater_for(root, config, data_dir)
     except UpdateError as error:
         raise RefusedError(str(error)) from None
 

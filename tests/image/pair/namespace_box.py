@@ -60,8 +60,10 @@ class NamespaceBox(Box):
         (self.root / "primary").touch()
         self.provision()
         command = [sys.executable, "-m", "gateway", "run", "--config", self.places.settings]
-        with socket.create_server(("0.0.0.0", 1883)) as listener:
-            broker = subprocess.Popen(["sh", "-c", ACTIVATE, "sh", *command], stdin=listener)
+        with socket.create_server(("0.0.0.0", 1883)) as listener:  # the broker dies with the supervisor's group
+            broker = subprocess.Popen(
+                ["sh", "-c", ACTIVATE, "sh", *command], stdin=listener, process_group=os.getppid()
+            )
         (self.root / "primary").write_text(str(broker.pid))
 
     def stop(self):

@@ -14,6 +14,7 @@ from tests.unit.gateway.appliance.pair.samples import ACTIVE, EQUAL, SECTION, ST
         (EQUAL, STANDBY._replace(has_cable=False), "unprotected: box b has no connection"),
         (EQUAL, STANDBY._replace(failure="watchdog"), "unprotected: box b has failed: watchdog"),
         (EQUAL, STANDBY._replace(version="0.5.9"), "unprotected: the standby runs the older version"),
+        (EQUAL, STANDBY._replace(may_change_version=True), "unprotected: the standby is being updated"),
         (EQUAL._replace(peer_disk=Disk.PARTIAL), STANDBY, "unprotected: the standby's disk is being copied: 40%"),
         (Mirror(Link.OFF, Disk.WHOLE), STANDBY, "unprotected: the disks are not connected"),
         (

@@ -75,6 +75,13 @@ def test_confirm_does_nothing_before_an_update_has_booted(root: Path) -> None:
     assert updates(root).journal.pending is not None
 
 
+def test_cancelled_update_does_not_boot(root: Path) -> None:
+    installed(root)
+    updates(root).cancel_pending()
+    assert boot_next(root, "second") == "a"
+    assert updates(root).confirm(never).result == NOTHING
+
+
 def test_healthy_update_is_kept(root: Path) -> None:
     installed(root)
     assert boot_next(root, "second") == "b"
