@@ -242,6 +242,8 @@ class Rules:
             self.served_alone = True
         if _serving_peer(view) is not None:
             self._served_at = self._yields_until = now
+        elif self.phase != Phase.STANDBY and mirror.peer_disk == Disk.WHOLE:  # the other box can take over
+            self._served_at = now
         if self._is_vouched:
             self._vouched_at = now
         if own.has_cable:

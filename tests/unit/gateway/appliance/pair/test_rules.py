@@ -92,3 +92,9 @@ def test_only_a_lasting_loss_of_the_cable_causes_a_switch(rules):
     actions(rules, ELECTED, [0])
     unplugged = ELECTED._replace(own=ELECTED.own._replace(has_cable=False, has_address=False))
     assert actions(rules, unplugged, range(1, 10)) == {5: Action.STOP}
+
+
+def test_box_with_a_failed_disk_does_not_reboot_while_the_other_takes_over(rules):
+    actions(rules, ELECTED, range(200))
+    diskless = ELECTED._replace(mirror=EQUAL._replace(disk=Disk.NONE))
+    assert actions(rules, diskless, range(200, 321)) == {200: Action.STOP, 320: Action.REBOOT}
