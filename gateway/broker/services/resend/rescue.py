@@ -35,7 +35,7 @@ from gateway.broker.store.admin.history_files import FOLDER
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.base.commands import is_command
-from gateway.common.base.destinations import ENGINE_ID, describe, output_name
+from gateway.common.base.destinations import ENGINE, describe, kind_of, output_name
 from gateway.common.status.drop_reasons import DAMAGED
 from gateway.common.status.history import RESET
 from gateway.common.status.outputs import NAME_FILE
@@ -194,7 +194,7 @@ class Rescue(Job):
         declared = [queue for queue in self.state["queues"] if self._port.target(queue, topic) is not None]
         queues = [queue for queue in declared if not self._would_double(queue, stored)]
         for queue in [*stored.owed_to, *stored.awaited_by]:
-            if queue in declared or (queue == ENGINE_ID and declared):  # the copies bypass NATS or Kafka
+            if queue in declared or (kind_of(queue) == ENGINE and declared):  # the copies bypass NATS or Kafka
                 continue
             is_required = self._is_required(queue, stored)
             if (is_required or queue in self.undeclared) and self._port.target(queue, topic) is not None:
@@ -207,7 +207,7 @@ class Rescue(Job):
 
     def _would_double(self, queue: str, stored: StoredMessage) -> bool:
         """Tell whether the twin has delivered a message whose copy could get another key in a database."""
-        is_delivered = queue not in stored.owed_to and ENGINE_ID not in stored.owed_to
+        is_delivered = queue not in stored.owed_to and ENGINE not in map(kind_of, stored.owed_to)
         return is_delivered and self._twin.has_other_name and bool(output_name(queue))
 
     def _is_required(self, queue: str, stored: StoredMessage) -> bool:

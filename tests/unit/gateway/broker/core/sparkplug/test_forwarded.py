@@ -98,7 +98,9 @@ async def test_each_resend_gives_the_points_of_the_first_delivery():
     turn.touch = lambda: (tiers.wait(10), settle(link))
     for number in (1, 2):
         tiers.wait(5000)
-        await Job(SimpleNamespace(turn=turn, history=None), number, ["$uplink/up"], 0, T0 + 10**8, 1).run()
+        await Job(
+            SimpleNamespace(turn=turn, history=None, recorder=None), number, ["$uplink/up"], 0, T0 + 10**8, 1
+        ).run()
         turn.touch()
         assert tiers.central.points() == first
 
