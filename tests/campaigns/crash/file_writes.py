@@ -32,7 +32,7 @@ from gateway.broker.server import listener_trial
 from gateway.broker.services.alarms import service as alarms
 from gateway.broker.services.engine.factory import identity
 from gateway.broker.services.report.witness import Witness, read_witness, write_witness
-from gateway.broker.store.admin import backup
+from gateway.broker.store.admin import backup, stale
 from gateway.broker.store.admin.restore import Confinement, restore
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.damage.quarantine import quarantine
@@ -233,6 +233,8 @@ WRITES = {
         lambda folder: write_witness(folder, Witness(mark=7)),
         view=lambda folder: {"mark": (read_witness(folder) or Witness()).mark},
     ),
+    "note of a stale store": Write(stale.note),
+    "end of that note": Write(stale.clear, stale.note),
     "alarms": Write(save_alarms, having({alarms.FILE: "[]"})),
     "input state": Write(lambda folder: saved.save(folder / "plc.json", saved.Saved(handles=7))),
     "engine identity": Write(identity),
