@@ -395,9 +395,12 @@ class _Summary:
         It stays open for the other destinations. From that gateway's end until this one's start, none was running.
         """
         own = [gap._replace(id=destination.id) for destination in self.receivers_at(gap.last)]
-        rescued = {each: until for each in own if (until := self._filled.until(each)) is not None}
-        prolonged = [each for each in rescued if 0 < self._filled.latest(each).gap_end < gap.last]
-        rescued = {each: until for each, until in rescued.items() if each not in prolonged}
+        rescued: dict[Gap, int] = {}
+        for each in own:
+            if (until := self._filled.until(each)) is not None:
+                has_grown_since = 0 < self._filled.latest(each).gap_end < gap.last
+                if not has_grown_since:
+                    rescued[each] = until
         if not rescued:
             return [gap]
         self.filled_gaps += [each._replace(last=until) for each, until in rescued.items()]

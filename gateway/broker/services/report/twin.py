@@ -56,12 +56,7 @@ def compare(own: Stored, twin: Stored, left_out: Records, first: int, last: int)
     query = Query(first, clip=True)
     twin_gaps = summary.recorded_gaps(twin, query)
     twin_gaps += [Gap(*key, *interval) for key, intervals in left_out.intervals.items() for interval in intervals]
-    twin_stale = [gap for gap in twin_gaps if gap.cause == RESTORE]
-    explained = [
-        (queue, gap)
-        for queue, gap in summary.restore_gaps(own, query)
-        if gap.first <= last and not any(other.first <= gap.last and gap.first <= other.last for other in twin_stale)
-    ]
+    explained = _explained(summary.restore_gaps(own, query), twin_gaps, last)
     stale_periods = {(gap.first, gap.last) for _queue, gap in explained}
 
     known: dict[tuple[int, str, str], list[Gap]] = {}
@@ -78,6 +73,17 @@ def compare(own: Stored, twin: Stored, left_out: Records, first: int, last: int)
             id = own_ids.get(gap.id, ALL)
             new += _unless_known(gap._replace(id=id), known.get((id, gap.source, gap.cause), []))
     return Findings(new, explained)
+
+
+def _explained(own_stale: list[tuple[str, Gap]], twin_gaps: list[Gap], last: int) -> list[tuple[str, Gap]]:
+    """Keep the gaps that began before the twin's end, unless it was stale then too."""
+    twin_stale = [gap for gap in twin_gaps if gap.cause == RESTORE]
+    explained = []
+    for queue, gap in own_stale:
+        were_both_stale = any(other.first <= gap.last and gap.first <= other.last for other in twin_stale)
+        if gap.first <= last and not were_both_stale:
+            explained.append((queue, gap))
+    return explained
 
 
 def _parts_within(gap: Gap, periods: set[tuple[int, int]]) -> list[Gap]:
