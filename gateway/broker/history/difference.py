@@ -4,7 +4,7 @@ Both have given the same offsets to different messages since they parted, so mes
 """
 
 import hashlib
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
 from itertools import chain
 from pathlib import Path
@@ -31,14 +31,27 @@ def only_in_twin(twin: Reading, since: int, data_dir: Path, end: int) -> Generat
     first = next(candidates, None)
     if first is None:
         return
-    reading = Reading(data_dir, Selection(first=first.message.offset, end=end), with_queues=True)
+    yield from _without(chain([first], candidates), _own_reading(data_dir, first.message.offset, end))
+
+
+def only_in_own(twin: Reading, data_dir: Path, first: int, end: int) -> Iterator[StoredMessage]:
+    """Return the running broker's messages between two offsets, unless the twin has them."""
+    return _without(_own_reading(data_dir, first, end), twin)
+
+
+def _own_reading(data_dir: Path, first: int, end: int) -> Reading:
+    reading = Reading(data_dir, Selection(first=first, end=end), with_queues=True)
     reading.is_in_broker = True
-    with closing(iter(reading)) as own_messages:
-        own = next(own_messages, None)
-        for stored in chain([first], candidates):
-            while own is not None and own.message.offset < stored.message.offset:
-                own = next(own_messages, None)
-            if own is None or fingerprint(own.message) != fingerprint(stored.message):
+    return reading
+
+
+def _without(messages: Iterable[StoredMessage], excluded: Reading) -> Iterator[StoredMessage]:
+    with closing(iter(excluded)) as others:
+        other = next(others, None)
+        for stored in messages:
+            while other is not None and other.message.offset < stored.message.offset:
+                other = next(others, None)
+            if other is None or fingerprint(other.message) != fingerprint(stored.message):
                 yield stored
 
 

@@ -9,6 +9,7 @@ from gateway.broker.history.index import NUMBER_MAX, Span, spans_of
 from gateway.common.base.limits import Collector
 from gateway.common.base.topics import matches
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions
+from gateway.common.values.model import Value
 from gateway.common.values.reader import Reading
 from gateway.common.values.sparkplug_wire import UnusualError, timestamps_in
 
@@ -30,12 +31,15 @@ class OwnTimes:
         """Return UTC ms. A value without a time of its own adds none."""
         if message.topic.startswith(b"spBv1.0/") and not message.topic.startswith(b"spBv1.0/STATE/"):
             return {time for time in _of_sparkplug(message.payload) if 0 < time < NUMBER_MAX}
+        return {value.time for value in self.plain_values(message)} - {0, message.arrived_utc}
+
+    def plain_values(self, message: Message) -> list[Value]:
         topic = message.topic.decode(errors="replace")
         is_synchronised = message.clock_state == SYNCHRONISED
         reading = Reading(topic, message.payload, message.arrived_utc, is_synchronised, self.options_of(topic))
         while not reading.advance():  # other threads can run between the steps
             pass
-        return {value.time for value in reading.result.values} - {0, message.arrived_utc}
+        return reading.result.values
 
     def far_from_arrival(self, messages: Iterable[Message]) -> list[Span]:
         """Return the times that an index must list, because the arrivals do not lead to them."""

@@ -5,6 +5,7 @@ import shutil
 import time
 from contextlib import closing
 from types import SimpleNamespace
+from typing import NamedTuple
 from unittest import mock
 
 import pytest
@@ -372,25 +373,60 @@ def test_each_value_of_both_sides_is_one_row(gateway_folder, postgresql, monkeyp
     assert len([name for name in names if name.endswith(".fbh")]) <= 2
 
 
-def send_under_stopped_clock(gateway, topic, stopped_at):
+class StoppedClock(NamedTuple):
+    to_loser: list[int]
+    to_winner: list[int]
+    rows: int
+    has_gap: bool = True
+    winner_device: str = "press"
+    exact_times: str = "true"
+    is_sparkplug: bool = False
+    is_paused: bool = False
+    interval_s: int = 0
+    settings: str = ""
+
+
+RETURNING = [100, 101] * 3
+STOPPED_CLOCKS = {
+    "both sides": StoppedClock(RETURNING, RETURNING, 6),
+    "one value each": StoppedClock([100], [101], 1),
+    "sparkplug": StoppedClock([100], [101], 1, is_sparkplug=True),
+    "undelivered checksums": StoppedClock(RETURNING, RETURNING, 6, exact_times="false", is_paused=True),
+    "no history": StoppedClock([102], RETURNING, 6, settings=HISTORY_OFF),
+    "may still come": StoppedClock(RETURNING, [], 6, interval_s=1),
+    "retransmission": StoppedClock([100], [100], 1, has_gap=False),
+    "rebirth": StoppedClock([100], [100], 1, has_gap=False, is_sparkplug=True),
+    "two devices": StoppedClock(RETURNING, RETURNING, 12, has_gap=False, winner_device="oven"),
+}
+
+
+def send_under_stopped_clock(gateway, case, device, stopped_at, speeds):
+    if case.is_paused:
+        gateway.run("output pause db")
+        time.sleep(2)
     plc = gateway.wire("plc")
-    for number in range(10):
-        plc.publish_done(topic, b'{"timestamp":%d,"speed":%d}' % (stopped_at, 100 + number % 2))
+    for speed in speeds:
+        if case.is_sparkplug:
+            plc.publish(f"spBv1.0/line/NBIRTH/{device}", spb.nbirth(0, 0, stopped_at, spb.metric("speed", speed)))
+        else:
+            plc.publish_done(f"line/{device}", b'{"timestamp":%d,"speed":%d}' % (stopped_at, speed))
+        time.sleep(case.interval_s)
     time.sleep(5)
 
 
-@pytest.mark.parametrize("exact_times", ["true", "false"])
-@pytest.mark.parametrize("topic", ["line/press", "line/oven"])
-def test_stopped_clock_gives_all_rows_or_a_gap(gateway_folder, postgresql, exact_times, topic):
+@pytest.mark.parametrize("case", STOPPED_CLOCKS.values(), ids=STOPPED_CLOCKS)
+def test_stopped_clock_gives_all_rows_or_a_gap(gateway_folder, postgresql, case):
+    settings = f"{case.settings}\n{output_to(postgresql)}exact_times = {case.exact_times}\n"
     with virtual_outputs():
-        split = split_after(gateway_folder, settings=f"{output_to(postgresql)}exact_times = {exact_times}\n")
+        split = split_after(gateway_folder, settings=settings)
         with split.run(split.loser) as gateway:
-            send_under_stopped_clock(gateway, "line/press", split.at)
+            send_under_stopped_clock(gateway, case, "press", split.at, case.to_loser)
         with split.run(split.winner, 30) as gateway:
-            send_under_stopped_clock(gateway, topic, split.at)
+            send_under_stopped_clock(gateway, case, case.winner_device, split.at, case.to_winner)
             split.rescue(gateway)
+            if case.is_paused:
+                gateway.run("output resume db")
             time.sleep(10)
             found = set(gaps(gateway, split.since))
-    rows = sum(row.value in (100, 101) for row in postgresql.rows())
-    assert (rows == 20) == (topic == "line/oven")
-    assert found == (set() if rows == 20 else {("no_records", None)})
+    assert sum(row.value in (100, 101, 102) for row in postgresql.rows()) == case.rows
+    assert found == ({("no_records", None)} if case.has_gap else set())

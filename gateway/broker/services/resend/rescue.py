@@ -6,18 +6,21 @@ declared destinations have all their copies; what others lack becomes a gap. A r
 the same twin continues from ``progress``.
 """
 
+from collections.abc import Iterator
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from gateway.broker.core.history_port import HistoryPort
 from gateway.broker.core.model.history_record import has_original
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.outcomes import LOST, UNCERTAIN
 from gateway.broker.core.model.session import Target
 from gateway.broker.history import tail
-from gateway.broker.history.difference import fingerprint, has_message, only_in_twin
+from gateway.broker.history.difference import fingerprint, has_message, only_in_own, only_in_twin
 from gateway.broker.history.keeper import Keeper
+from gateway.broker.history.manifest import read_manifest
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.base import Context
@@ -29,13 +32,15 @@ from gateway.broker.services.report.twin import RescueRecords, compare, read_own
 from gateway.broker.services.resend.history_source import messages_of, require_other_folder
 from gateway.broker.services.resend.job import Job
 from gateway.broker.services.resend.rescue_progress import PROGRESS_KEY, RescueProgress, unpack_progress
-from gateway.broker.services.resend.shared_ties import may_collide, read_tied
+from gateway.broker.services.resend.shared_ties import TiedReading, read_tied, ties_collide
+from gateway.broker.services.resend.shared_times import Sample, samples_in, times_collide
 from gateway.broker.services.resend.waiting import StoppedError
 from gateway.broker.store.admin.history_files import FOLDER
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.base.commands import is_command
-from gateway.common.base.destinations import ENGINE, describe, kind_of, output_name
+from gateway.common.base.destinations import ENGINE, UPLINK, describe, kind_of, output_name
+from gateway.common.base.stamp import LINE_VALUES
 from gateway.common.status.drop_reasons import DAMAGED
 from gateway.common.status.history import RESET
 from gateway.common.status.outputs import NAME_FILE
@@ -52,6 +57,7 @@ class _Twin(NamedTuple):
     progress: RescueProgress  # of its own attempt to rescue this folder
     files_from: int  # a log offset
     has_other_name: bool  # its outputs have stored rows under another gateway name
+    has_histories: bool  # both folders keep delivered messages
     written_ns: int  # of its database file
 
 
@@ -60,12 +66,14 @@ def _examine(folder: Path, data_dir: Path, since: int) -> _Twin:
     records = read_twin(folder)
     rows = dict(read_rows(folder / DATABASE, PROGRESS_KEY).bridge)
     names = {path.read_bytes() for path in (folder / NAME_FILE, data_dir / NAME_FILE) if path.is_file()}
+    manifests = [read_manifest(side / FOLDER) for side in (folder, data_dir)]
     return _Twin(
         records,
         {destination.name: destination for destination in stored_destinations(records.rows).values()},
         unpack_progress(rows.get(PROGRESS_KEY, b"")),
         tail.first_offset(folder / FOLDER, since),
         has_other_name=len(names) > 1,
+        has_histories=all(manifest is not None and manifest.is_on for manifest in manifests),
         written_ns=(folder / DATABASE).stat().st_mtime_ns,
     )
 
@@ -109,8 +117,7 @@ class Rescue(Job):
             await self._check_progress(history, folder)
             own_tied = await in_thread(partial(read_tied, history.data_dir, is_own=True))  # copies add to them
             reading = await self._copy_difference(history, folder)
-            twin_tied = await in_thread(partial(read_tied, folder, is_own=False))
-            if await in_thread(partial(may_collide, own_tied, twin_tied, self._parted_at)):
+            if await self._may_replace_rows(history, folder, own_tied):
                 self._note_replaced_rows()
             if (await in_thread((folder / DATABASE).stat)).st_mtime_ns != self._twin.written_ns:
                 raise StoppedError(f"{folder} has changed meanwhile")
@@ -129,10 +136,14 @@ class Rescue(Job):
         if not offset or not await in_thread(is_same_twin):
             self.progress.reset()
 
+    def _read_twin(self, history: Keeper, folder: Path) -> Reading:
+        reading = Reading(folder, Selection(), scratch=history.data_dir)
+        reading.files_from = self._twin.files_from
+        return reading
+
     async def _copy_difference(self, history: Keeper, folder: Path) -> Reading:
         await self._flush(history)
-        reading = self._foreign = Reading(folder, Selection(), scratch=history.data_dir)
-        reading.files_from = self._twin.files_from
+        reading = self._foreign = self._read_twin(history, folder)
         difference = only_in_twin(reading, self.state["from"], history.data_dir, self._end)
         returning = range(self._twin.progress.copies_first, self._twin.progress.copies_end)
         async with aclosing(messages_of(difference, self._waits)) as messages:
@@ -146,6 +157,28 @@ class Rescue(Job):
             if max(unkept, default=0) > self._port.coverage.begins:
                 self._earliest = 0
         return reading
+
+    async def _may_replace_rows(self, history: Keeper, folder: Path, own_tied: set[TiedReading]) -> bool:
+        twin_tied = await in_thread(partial(read_tied, folder, is_own=False))
+        if await in_thread(partial(ties_collide, own_tied, twin_tied, self._parted_at, self._twin.has_histories)):
+            return True
+        if not self._parted_at or not self._may_feed_database():
+            return False
+        since, data_dir, own_times = self.state["from"], history.data_dir, history.own_times()
+
+        def twin_samples() -> Iterator[Sample]:
+            return samples_in(only_in_twin(self._read_twin(history, folder), since, data_dir, self._end), own_times)
+
+        def own_samples() -> Iterator[Sample]:
+            first = min(tail.first_offset(data_dir / FOLDER, since), self._parted_at)
+            return samples_in(only_in_own(self._read_twin(history, folder), data_dir, first, self._end), own_times)
+
+        return await in_thread(partial(times_collide, own_samples, twin_samples))
+
+    def _may_feed_database(self) -> bool:
+        collectors = self._context.turn.router.port(HistoryPort).limits().declared
+        takes_rows = any(collector.stamp.place == LINE_VALUES for collector in collectors)
+        return takes_rows or UPLINK in map(kind_of, self.state["queues"])
 
     def _note_replaced_rows(self) -> None:
         """Either side's rows may be the replaced ones, so the gap lasts until this rescue."""

@@ -1,10 +1,10 @@
 """Find out whether a folder and its twin may have given the same ties to different readings.
 
 Under a device's stopped clock, both count on from the same state, so their rows replace each other in a database.
-The evidence is the state rows in which each has saved the readings that share a time.
+The evidence is the state rows in which each has saved the readings that share a time. Unlike that of
+``shared_times``, it covers delivered messages that no history has.
 """
 
-from collections import Counter
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -12,7 +12,7 @@ from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.values import checksum_ties
 from gateway.common.values.ties import saved_rows
-from gateway.common.values.ties.rules import POSITIONS_PER_MESSAGE, STOPPED_READINGS
+from gateway.common.values.ties.rules import POSITIONS_PER_MESSAGE
 
 _POSITIONS_BY_PREFIX: Final = {
     saved_rows.ROW_PREFIX: POSITIONS_PER_MESSAGE,
@@ -24,7 +24,6 @@ _FIELDS: Final = 5  # of a line in either kind of row
 class SeriesTime(NamedTuple):
     digest: int
     time: int
-    is_exact: bool
 
 
 class TiedReading(NamedTuple):
@@ -42,21 +41,17 @@ def read_tied(folder: Path, is_own: bool) -> set[TiedReading]:
                 fields = [int(field) for field in line.split() if field.isdigit()]
                 if len(fields) == _FIELDS:
                     digest, time, position = fields[:3]
-                    series_time = SeriesTime(digest, time, is_exact=prefix == saved_rows.ROW_PREFIX)
-                    found.add(TiedReading(series_time, position // positions, line))
+                    found.add(TiedReading(SeriesTime(digest, time), position // positions, line))
     return found
 
 
-def may_collide(own: set[TiedReading], twin: set[TiedReading], parted_at: int) -> bool:
+def ties_collide(own: set[TiedReading], twin: set[TiedReading], parted_at: int, has_histories: bool) -> bool:
     """``parted_at`` is the offset of the first message that only the twin has, or 0."""
-    own_counts, twin_counts = _count_new(own, twin, parted_at), _count_new(twin, own, parted_at)
-    if own_counts.keys() & twin_counts.keys():
-        return True
-    # Without exact times, ties are given at delivery, so a side that has not delivered has no evidence.
-    counts = [count for series_time, count in (own_counts + twin_counts).items() if not series_time.is_exact]
-    return parted_at > 0 and max(counts, default=0) >= STOPPED_READINGS
+    own_times, twin_times = _new_times(own, twin, parted_at), _new_times(twin, own, parted_at)
+    if has_histories:
+        return bool(own_times & twin_times)
+    return bool(own_times or twin_times)  # a single reading on the other side would have left no trace
 
 
-def _count_new(readings: set[TiedReading], others: set[TiedReading], parted_at: int) -> Counter[SeriesTime]:
-    new = [reading for reading in readings if reading not in others or 0 < parted_at <= reading.offset]
-    return Counter(reading.series_time for reading in new)
+def _new_times(readings: set[TiedReading], others: set[TiedReading], parted_at: int) -> set[SeriesTime]:
+    return {reading.series_time for reading in readings if reading not in others or 0 < parted_at <= reading.offset}
