@@ -136,7 +136,7 @@ def test_overlay_converts_the_bcm2712_c0_device_tree_to_the_d0_revision(pi: Pi, 
         found = device_tree.read(path.read_bytes()).all()
         root, *others = found
         rest = [(node.name, node.values | {"gpio-line-names": b""}) for node in others]
-        return [root.values | {"compatible": b""}, *rest]  # the D0 tree has a board name of its own
+        return [root.values | {"compatible": b"", "model": b""}, *rest]  # the D0 tree has a board name of its own
 
     assert nodes(merged) == nodes(slot / "bcm2712-d-rpi-5-b.dtb")
 
