@@ -100,6 +100,8 @@ class Systemd:
         self.tell("RELOADING=1", f"MONOTONIC_USEC={time.monotonic_ns() // 1000}")
 
     def stopping(self, status: str) -> None:
+        """From now on, systemd's stop timeout replaces the watchdog, and the thread of ``beat`` may end."""
+        self.beat_s = 0.0
         self.tell("STOPPING=1", f"STATUS={status}")
 
     def beat(self, through: Callable[[Callable[[], None]], None]) -> None:

@@ -114,6 +114,15 @@ async def test_watchdog_is_not_notified_if_the_monitored_thread_hangs(manager: s
     assert manager.recv(4096) == b"WATCHDOG=1"
 
 
+async def test_no_keep_alive_is_asked_for_during_a_stop(manager: socket.socket, heard: Heard) -> None:
+    systemd = heard(environ(manager, WATCHDOG_USEC="30000"))
+    asked: list[Callable[[], None]] = []
+    systemd.beat(asked.append)
+    systemd.stopping("stopping")
+    await asyncio.sleep(0.05)
+    assert len(asked) == 1
+
+
 def listening(family: int = socket.AF_INET, address: tuple[str, int] | str = ("127.0.0.1", 0)) -> socket.socket:
     sock = socket.socket(family, socket.SOCK_STREAM)
     sock.bind(address)
