@@ -14,6 +14,7 @@ from gateway.appliance.pair import stores
 from gateway.appliance.pair.stores import RescueError
 from gateway.broker.server import format_gate
 from gateway.broker.services.mapping.clock_wait import ClockWait
+from gateway.broker.store.admin.restore import restore
 from gateway.common.installation import pair
 from gateway.common.status.outputs import NAME_FILE
 from sparkplug.sparkplug_b_pb2 import Payload
@@ -107,6 +108,22 @@ def test_closed_doubt_does_not_hide_the_next_one(gateway_folder):
             assert gaps(gateway, split.since) == [("restore", None)]
             split.rescue(gateway)
             assert gaps(gateway, split.since) == []
+
+
+@pytest.mark.parametrize("side", ["winner", "loser"])
+def test_restore_during_a_split_stays_a_gap(gateway_folder, side):
+    split = split_after(gateway_folder, settings=HISTORY_OFF)
+    restored, backup = getattr(split, side), gateway_folder / "backup"
+    with split.run(restored) as gateway:
+        gateway.run(f"backup {backup}")
+        send_counts(gateway, [1])
+    restore(backup, None, "before", True)
+    for folder in (split.winner, split.loser):
+        serve(split, folder, [], after_s=30)
+    with split.run(split.winner, 300) as gateway:
+        split.rescue(gateway)
+        assert drained(gateway) == []
+        assert ("restore", None) in gaps(gateway, split.since)
 
 
 def test_second_split_uses_the_same_offsets_for_other_messages(gateway_folder):

@@ -16,6 +16,7 @@ from gateway.broker.services.report.state import (
     Stop,
     since_last_run,
 )
+from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.status.report import (
     INPUT_OFFLINE,
     RESTORE,
@@ -65,6 +66,8 @@ def recover(ledger: Ledger, clock: ClockSteps, previous: Previous, era: str) -> 
                 state.stops.append(Stop(*state.downtimes[-1], dict.fromkeys(cut_off, 0)))
         ledger.pending.update(missed)
         _follow_stale_start(ledger, previous, alive, same_boot)
+    if previous.meta.get(FROM_BACKUP):
+        state.restored_at = max(utc, alive)
     if not same_boot:
         state.era, state.unsynchronised, state.earlier = era, None, max(previous.alive or 0, state.earlier)
         state.began = state.began or recorded_to

@@ -56,7 +56,8 @@ def compare(own: Stored, twin: Stored, left_out: Records, first: int, last: int)
     query = Query(first, clip=True)
     twin_gaps = summary.recorded_gaps(twin, query)
     twin_gaps += [Gap(*key, *interval) for key, intervals in left_out.intervals.items() for interval in intervals]
-    explained = _explained(summary.restore_gaps(own, query), twin_gaps, last)
+    own_stale = [(queue, gap) for queue, gap in summary.restore_gaps(own, query) if _is_stale_start(gap, own)]
+    explained = _explained(own_stale, twin_gaps, last)
     stale_periods = {(gap.first, gap.last) for _queue, gap in explained}
 
     known: dict[tuple[int, str, str], list[Gap]] = {}
@@ -69,10 +70,18 @@ def compare(own: Stored, twin: Stored, left_out: Records, first: int, last: int)
     for gap in twin_gaps:
         if gap.id == INTERRUPTIONS or gap.cause == GATEWAY_DOWN:  # at other times, the sources could send here
             new += _parts_within(gap, stale_periods)
-        elif gap.cause != RESTORE:  # this folder has the records of that time
+        elif not _is_stale_start(gap, twin):  # this folder has the records of that time
             id = own_ids.get(gap.id, ALL)
             new += _unless_known(gap._replace(id=id), known.get((id, gap.source, gap.cause), []))
     return Findings(new, explained)
+
+
+def _is_stale_start(gap: Gap, folder: Stored) -> bool:
+    """A restored backup leaves a gap with the same cause, but it has emptied queues that no rescue fills again."""
+    if gap.cause != RESTORE:
+        return False
+    state = stored_state(folder.rows)
+    return state is not None and gap.first > state.restored_at
 
 
 def _explained(own_stale: list[tuple[str, Gap]], twin_gaps: list[Gap], last: int) -> list[tuple[str, Gap]]:
