@@ -97,3 +97,12 @@ def _is_ours(fat: Path) -> bool:
         return fingerprint(read_chain(fat / CA_FILE)[0].der).encode() in (fat / FINGERPRINT_FILE).read_bytes()
     except (OSError, IndexError):
         return False
+
+
+def keep_name(places: Places, former_hostname: str) -> None:
+    """Make another machine's name in the certificate count as one that the owner asked for, which renewals keep."""
+    folder = places.data / "ca"
+    with as_owner_of(places.data):
+        automatic = renewal.automatic_hosts(folder)
+        if former_hostname in automatic:
+            renewal.note_automatic(folder, [host for host in automatic if host != former_hostname])

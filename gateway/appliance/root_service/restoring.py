@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from gateway.appliance import backups
-from gateway.appliance.provisioning import network_trial
+from gateway.appliance.provisioning import identity, network_trial
 from gateway.appliance.provisioning.applying import ensure_access
 from gateway.appliance.provisioning.boot_steps import writable
 from gateway.appliance.provisioning.host import Host, read_host, write_host
@@ -53,15 +53,15 @@ def restore(call: Call) -> RestoreStatus:
         manifest = backups.verify_upload(descriptor, settings, data_only)
     backups.require_settled_version(manifest, system.root)
     machine, host = manifest.machine, None
-    # Each box of a pair keeps its own name and network.
-    if machine is not None and system.is_appliance and not data_only and not is_member(system.root):
+    if machine is not None and system.is_appliance and not data_only:
         try:
             host = read_host(system.own).changed(machine)
         except CardError as error:
             raise PrivilegedError(f"the backup's host settings are invalid: {error}") from None
     if not data_only:
+        new_addresses = () if host is None or is_member(system.root) else static_addresses(host.networks)
         with as_owner_of(system.data_dir):
-            why = backup_settings.refusal(system, descriptor, static_addresses(host.networks) if host else ())
+            why = backup_settings.refusal(system, descriptor, new_addresses)
         if why:
             raise PrivilegedError(
                 f"the backup's settings do not work on this machine: {why}; nothing was restored "
@@ -119,6 +119,9 @@ def _restore_host(system: System, host: Host) -> str:
     """Restore the host settings. The data is already restored, so a failure is reported without failing the restore."""
     result = "host name, network and Wi-Fi: restored"
     try:
+        if is_member(system.root):
+            identity.keep_name(system.places, host.hostname)  # clients may still use it for the floating address
+            return "host name, network and Wi-Fi: not restored, since each box of a pair keeps its own"
         before = read_host(system.own)
         try:
             require_ports(host.networks, network.ports_of(system))

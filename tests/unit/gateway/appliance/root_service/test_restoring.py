@@ -21,6 +21,7 @@ from gateway.appliance.provisioning.effects import give, valid_setup_code
 from gateway.appliance.provisioning.host import Host, read_host
 from gateway.appliance.root_service import restoring
 from gateway.appliance.root_service.call import Call, System
+from gateway.broker.auth.ca import Authority
 from gateway.broker.auth.passwords import Passwords
 from gateway.broker.auth.policy import Access
 from gateway.broker.store.db.migrations import COMPRESSED, create
@@ -277,3 +278,7 @@ def test_box_of_a_pair_keeps_its_name_and_network(service: System, backup: Path)
     assert restored(backup)["state"] == "done"
     assert read_host(service.own) == before
     assert "boss" in service.places.users.read_text()
+    assert any("each box of a pair keeps its own" in line for line in privileged.restore_status()["actions"])
+    boot(service, 'hostname = "box-a"')
+    certificate = Authority(service.data_dir / "ca", read_clocks().wall_ms).issued()[-1]
+    assert {"box-a", "old-unit", "192.0.2.5"} <= set(certificate.hosts)
