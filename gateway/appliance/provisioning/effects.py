@@ -194,8 +194,11 @@ def _unfit(places: Places, settings: Settings) -> Iterator[str]:
     networks = read_host(places.own).networks
     own, hosts = static_addresses(networks), {host for host, _ in settings.http_listen_tls}
     is_static = bool(networks) and len(own) == len(networks)  # an address from DHCP is not known yet
+    section = "[network]"
+    if pair := pair_section.stored(places.own):  # the settings must work on both boxes
+        own, is_static, section = pair.ips, True, "[pair]"
     if is_static and hosts and not any(":" in host or host in ("0.0.0.0", *own) or is_loopback(host) for host in hosts):
-        yield f"http.listen_tls: {', '.join(sorted(hosts))}: expected 0.0.0.0 or an address from [network]"
+        yield f"http.listen_tls: {', '.join(sorted(hosts))}: expected 0.0.0.0 or an address from {section}"
 
 
 def set_keys(places: Places, values: Mapping[str, object], stamp: str) -> None:

@@ -12,8 +12,8 @@ from gateway.cli.common.options import PasswordFileOption, read_password
 from gateway.cli.common.remote import Remote, first_reachable
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import json_text, print_error, shown
-from gateway.common.errors import RefusedError, UsageError
-from gateway.manage.operations import machine
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.manage.operations import machine, pair
 
 app = typer.Typer(help="Show and change the host name and network of a flashed gateway.", no_args_is_help=True)
 
@@ -148,6 +148,15 @@ def _confirm(remote: Remote, trial: str, hostname: str, address: str, within_s: 
     )
     if reached is None:
         raise RefusedError("the gateway was not reachable with the new settings, so it reverts to the previous ones")
-    if reached != remote and remote.name:
+    if reached != remote and remote.name and not _is_pair(reached):
         logins.save(reached)
     return reached
+
+
+def _is_pair(remote: Remote) -> bool:
+    """A login to a pair keeps the floating address, which is gone for a moment while a box's own changes."""
+    try:
+        remote.call(pair.status)
+    except (RefusedError, NoBrokerError):
+        return False
+    return True

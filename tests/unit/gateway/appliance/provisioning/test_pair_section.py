@@ -8,8 +8,9 @@ import pytest
 
 from gateway.appliance.provisioning.applying import ERRORS, Scope, apply, skip_gateway
 from gateway.appliance.provisioning.card import parse
-from gateway.appliance.provisioning.effects import hostname
+from gateway.appliance.provisioning.effects import hostname, set_keys
 from gateway.appliance.provisioning.pair_section import FOLDER, PairSection, is_on_card, stored
+from gateway.common.settings.table import SettingsError
 from tests.unit.gateway.appliance.provisioning.booting import NOW_MS, STAMP, card
 
 PAIR = '[pair]\nbox = "a"\naddress = "192.0.2.10/24"\ninterface = "eth0"\nlink = "eth1"\npassword = "pair-secret"\n'
@@ -129,3 +130,10 @@ def test_later_edit_keeps_its_secret_until_the_takeover(box):
     assert applied(on_volume(box), Scope.ALL) == []
     assert "boss" in users(on_volume(box))
     assert "boss-secret" not in card(box)
+
+
+def test_management_listens_on_the_floating_address_but_not_on_that_of_a_box(box):
+    assert applied(box, Scope.ALL, f'{PAIR}[network]\ninterface = "eth0"\naddress = "192.0.2.11/24"\n') == []
+    set_keys(box, {"http.listen_tls": ["192.0.2.10:8443"]}, STAMP)
+    with pytest.raises(SettingsError, match=r"an address from \[pair\]"):
+        set_keys(box, {"http.listen_tls": ["192.0.2.11:8443"]}, STAMP)

@@ -2,19 +2,20 @@
 
 import pytest
 
-from gateway.common.errors import NoBrokerError
+from gateway.common.errors import NoBrokerError, RefusedError
 from tests.unit.gateway.cli.scripted import Scripted
 
 PORT = {"interface": "eth0", "address": "192.0.2.5/24", "gateway": "192.0.2.1"}
 VLAN = {"interface": "eth0", "vlan": 7, "address": "dhcp"}
 
 
-def networked(entries, reachable_at="line.local"):
+def networked(entries, reachable_at="line.local", is_pair=False):
     addresses = [{"interface": "eth9", "ip": "192.0.2.9"}, {"interface": "eth0", "ip": "192.0.2.5"}]
     return Scripted(
         {
             "machine.network": {"network": entries, "ports": ["eth0"], "addresses": addresses, "chosen_port": ""},
             "machine.set_network": {"id": "trial"},
+            "pair.status": {"state": "protected"} if is_pair else RefusedError("not a pair"),
             "machine.confirm_network": lambda remote: remote.host == reachable_at or NoBrokerError("gone"),
         }
     )
@@ -60,6 +61,12 @@ def test_login_follows_the_gateway(host, code, saved):
     assert gateway.run("network set --hostname new --address 192.0.2.6/24 --revert-after 20").code == code
     assert [login.host for login in gateway.saved_logins] == saved
     assert gateway.waited_s == (20 if code else 1)
+
+
+def test_login_to_a_pair_keeps_the_floating_address():
+    gateway = networked([PORT], "192.0.2.6", is_pair=True)
+    assert gateway.run("network set --address 192.0.2.6/24").code == 0
+    assert gateway.saved_logins == []
 
 
 def test_wifi_changes_no_wired_port(tmp_path):
