@@ -14,7 +14,7 @@ def status(gateway: Gateway) -> PairStatus:
     return require_status()
 
 
-@operation("POST", "/pair/switch", ADMIN)
+@operation("POST", "/pair/switch", ADMIN, slow=True)
 def switch(gateway: Gateway) -> dict[str, str]:
     """Hand over to the other box of a pair, two seconds after the response. Refused unless that box is ready."""
     before = require_status()
