@@ -18,7 +18,7 @@ from gateway.appliance.provisioning import applying, boot_steps, firewall, pair_
 from gateway.appliance.provisioning.boot_steps import PLACES
 from gateway.appliance.provisioning.effects import hold_listeners
 from gateway.appliance.provisioning.pair_section import PairSection
-from gateway.appliance.root_service import network
+from gateway.appliance.root_service import network, power
 from gateway.appliance.root_service.call import System
 from gateway.broker.auth.renewal import machine_names
 from gateway.common.installation.facts import Facts
@@ -110,15 +110,24 @@ class Box:
 
     # Actions
 
-    def follow_clock(self, active: Heartbeat) -> None:
-        """Without a time server, take the active box's time, which is the only one that the owner can set."""
+    def follow_clock(self, active: Heartbeat) -> bool:
+        """Without a time server, take the active box's time, which is the only one that the owner can set.
+
+        Return whether this box has just got a valid time.
+        """
         if clock.SYNCHRONISED.exists() or (clock.was_set() and not active.clock_is_valid):
-            return
+            return False
+        differs = abs(active.clock_ms - time.time_ns() // 1_000_000) > _SKEW_MS
         with contextlib.suppress(OSError):
-            if abs(active.clock_ms - time.time_ns() // 1_000_000) > _SKEW_MS:
+            if differs:
                 time.clock_settime(time.CLOCK_REALTIME, active.clock_ms / 1000)
-            if active.clock_is_valid and not clock.was_set():
-                (ROOT / clock.SET_MARK).touch()
+            if active.clock_is_valid and (differs or not clock.was_set()):
+                (self.root / clock.SET_MARK).touch()
+                return True
+        return False
+
+    def save_clock(self) -> None:
+        power.save_time(self.root)
 
     def join(self) -> None:
         """The other box has the gateway already, so this card must not change it."""

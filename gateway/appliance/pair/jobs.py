@@ -7,9 +7,9 @@ import signal
 import traceback
 from collections.abc import Callable
 from multiprocessing.connection import Connection
-from typing import Final, NamedTuple, final
+from typing import NamedTuple, final
 
-_ERROR_CHARS: Final = 400  # it has to fit into a heartbeat
+from gateway.common.installation.pair import FAILURE_CHARS
 
 
 class Result(NamedTuple):
@@ -53,6 +53,6 @@ def _run(work: Callable[[], str | None], sender: Connection) -> None:
     except Exception as error:
         if not isinstance(error, OSError):
             traceback.print_exc()
-        result = Result(error=(str(error) or type(error).__name__)[:_ERROR_CHARS])
+        result = Result(error=(str(error) or type(error).__name__)[:FAILURE_CHARS])
     with contextlib.suppress(OSError):
         sender.send(result)

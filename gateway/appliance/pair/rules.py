@@ -49,7 +49,7 @@ class Action(StrEnum):
     CONNECT = "connecting"
     DISCONNECT = "disconnecting"
     START = "starting the gateway"
-    START_IN_DOUBT = "starting the gateway with a gap, since the other disk may be newer"
+    START_IN_DOUBT = "starting the gateway without proof that this disk is the newest"
     STOP = "stopping the gateway"
     RESCUE = "sending this disk's messages to the active box"
     DISCARD = "connecting, and discarding this disk's changes"

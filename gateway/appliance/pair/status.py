@@ -20,7 +20,7 @@ def describe(
         reason = (
             _trouble(section.box, own)
             or _trouble(other_letter, other)
-            or _mirror_trouble(mirror, copied_percent)
+            or _mirror_trouble(mirror, copied_percent, has_volume=bool(own.volume_id or other.volume_id))
             or _role_trouble(own, other)
         )
         state = UNPROTECTED if reason else PROTECTED
@@ -42,9 +42,11 @@ def _trouble(letter: str, box: Heartbeat) -> str:
     return f"box {letter} has failed: {box.failure}" if box.failure else ""
 
 
-def _mirror_trouble(mirror: Mirror, copied_percent: int) -> str:
+def _mirror_trouble(mirror: Mirror, copied_percent: int, has_volume: bool) -> str:
     if mirror.link != Link.CONNECTED:
         return "the disks are not connected"
+    if not has_volume:
+        return "the pair is being set up"
     if mirror.disk == mirror.peer_disk == Disk.PARTIAL:
         return "neither disk has a whole copy: if that lasts, switch both boxes off and flash both"
     return "" if mirror.is_equal else f"the standby's disk is being copied: {copied_percent // 10 * 10}%"
@@ -57,7 +59,8 @@ def _role_trouble(own: Heartbeat, other: Heartbeat) -> str:
     if standby.may_change_version:
         return "the standby is being updated"
     if release_numbers(standby.version) < release_numbers(active.version):
-        return f"the standby runs the older version {standby.version}: install the update again"
+        advice = "reboot the active box" if active.may_change_version else "install the update again"
+        return f"the standby runs the older version {standby.version}: {advice}"
     return ""
 
 

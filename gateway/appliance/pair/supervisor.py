@@ -93,7 +93,7 @@ class Supervisor:
         if box.is_disk_hung(now):
             box.reboot("the disk does not answer")
         if failure := box.take_failure():
-            self._failure, self._failed_at = failure, now
+            self._note_failure(failure, now)
 
         mirror = box.mirror()
         own = self._own_heartbeat(mirror, now)
@@ -111,7 +111,15 @@ class Supervisor:
         if rules.phase != Phase.STANDBY:
             self._served_at = now
         elif (fresh := self._heartbeats.heard_since(now)) and fresh.phase == Phase.SERVING:
-            box.follow_clock(fresh)
+            has_new_time = box.follow_clock(fresh)
+            if has_new_time and len(self._requests) < REQUESTS_MAX:
+                self._requests.append(Job(box.save_clock))
+
+    def _note_failure(self, failure: str, now: float) -> None:
+        """A failure that has just driven the gateway from the other box is no reason to hand it back."""
+        other = self._heartbeats.heard_since(now - ABSENT_S)
+        if other is None or other.failure != failure:
+            self._failure, self._failed_at = failure, now
 
     def _own_heartbeat(self, mirror: Mirror, now: float) -> Heartbeat:
         box, rules = self._box, self._rules

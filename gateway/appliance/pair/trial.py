@@ -9,14 +9,14 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.appliance.pair import channel, drbd, units
+from gateway.appliance.pair import channel, drbd
 from gateway.appliance.pair.channel import Channel
 from gateway.appliance.pair.rules import Link
 from gateway.appliance.pair.updating import own_ends
 from gateway.appliance.provisioning.boot_steps import USER
 from gateway.appliance.updates.health import wait_for_health
 from gateway.appliance.updates.updater import Updater
-from gateway.common.installation.pair import is_standby, read_status
+from gateway.common.installation.pair import is_standby, note_failure, read_status
 from gateway.common.status.pair import ACTIVE
 
 VERB: Final = "health"
@@ -73,5 +73,5 @@ def _scratch_problem(seconds: float) -> str:
 def answer(standby: Channel, request: dict[str, Any]) -> None:
     problem = Updater().gateway_problem(request["seconds"])
     if problem:  # so that the other box takes over when it has rolled back
-        units.FAILURE.write_text(problem)
+        note_failure(problem)
     standby.send(problem=problem)

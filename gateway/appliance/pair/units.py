@@ -5,9 +5,9 @@ from typing import Final
 
 from gateway.appliance.service_install import SERVICE, SOCKET
 from gateway.appliance.systemd import run
-from gateway.common.installation.pair import ROOT, RUNTIME, SERVING
+from gateway.common.installation.pair import FAILURE, ROOT, RUNTIME, SERVING
+from gateway.common.system.sd_daemon import EXIT_RESTART
 
-FAILURE: Final = ROOT / RUNTIME / "failure"  # why the broker has failed
 _TARGET: Final = "forebay-active.target"
 _DROP_INS: Final = Path("/run/systemd/system")
 _ON_VOLUME: Final = (
@@ -21,10 +21,11 @@ _ON_VOLUME: Final = (
 )
 # DRBD would overwrite all free space on a disk that cannot discard, and copy it to one that was absent.
 _NEVER: Final = ("forebay-trim.service", "fstrim.service")
+_ENDED_ON_PURPOSE: Final = f'[ $$SERVICE_RESULT = success ] || [ "$$EXIT_STATUS" = {EXIT_RESTART} ]'
 _OF_BROKER: Final = f"""
 [Service]
 CPUWeight=500
-ExecStopPost=+/bin/sh -c '[ $$SERVICE_RESULT = success ] || echo "the broker ended ($$SERVICE_RESULT)" >{FAILURE}'
+ExecStopPost=+/bin/sh -c '{_ENDED_ON_PURPOSE} || echo "the broker ended ($$SERVICE_RESULT)" >/{FAILURE}'
 """
 
 
@@ -40,7 +41,7 @@ def hold_back() -> None:
 
 
 def start() -> None:
-    FAILURE.unlink(missing_ok=True)
+    (ROOT / FAILURE).unlink(missing_ok=True)
     (ROOT / SERVING).touch()
     # The path unit starts early in a boot, and still watches the file that the volume now hides.
     run("systemctl", "restart", "--no-block", _TARGET, "forebay-firewall.path")
@@ -55,9 +56,9 @@ def stop() -> None:
 def take_failure() -> str:
     """Return why the broker has failed since the last call, or ""."""
     try:
-        reason = FAILURE.read_text().strip()
+        reason = (ROOT / FAILURE).read_text().strip()
     except FileNotFoundError:
         return ""
     if reason:  # or it is being written
-        FAILURE.unlink()
+        (ROOT / FAILURE).unlink()
     return reason

@@ -56,7 +56,10 @@ def roll_back_standby(data_min_reader: int, can_roll_back: bool, progress: Progr
     if own >= other and not can_roll_back:
         raise OSError("the active box has no version to roll back to")
     if other >= own:
-        channel.ask(own_ends(), "rollback", data_min_reader=data_min_reader)
+        try:
+            channel.ask(own_ends(), "rollback", data_min_reader=data_min_reader)
+        except OSError as error:
+            raise OSError(f"standby: {error}") from error
         _wait_for_standby(progress)
     return own >= other
 

@@ -7,6 +7,7 @@ import socket
 import struct
 import time
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from gateway.appliance import systemd
@@ -15,6 +16,7 @@ from gateway.appliance.provisioning.boot_steps import HELD, writable
 from gateway.appliance.provisioning.effects import hold_listeners
 from gateway.appliance.root_service.call import Call, System
 from gateway.appliance.service_install import SERVICE, SOCKET
+from gateway.common.installation import pair
 from gateway.common.installation.privileged import PrivilegedError
 from gateway.common.settings.table import SettingsError
 from gateway.common.system.clock import SET_MARK
@@ -63,8 +65,10 @@ def restart_gateway(system: System) -> None:
 
 def note_start_error(call: Call) -> None:
     call.system.require_appliance()
-    card = call.system.places.fat
-    applying.note_start_error(card, partial(writable, card), call.value("cause", str))
+    card, cause = call.system.places.fat, call.value("cause", str)
+    applying.note_start_error(card, partial(writable, card), cause)
+    if cause and pair.is_member(call.system.root):
+        pair.note_failure(f"the broker cannot start: {cause}", call.system.root)
 
 
 def set_time(call: Call) -> None:
@@ -74,11 +78,16 @@ def set_time(call: Call) -> None:
     except PrivilegedError:
         raise PrivilegedError("expected a time between the years 2026 and 2100") from None
     time.clock_settime(time.CLOCK_REALTIME, seconds)
+    save_time(call.system.root)
+
+
+def save_time(root: Path) -> None:
+    """Mark the clock as valid, and keep it for the next boot."""
     for name in (_SAVED_CLOCK, *_WAS_SET):
         with contextlib.suppress(OSError):
-            (call.system.root / name).parent.mkdir(parents=True, exist_ok=True)
-            (call.system.root / name).touch()
-    with contextlib.suppress(OSError), (call.system.root / "dev/rtc0").open("rb") as rtc:  # many boards have none
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).touch()
+    with contextlib.suppress(OSError), (root / "dev/rtc0").open("rb") as rtc:  # many boards have none
         now = time.gmtime()
         fields = (now.tm_sec, now.tm_min, now.tm_hour, now.tm_mday, now.tm_mon - 1, now.tm_year - 1900, 0, 0, 0)
         fcntl.ioctl(rtc, _RTC_SET_TIME, struct.pack("9i", *fields))

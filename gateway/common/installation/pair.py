@@ -11,8 +11,10 @@ STATUS: Final = f"{RUNTIME}/status.json"
 SERVING: Final = f"{RUNTIME}/serving"  # exists while this box has the gateway's settings and data
 SWITCH: Final = f"{RUNTIME}/switch"  # root creates it to ask the active box to hand over
 UNSETTLED: Final = f"{RUNTIME}/unsettled"  # exists while the other box runs another version, or may return to one
+FAILURE: Final = f"{RUNTIME}/failure"  # root writes there why the broker has failed
 FIREWALL_RULES: Final = f"{RUNTIME}/firewall"
 ROOT: Final = Path("/")
+FAILURE_CHARS: Final = 400  # a reason has to fit into a heartbeat
 
 
 def is_member(root: Path = ROOT) -> bool:
@@ -30,3 +32,8 @@ def read_status(root: Path = ROOT) -> PairStatus | None:
     except FileNotFoundError:
         return None
     return status
+
+
+def note_failure(reason: str, root: Path = ROOT) -> None:
+    """Have the other box take over, if it is in a better state."""
+    (root / FAILURE).write_text(reason[:FAILURE_CHARS])

@@ -27,3 +27,16 @@ from tests.unit.gateway.appliance.pair.samples import ACTIVE, EQUAL, SECTION, ST
 def test_state_has_its_reason(mirror, other, text):
     found = status.describe(SECTION, mirror, ACTIVE, other, "", 47)
     assert f"{found['state']}: {found['reason']}".startswith(text)
+
+
+@pytest.mark.parametrize(("volume_id", "text"), [("", "being set up"), ("volume", "flash both")])
+def test_two_blank_disks_are_no_fault_in_a_new_pair(volume_id, text):
+    box = STANDBY._replace(volume_id=volume_id)
+    assert (
+        text in status.describe(SECTION, Mirror(Link.CONNECTED, Disk.PARTIAL, Disk.PARTIAL), box, box, "", 0)["reason"]
+    )
+
+
+def test_unfinished_rollback_asks_for_the_reboot():
+    active, standby = ACTIVE._replace(may_change_version=True), STANDBY._replace(version="0.5.9")
+    assert status.describe(SECTION, EQUAL, active, standby, "", 0)["reason"].endswith("reboot the active box")

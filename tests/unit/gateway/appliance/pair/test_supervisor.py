@@ -1,4 +1,5 @@
 import dataclasses
+import itertools
 import socket
 from unittest import mock
 
@@ -24,6 +25,7 @@ def stand_in(root, letter, ends):
         "defect": "",
         "is_disk_hung": False,
         "has_valid_clock": True,
+        "follow_clock": False,
         "create_volume": "volume",
     }
     for name, answer in answers.items():
@@ -93,6 +95,22 @@ def test_failed_broker_hands_over_with_an_alarm(pair):
     pair.run()
     found = read_status(pair.b.root)
     assert (found["this"]["role"], found["reason"]) == ("active", "box a has failed: watchdog")
+
+
+def test_failure_that_both_boxes_share_costs_one_switch(pair, monkeypatch):
+    monkeypatch.setattr(supervisor, "FAILURE_S", 20)
+    for box in (pair.a, pair.b):
+        box.take_failure.side_effect = itertools.chain(["the broker cannot start"], itertools.repeat(""))
+        pair.run()
+    pair.run()
+    assert (pair.a.stop.call_count, pair.b.stop.call_count) == (1, 0)
+
+
+def test_standby_saves_the_time_that_it_gets(pair):
+    assert not pair.b.save_clock.called
+    pair.b.follow_clock.return_value = True
+    pair.run()
+    assert pair.b.save_clock.called
 
 
 def test_box_that_cannot_stop_reboots(pair):
