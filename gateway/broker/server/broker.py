@@ -52,7 +52,8 @@ from gateway.broker.store.db.totals import DAMAGE_FOUND
 from gateway.broker.store.driver import StoreDriver
 from gateway.broker.store.read_only import ReadOnlyStore, read_only_reason
 from gateway.broker.store.sqlite import Store
-from gateway.common.base.store_batch import Snapshot
+from gateway.common.base.counters import total_drops
+from gateway.common.base.store_batch import FROM_BACKUP, Snapshot
 from gateway.common.installation import pair
 from gateway.common.installation.facts import volatile_reason
 from gateway.common.settings.table import TABLE, Settings, SettingsError, Sources, load
@@ -351,6 +352,8 @@ class Broker:
         self._ticker = Ticker(self._router, self.now, self._read_wall_clock, self._chores, self._turn.touch)
         held = self._safe_mode.safe or bool(self._read_only)
         context = Context(self._turn, self._log, self._bridge.want_birth, held=held, recorder=self._recorder)
+        if snapshot.meta.get(FROM_BACKUP):
+            context.drops_of_backup = total_drops(snapshot.counters)
         context.request_definitions = self._bridge.want_definitions
         context.expects_rollback = lambda: self._format_gate.expects_rollback(self._settings.store_format)
         self._history = context.history = Keeper(

@@ -76,6 +76,7 @@ class Context:
     renamed_uplink: tuple[str, str] | None = None  # old and new name, while the settings that rename it are applied
     recorder: Recorder | None = None  # collects the data of the completeness report
     history: Keeper | None = None
+    drops_of_backup: dict[str, int] | None = None  # by reason, at the first start after a restore
 
     def utc(self) -> int:
         return self.turn.router.bridge.utc_ms(self.turn.now())

@@ -202,3 +202,8 @@ class Ledger:
         for name, value in self._loaded.items():
             out[name] = out.get(name, 0) + value
         return out
+
+
+def total_drops(rows: list[CounterRow]) -> dict[str, int]:
+    """Return the broker's drops by reason, from the stored counters."""
+    return {name.removeprefix(DROPPED): count for sid, name, count in rows if sid == 0 and name.startswith(DROPPED)}

@@ -68,6 +68,8 @@ class Alarms(Service):
         active, dropped, self._pending, marks, changes, waiting = _read(self._path, log)
         # Without a file, count from now on: the first check may come after the first drops.
         self._is_unsaved = dropped is None
+        if context.drops_of_backup is not None:  # the file's counts are those of the replaced store
+            dropped, self._is_unsaved = context.drops_of_backup, True
         self._conditions = Conditions(active, turn.router.drops(0) if dropped is None else dropped, turn.now())
         self._delivery = DeliveryWatch(turn.router.drops, turn.router.all_sessions())
         self._roster = Roster()

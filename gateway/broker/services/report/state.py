@@ -19,7 +19,7 @@ from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Records
 from gateway.broker.services.report.sources import ANY
 from gateway.broker.services.report.witness import MARK_MS, Mark, Witness
 from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING, KEY_UNSAVED_MS
-from gateway.common.base.counters import DROPPED
+from gateway.common.base.counters import total_drops
 from gateway.common.base.destinations import (
     kind_of,
 )
@@ -362,7 +362,7 @@ def since_last_run(
     # Drops that the broker has counted beyond those of the last records. Rows appended since the state was saved have
     # newer counts.
     drops = rows[-1].records().drops if rows and rows[-1].number >= state.next_row else state.drops
-    counted = {name.removeprefix(DROPPED): count for sid, name, count in previous.counters if sid == 0}
+    counted = total_drops(previous.counters)
     for reason in CHECKED_REASONS:
         if (count := counted.get(reason, 0) - drops.get(reason, 0)) > 0:
             found.add((ALL, ANY, reason, LOST), oldest, end, count)
