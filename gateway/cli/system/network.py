@@ -12,7 +12,7 @@ from gateway.cli.common.options import PasswordFileOption, read_password
 from gateway.cli.common.remote import Remote, first_reachable
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import json_text, print_error, shown
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.operations import machine, pair
 
 app = typer.Typer(help="Show and change the host name and network of a flashed gateway.", no_args_is_help=True)
@@ -75,12 +75,15 @@ def set_(
         changes["wifi"] = _set({"ssid": ssid, "country": country, "password": password.decode(errors="replace")})
     if not changes:
         raise UsageError("nothing to change: expected --hostname, --address, --allow, --dns, --domain, --ntp or --ssid")
+    may_move_login = isinstance(gateway, Remote) and bool(gateway.name) and not _is_pair(gateway)
     trial = gateway.call(machine.set_network, changes, revert_after)
     if not isinstance(gateway, Remote):
         line = f"changed; it reverts in {revert_after} s unless you run forebay network confirm"
         cli.say(line, **trial, confirmed=False)
         return
     reached = _confirm(gateway, trial["id"], hostname, address, revert_after)
+    if reached != gateway and may_move_login:
+        logins.save(reached)
     cli.say(f"changed and confirmed at {reached.url}", **trial, confirmed=True)
 
 
@@ -135,7 +138,7 @@ def _reaches(address: str, router: str) -> bool:
 
 
 def _confirm(remote: Remote, trial: str, hostname: str, address: str, within_s: int) -> Remote:
-    """Confirm a network change at the gateway's old or new address, and save the address that works. Raises
+    """Confirm a network change at the gateway's old or new address, and return the one that works. Raises
     RefusedError.
     """
     hosts = [address.partition("/")[0] or "dhcp"]
@@ -148,8 +151,6 @@ def _confirm(remote: Remote, trial: str, hostname: str, address: str, within_s: 
     )
     if reached is None:
         raise RefusedError("the gateway was not reachable with the new settings, so it reverts to the previous ones")
-    if reached != remote and remote.name and not _is_pair(reached):
-        logins.save(reached)
     return reached
 
 
@@ -157,6 +158,6 @@ def _is_pair(remote: Remote) -> bool:
     """A login to a pair keeps the floating address, which is gone for a moment while a box's own changes."""
     try:
         remote.call(pair.status)
-    except (RefusedError, NoBrokerError):
+    except RefusedError:
         return False
     return True
