@@ -66,9 +66,9 @@ def restart_gateway(system: System) -> None:
 def note_start_error(call: Call) -> None:
     call.system.require_appliance()
     card, cause = call.system.places.fat, call.value("cause", str)
-    applying.note_start_error(card, partial(writable, card), cause)
     if cause and pair.is_member(call.system.root):
         pair.note_failure(f"the broker cannot start: {cause}", call.system.root)
+    applying.note_start_error(card, partial(writable, card), cause)
 
 
 def set_time(call: Call) -> None:
