@@ -163,7 +163,7 @@ class State:
     clock_errors: list[ClockError] = field(default_factory=list)  # of the latest gaps with the cause MISDATED
     stopped_sources: list[str] = field(default_factory=list)  # those that were sending at QoS 0 when this run stopped
     stops: list[Stop] = field(default_factory=list)  # that are not in the records yet
-    restored_at: int = 0  # the latest start from a backup; unlike a stale store, it lacks what no twin may have
+    restored_at: int = 0  # the latest start from a restored backup
     stale_since: int = 0  # where the gap of a stale store begins, while an unset clock may hide its end
     unrescued: tuple[int, int] | None = None  # the time of a twin (see ``twin``) whose rescue has not succeeded
     elsewhere: list[tuple[int, int]] = field(default_factory=list)  # the times of twins, whose messages the log lacks

@@ -17,7 +17,7 @@ from gateway.broker.services.report.ledger import Ledger
 from gateway.broker.services.report.ledger_writer import LiveRecords
 from gateway.broker.services.report.records import ALL, INTERRUPTIONS, Gap, Records
 from gateway.broker.services.report.sources import ANY
-from gateway.broker.services.report.state import Previous, state_rows, stored_destinations, stored_state
+from gateway.broker.services.report.state import NEVER, Previous, state_rows, stored_destinations, stored_state
 from gateway.broker.services.report.summary import Query, Stored
 from gateway.broker.services.report.witness import read_witness
 from gateway.broker.store.admin.report_reader import read_rows
@@ -56,7 +56,8 @@ def compare(own: Stored, twin: Stored, left_out: Records, first: int, last: int)
     query = Query(first, clip=True)
     twin_gaps = summary.recorded_gaps(twin, query)
     twin_gaps += [Gap(*key, *interval) for key, intervals in left_out.intervals.items() for interval in intervals]
-    own_stale = [(queue, gap) for queue, gap in summary.restore_gaps(own, query) if _is_stale_start(gap, own)]
+    own_restored_at, twin_restored_at = _restored_at(own), _restored_at(twin)
+    own_stale = [(queue, gap) for queue, gap in summary.restore_gaps(own, query) if gap.first > own_restored_at]
     explained = _explained(own_stale, twin_gaps, last)
     stale_periods = {(gap.first, gap.last) for _queue, gap in explained}
 
@@ -70,18 +71,19 @@ def compare(own: Stored, twin: Stored, left_out: Records, first: int, last: int)
     for gap in twin_gaps:
         if gap.id == INTERRUPTIONS or gap.cause == GATEWAY_DOWN:  # at other times, the sources could send here
             new += _parts_within(gap, stale_periods)
-        elif not _is_stale_start(gap, twin):  # this folder has the records of that time
+        elif gap.cause != RESTORE or gap.first <= twin_restored_at:  # else this folder has the records of that time
             id = own_ids.get(gap.id, ALL)
             new += _unless_known(gap._replace(id=id), known.get((id, gap.source, gap.cause), []))
     return Findings(new, explained)
 
 
-def _is_stale_start(gap: Gap, folder: Stored) -> bool:
-    """A restored backup leaves a gap with the same cause, but it has emptied queues that no rescue fills again."""
-    if gap.cause != RESTORE:
-        return False
+def _restored_at(folder: Stored) -> int:
+    """A gap with the cause RESTORE that begins after this time is that of a stale disk, which a rescue repairs.
+
+    An earlier one may be a backup's, which has emptied queues that no rescue fills again.
+    """
     state = stored_state(folder.rows)
-    return state is not None and gap.first > state.restored_at
+    return NEVER if state is None else state.restored_at
 
 
 def _explained(own_stale: list[tuple[str, Gap]], twin_gaps: list[Gap], last: int) -> list[tuple[str, Gap]]:

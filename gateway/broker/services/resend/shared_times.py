@@ -53,9 +53,15 @@ def times_collide(read_own: Callable[[], Iterable[Sample]], read_twin: Callable[
         return False
     if any(series.has_stopped for series in twin_series.values()):
         return True  # the device can still send here under that time, before the copies are delivered
+    return _overlap_differs(read_own(), read_twin, twin_series)
 
+
+def _overlap_differs(
+    own: Iterable[Sample], read_twin: Callable[[], Iterable[Sample]], twin_series: dict[int, _Series]
+) -> bool:
+    """Compare the values within the period that the twin has of each series."""
     own_contents: dict[tuple[int, int], int | None] = {}  # by series and time; None = several
-    for sample in read_own():
+    for sample in own:
         series = twin_series.get(sample.series)
         if series is not None and series.earliest <= sample.time <= series.latest:
             key = (sample.series, sample.time)
