@@ -156,6 +156,7 @@ class RealParticipants:
 
     async def the_host_leaves(self) -> None:
         self.ha.do(self.host.leave(utc_ms()))
+        await until(lambda: self.a.connections["host a"].over, "the relay has seen the host leave")
         await self.n1.over.wait()
         await self.n1.open()
         await until(lambda: self.node1.phase is Phase.BORN, "the node found its host on the other broker")
