@@ -19,7 +19,7 @@ from gateway.broker.services import tie_snapshots
 from gateway.broker.services.alarms import channels, survey
 from gateway.broker.services.alarms import service as alarm_service
 from gateway.broker.services.backlog import service as backlog_service
-from gateway.broker.services.resend import history_source
+from gateway.broker.services.resend import history_source, rescue
 from gateway.broker.services.uplink import connect, saved_state
 from gateway.broker.store.sqlite import Store
 from gateway.common.system import clock, process
@@ -59,6 +59,7 @@ class VirtualMachine(contextlib.ExitStack):
             (certificate_watch, "in_thread", _at_once),
             (keeper, "in_thread", _at_once),
             (history_source, "in_thread", _at_once),
+            (rescue, "in_thread", _at_once),
             (tie_snapshots, "in_thread", _at_once),
             (connect, "in_thread", _at_once),
             (saved_state, "in_thread", _at_once),
@@ -195,7 +196,7 @@ class _Socket(socket.socket):
 
 
 class _InstantStore(Store):
-    """The real store. The event loop waits for its threads, so that a commit or a read takes no virtual time."""
+    """The real store. The event loop waits for its threads, so that their work takes no virtual time."""
 
     def __init__(self, path, *, on_read, **options):
         self._finished = threading.Semaphore(0)
@@ -208,8 +209,15 @@ class _InstantStore(Store):
 
     def submit(self, batch):
         super().submit(batch)
-        self.call(self._finished.release)
-        self._finished.acquire()
+        self._wait_for_writer()
+
+    def call(self, answer):
+        super().call(answer)
+        self._wait_for_writer()
+
+    def _wait_for_writer(self):
+        super().call(self._finished.release)
+        assert self._finished.acquire(timeout=300), "the store's thread has ended"
 
     def read(self, token, ids):
         super().read(token, ids)

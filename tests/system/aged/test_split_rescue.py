@@ -53,7 +53,6 @@ def test_doubt_is_one_gap_until_the_next_start(gateway_folder):
     split = split_after(gateway_folder)
     stores.note_doubt(split.winner / "data")
     with split.run(split.winner, 300) as gateway:
-        time.sleep(2)  # the note stays until the gap is on disk
         put_back = cut_power(gateway)
     put_back()
     with split.run(split.winner, 600) as gateway:

@@ -4,9 +4,7 @@ import asyncio
 import contextlib
 import os
 import shutil
-import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final, final
 from unittest import mock
@@ -70,7 +68,7 @@ class Board(contextlib.ExitStack):
     def cut_power(self) -> None:
         """Keep the files as they are now. The gateway is then shut down, but all that it still writes is discarded."""
         true_ms, own_s, kept = self.true_ms(), self.machine.utc_ms / 1000, self.folder / "data at the cut"
-        self._on_store_thread(lambda: None)
+        self.gateway.broker._store.call(lambda: None)  # waits for the writer
         shutil.copytree(self.data, kept, ignore=shutil.ignore_patterns("*.sock"))
         self.is_on, self._off_ms = False, true_ms
         self.close()
@@ -97,7 +95,7 @@ class Board(contextlib.ExitStack):
         """Each timer runs only once, at the end."""
         if self.is_on:
             self.machine.uptime_ms += ms
-            self._on_store_thread(self._let_store_idle)
+            self.gateway.broker._store.call(self._let_store_idle)
         else:
             self._off_ms += ms
 
@@ -115,12 +113,6 @@ class Board(contextlib.ExitStack):
             pause_s = maintenance.when_idle()
             if pause_s is None or pause_s >= 1:
                 return
-
-    def _on_store_thread(self, work: Callable[[], None]) -> None:
-        done = threading.Event()
-        self.gateway.broker._store.call(work)
-        self.gateway.broker._store.call(done.set)
-        assert done.wait(300), "the store's thread has ended"
 
     # The health
 
