@@ -1,6 +1,7 @@
 """A relay between MQTT clients and a broker that feeds the traffic to the requirements checker."""
 
 import asyncio
+import select
 import time
 from collections.abc import Callable
 from typing import Self
@@ -95,7 +96,7 @@ class _Connection:
         self._from_broker.feed(frame)
         packet = self._from_broker.next()
         if not isinstance(packet, packets.Publish):
-            self.client.write(frame)
+            self._send_to_client(frame)
             return
         topic = packet.topic.decode()
         fate = self.relay.fate(self.name, topic)
@@ -111,8 +112,17 @@ class _Connection:
             assert isinstance(passed, packets.Publish)
             message = Publish(passed.topic.decode(), passed.payload, passed.qos, passed.retain)
             self.observe(Delivered(self.name, utc_ms(), message, self.relay.name))
-            self.client.write(each)
+            self._send_to_client(each)
         self._kept.clear()
+
+    def _send_to_client(self, frame: bytes) -> None:
+        """Skip a client that has closed: after a failed write, asyncio would leave its DISCONNECT unread."""
+        if self.client.is_closing():
+            return
+        hangups = select.poll()
+        hangups.register(self.client.get_extra_info("socket"), select.POLLRDHUP)
+        if not hangups.poll(0):
+            self.client.write(frame)
 
 
 class Relay:
