@@ -46,6 +46,13 @@ def _acknowledge_promptly(transport: asyncio.Transport) -> None:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
 
 
+def _waiting_input(descriptor: int) -> bytes:
+    try:
+        return os.read(descriptor, READ_BYTES_MAX // 4)
+    except OSError:
+        return b""
+
+
 @final
 class Clock:
     """Monotonic time. Compiled, because every iteration reads it, often with cold CPU caches."""
@@ -198,7 +205,8 @@ class MqttProtocol:
         self.peer = peer
         self.anonymous = anonymous
         self.realm: int = 0  # of its listener
-        self.descriptor: int = -1  # of a plain TCP socket whose reads may be batched
+        self.descriptor: int = -1  # of a socket without TLS or WebSocket, which can be read directly
+        self._may_batch: bool = True
         self._streak: int = 0  # buffered messages in a row
         self._read_at: int = 0
         self._batched: int = -1  # the descriptor, while its reads are batched
@@ -264,7 +272,7 @@ class MqttProtocol:
     def _note_urgency(self, client: Connection, publish: bool) -> None:
         self._streak = self._streak + 1 if client.urgency == BUFFERED else 0
         if publish and client.urgency == AWAITED:
-            self.descriptor = -1  # it may send such a message again
+            self._may_batch = False  # it may send such a message again
 
     def _batch(self, wanted: bool) -> None:
         """Move the socket from the event loop to the batched reads, or back."""
@@ -313,13 +321,22 @@ class MqttProtocol:
     def connection_lost(self, exc: Exception | None) -> None:
         turn = self.turn
         turn.catch_up()
-        if self._batched >= 0:  # a write has failed, or the gateway has ended the connection
+        if isinstance(exc, ConnectionError) and self.descriptor >= 0:
+            self._read_after_reset()
+        elif self._batched >= 0:
             self._read_batched(True)
         self._end()
         turn.open_connections -= 1
         turn.lingering.pop(self, 0)
         self._transport = None
         turn.touch()
+
+    def _read_after_reset(self) -> None:
+        """Handle the peer's last messages and its DISCONNECT, which a transport leaves unread when a write fails."""
+        self._batch(False)
+        self._transport = None  # nothing more can be sent
+        while data := _waiting_input(self.descriptor):
+            self._received(data, may_inline=False)
 
     def pause_writing(self) -> None:
         self._report_unsent()
@@ -440,7 +457,7 @@ class MqttProtocol:
                     probe.packet(client, packet, now)
                 client.urgency = AWAITED
                 router.on_packet(client, packet, now)
-                if self.descriptor >= 0:
+                if self._may_batch and self.descriptor >= 0:
                     self._note_urgency(client, packet.type == PUBLISH)
                 if router.must_flush():
                     self.turn.flush(now)

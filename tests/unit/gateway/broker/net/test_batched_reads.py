@@ -51,7 +51,7 @@ class BatchingLoop(Loop):
         assert not self.faults
         return 0
 
-    def dial(self, client_id: str):
+    def dial(self, client_id: str, will=None):
         with socket.create_server(("127.0.0.1", 0)) as server:
             near = self.stack.enter_context(socket.create_connection(server.getsockname(), 5))
             far = server.accept()[0]
@@ -61,7 +61,7 @@ class BatchingLoop(Loop):
         transport, _ = self.loop.run_until_complete(self.loop.connect_accepted_socket(lambda: connection, far))
         self.stack.callback(self.run)
         self.stack.callback(transport.abort)
-        near.sendall(mqtt.connect(client_id))
+        near.sendall(mqtt.connect(client_id, will=will))
         self.run()
         assert near.recv(4)[0] == 0x20
         return near, connection, transport
@@ -164,6 +164,25 @@ def test_waiting_data_survives_the_end_of_its_connection(plant: BatchingLoop, en
     plant.node, _, plant.transport = plant.dial("next")  # it may get the same descriptor
     plant.warm_up()
     assert not plant.transport.is_reading()
+
+
+@pytest.mark.parametrize("is_batched", [True, False])
+@pytest.mark.parametrize("disconnects", [True, False])
+def test_waiting_data_survives_a_failed_write(plant: BatchingLoop, is_batched: bool, disconnects: bool) -> None:
+    plant.node, _, transport = plant.dial("leaving", mqtt.Will("gone", b"its will", 1))
+    if is_batched:
+        plant.warm_up()
+    else:
+        plant.publish(b"awaited", "plain", 1)
+        transport.pause_reading()  # so that the write comes first on either event loop
+    plant.node.sendall(PING + mqtt.publish("plain", b"last") + (mqtt.disconnect() if disconnects else b""))
+    plant.node.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    plant.node.close()
+    transport.write(PONG)
+    plant.run()
+    plant.flush()
+    assert transport.is_closing() and plant.got(b"last")
+    assert plant.got(b"its will") != disconnects
 
 
 @pytest.mark.parametrize("data", [b"", mqtt.publish(DATA, b"last")], ids=["idle", "data"])
