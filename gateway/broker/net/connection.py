@@ -20,6 +20,7 @@ from gateway.broker.core.router import Router
 from gateway.broker.core.session import probe
 from gateway.broker.net.batched_reads import BatchedReads
 from gateway.broker.net.ticker import Ticker
+from gateway.broker.net.unread import unread_input
 from gateway.common.base.fifo import Fifo
 from gateway.common.base.uplink_config import Login
 from gateway.mqtt.errors import PacketError
@@ -44,13 +45,6 @@ def _acknowledge_promptly(transport: asyncio.Transport) -> None:
     if sock is not None:
         with suppress(OSError):  # closed, or not TCP
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
-
-
-def _waiting_input(descriptor: int) -> bytes:
-    try:
-        return os.read(descriptor, READ_BYTES_MAX // 4)
-    except OSError:
-        return b""
 
 
 @final
@@ -323,7 +317,7 @@ class MqttProtocol:
         turn.catch_up()
         if isinstance(exc, ConnectionError) and self.descriptor >= 0:
             self._read_after_reset()
-        elif self._batched >= 0:
+        elif self._batched >= 0:  # as when the gateway has ended the connection
             self._read_batched(True)
         self._end()
         turn.open_connections -= 1
@@ -335,7 +329,7 @@ class MqttProtocol:
         """Handle the peer's last messages and its DISCONNECT, which a transport leaves unread when a write fails."""
         self._batch(False)
         self._transport = None  # nothing more can be sent
-        while data := _waiting_input(self.descriptor):
+        if data := unread_input(self.descriptor):
             self._received(data, may_inline=False)
 
     def pause_writing(self) -> None:

@@ -25,6 +25,7 @@ from wsproto.events import (
 from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
+from gateway.broker.net.unread import unread_input
 from gateway.mqtt.wrong_protocol import HTTP, protocol_of
 
 SUBPROTOCOL: Final = "mqtt"  # [MQTT-6.0.0-3]
@@ -107,12 +108,16 @@ class WebSocket(asyncio.Protocol, ABC):
         self._inner = inner
         self._session = WSConnection(role)
         self._socket: asyncio.Transport | None = None
+        self._descriptor = -1  # of a socket without TLS
         self._stream: Stream | None = None  # once it is open
         self._timer: asyncio.TimerHandle | None = None
         self._over = False  # discard further input
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast(asyncio.Transport, transport)  # uvloop's transport is duck-typed
+        sock = transport.get_extra_info("socket")
+        if sock is not None and transport.get_extra_info("ssl_object") is None:
+            self._descriptor = sock.fileno()
         self._timer = asyncio.get_running_loop().call_later(self._handshake_s, self._too_late)
 
     def data_received(self, data: bytes) -> None:
@@ -134,6 +139,8 @@ class WebSocket(asyncio.Protocol, ABC):
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if isinstance(exc, ConnectionError) and self._stream is not None and self._descriptor >= 0:
+            self.data_received(unread_input(self._descriptor))
         self._over = True
         self._stop_timer()
         if self._stream is not None:

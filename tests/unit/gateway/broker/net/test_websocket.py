@@ -1,5 +1,6 @@
 import asyncio
 import os
+import socket
 import ssl
 import struct
 from collections.abc import AsyncIterator, Callable
@@ -142,6 +143,21 @@ class Raw:
     async def end(self) -> bytes:
         async with asyncio.timeout(WAIT_S):
             return await self.reader.read()
+
+
+async def test_waiting_data_survives_a_failed_write(listening: Listening) -> None:
+    raw = await Raw.open(listening.port)
+    (side,) = listening.sides
+    side.stream.pause_reading()
+    raw.send(frame(BINARY, b"last"))
+    raw.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    raw.writer.close()
+    await raw.writer.wait_closed()
+    async with asyncio.timeout(WAIT_S):
+        while not side.lost:
+            side.stream.write(b"too late")
+            await asyncio.sleep(0)
+    assert side.data == b"last"
 
 
 async def test_client_and_server_exchange_data(listening: Listening) -> None:
