@@ -92,6 +92,9 @@ class Heartbeats:
         self._heard_at = self._refused_at = -math.inf
         self._refusal = ""
 
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
     def send(self, own: Heartbeat) -> None:
         with contextlib.suppress(OSError):  # no cable
             self._socket.sendto(encode(own, self._own_key), self._other)

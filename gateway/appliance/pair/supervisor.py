@@ -69,12 +69,24 @@ class Supervisor:
         while not self._has_ended(time.monotonic()):
             self._step(time.monotonic())
             keep_alive()
-            select.select([self._running.job.answer] if self._running else [], [], [], self._pause_s())
+            select.select(self._wakeups(time.monotonic()), [], [], self._pause_s())
         for job in [*self._requests, *([self._running.job] if self._running else [])]:
             job.interrupt()
 
     def end(self) -> None:
         self._is_ending = True
+
+    def _wakeups(self, now: float) -> list[int]:
+        """Return the descriptors that end a pause early.
+
+        The standby must learn at once that the active box stops. Each step sends a heartbeat, so only one of the
+        boxes may wake for them.
+        """
+        descriptors = [self._running.job.answer.fileno()] if self._running else []
+        other = self._heartbeats.heard_since(now - SILENT_S)
+        if self._rules.phase == Phase.STANDBY and other is not None and other.phase == Phase.SERVING:
+            descriptors.append(self._heartbeats.fileno())
+        return descriptors
 
     def _pause_s(self) -> float:
         """Look more often when a takeover is near."""

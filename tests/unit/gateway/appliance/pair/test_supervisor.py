@@ -90,6 +90,15 @@ def test_switch_hands_over_once_and_without_doubt(pair):
     assert not (pair.a.root / SWITCH).exists()
 
 
+def test_only_the_standby_of_a_serving_box_wakes_for_heartbeats(pair):
+    active, standby = pair.supervisors.values()
+    assert (active._wakeups(pair.now), standby._wakeups(pair.now)) == ([], [standby._heartbeats.fileno()])
+    active.end()
+    standby.end()
+    pair.run()
+    assert (active._wakeups(pair.now), standby._wakeups(pair.now)) == ([], [])
+
+
 def test_failed_broker_hands_over_with_an_alarm(pair):
     pair.a.take_failure.return_value = "watchdog"
     pair.run()
