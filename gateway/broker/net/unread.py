@@ -1,9 +1,7 @@
 """The input that a transport leaves in its socket when a write fails."""
 
-import fcntl
 import os
 import sys
-import termios
 
 
 def unread_input(descriptor: int) -> bytes:
@@ -11,6 +9,9 @@ def unread_input(descriptor: int) -> bytes:
 
     Call from ``connection_lost``: asyncio and uvloop close the socket right after that.
     """
+    import fcntl  # the command imports this module on Windows too
+    import termios
+
     try:
         waiting_bytes = int.from_bytes(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
         return os.read(descriptor, waiting_bytes)
