@@ -21,6 +21,7 @@ RELEASES: Final = {
     "0.3.0": "1d1bf7f62b350d6a53d04496b2e14ee0e88a6022",
     "0.4.0": "a868177401cee83297b3580ddcc85f2bf75791a0",
     "0.5.0": "0c5624b6f4e1392a0c4b9c9010478c1431ef86f1",
+    "0.6.0": "ad2419c3810adc0b91948a628bb6797578278901",
 }
 LATEST: Final = list(RELEASES)[-1]
 SETTINGS: Final = """
@@ -40,11 +41,11 @@ rules = [{{ direction = "out", filter = "uplink/#", qos = 1 }}]
 """
 
 
-def extract(folder: Path, version: str) -> Path:
+def extract(folder: Path, version: str, *more_parts: str) -> Path:
     """Write the released sources and docs into ``folder``."""
     if not (REPO / ".git").exists():
         require(missing="the released code comes from the git history")
-    parts = ["gateway", "sparkplug", "firmware_profiles", "systemd", "docs", "pyproject.toml"]
+    parts = ["gateway", "sparkplug", "firmware_profiles", "systemd", "docs", "pyproject.toml", *more_parts]
     archive = subprocess.run(["git", "archive", RELEASES[version], *parts], cwd=REPO, capture_output=True, check=False)
     assert archive.returncode == 0, f"these tests need a full clone (git fetch --unshallow): {archive.stderr.decode()}"
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
@@ -67,10 +68,10 @@ class Gateway:
     SIGKILL.
     """
 
-    def __init__(self, root: Path, folder: Path, web: bool = False) -> None:
+    def __init__(self, root: Path, folder: Path, web: bool = False, authority: str = "ca.pem") -> None:
         self.folder = folder
         port = free_port()
-        self.page = Page(port, ssl.create_default_context(cafile=folder / "ca.pem"))
+        self.page = Page(port, ssl.create_default_context(cafile=folder / authority))
         settings = {"http.listen_tls": f"127.0.0.1:{port}"} if web else {}
         self.broker = Broker(folder / "data", settings, root=root, arguments=("-c", "forebay.toml"))
         self.peer = Peer(TcpHost(self.broker), "")

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from gateway._moved import MOVED
+from tests.compat.release import RELEASES
 from tests.support.process.harness import REPO, beside_env
 
 
@@ -32,7 +33,7 @@ def assert_runnable(module: str) -> None:
         assert is_program(Path(spec.loader.get_code(module).co_filename)), module
 
 
-@pytest.mark.parametrize("version", ["0.2.0", "0.3.0", "0.4.0", "0.5.0"])  # 0.1.0 only starts gateway.cli.appliance
+@pytest.mark.parametrize("version", list(RELEASES)[1:])  # 0.1.0 only starts gateway.cli.appliance
 def test_every_program_of_a_release_can_still_be_run(released: Path) -> None:
     assert any(module.endswith(".root_service.__main__") for module in programs(released))
     for module in programs(released):

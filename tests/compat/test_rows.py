@@ -1,4 +1,4 @@
-"""An output that 0.5.0 declared keeps its rows and points, and either version can resend the other's messages."""
+"""An output that a release declared keeps its rows and points, and either version can resend the other's messages."""
 
 import pytest
 
@@ -18,13 +18,14 @@ def resend_everything(gateway):
     rows.wait_until_stored(gateway)
 
 
-@pytest.mark.parametrize("version", ["0.5.0"])
+@pytest.mark.sample("update-0.5.0", "update-0.6.0", "rollback-0.6.0")
+@pytest.mark.parametrize("version", ["0.5.0", "0.6.0"])
 @pytest.mark.parametrize("direction", ["update", "rollback"])
 def test_history_of_one_version_gives_the_same_rows_in_the_other(released, version, direction, databases, tmp_path):
     influx, postgres = databases
     first, second = (released, gateway_root()) if direction == "update" else (gateway_root(), released)
     folder = rows.declare_outputs(released, tmp_path / "site", influx, postgres)
-    if direction == "rollback":  # 0.5.0 cannot read the history's files
+    if direction == "rollback" and version == "0.5.0":  # 0.5.0 cannot read the history's files
         Gateway(released, folder).cli("config set application_log.keep_bytes=16MiB -c forebay.toml")
     with Gateway(first, folder) as gateway:
         rows.publish_each_kind(gateway)
@@ -33,7 +34,7 @@ def test_history_of_one_version_gives_the_same_rows_in_the_other(released, versi
     assert rows.as_lines(delivered) == rows.pinned_file(version).read_text().splitlines()
 
     with Gateway(second, folder) as gateway:
-        if direction == "update":
+        if direction == "update" and version == "0.5.0":
             gateway.cli("output set influxdb --exact-times -c forebay.toml")
         resend_everything(gateway)
         assert rows.stored(influx, postgres) == delivered, "a resend into intact databases changes nothing"

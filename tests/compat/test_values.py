@@ -19,7 +19,7 @@ import json, sys
 try:
     from gateway.core.values.reader import read
 except ImportError:
-    from gateway.common.values.reader import read
+    from gateway.values.reader import read
 for payload in json.load(sys.stdin):
     values = read("plant/top", payload.encode(), {T + 9000}).values
     print(json.dumps([(value.name, value.value, value.time, value.quality, value.unit) for value in values]))
@@ -62,7 +62,7 @@ def values_by(root, payloads):
 
 @pytest.mark.sample("0.4.0-500", "0.5.0-4000")
 @pytest.mark.parametrize("count", [500, 4000])
-@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"])
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0"])
 def test_payloads_give_the_same_values(released, version, count):
     chance = random.Random(1)
     payloads = TEXTS + [json.dumps(document(chance, 4)) for _ in range(count)]
