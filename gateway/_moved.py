@@ -1,4 +1,4 @@
-"""Keep the module paths of 0.4.0 working, both for ``import`` and for ``python -m``.
+"""Keep the module paths of earlier releases working, both for ``import`` and for ``python -m``.
 
 Installed systemd units and containers start programs by these paths, and so does a broker that keeps running while its
 package is upgraded. Our own units still use them, so that they also work after a downgrade.
@@ -12,7 +12,8 @@ from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 from typing import Final
 
-# The former path and the present one, below "gateway". A package's entry also covers its modules.
+# The former path and the present one, below "gateway". A package's entry also covers its modules, and
+# the longest entry wins.
 MOVED: Final = {
     "appliance.bootfiles": "appliance.updates.bootfiles",
     "appliance.bundle": "appliance.updates.bundle",
@@ -30,16 +31,44 @@ MOVED: Final = {
     "appliance.update_steps": "appliance.updates.update_steps",
     "appliance.updater": "appliance.updates.updater",
     "appliance.usb": "appliance.updates.usb",
-    "auth": "broker.auth",
+    "auth": "common.auth",
+    "broker.auth": "common.auth",
+    "broker.imports.archive": "manage.imports.archive",
+    "broker.imports.convert": "manage.imports.convert",
+    "broker.imports.emqx": "manage.imports.emqx",
+    "broker.imports.environment": "manage.imports.environment",
+    "broker.imports.hocon": "manage.imports.hocon",
+    "broker.imports.mosquitto": "manage.imports.mosquitto",
+    "broker.imports.mosquitto_access": "manage.imports.mosquitto_access",
+    "broker.imports.mosquitto_bridge": "manage.imports.mosquitto_bridge",
+    "broker.imports.mosquitto_file": "manage.imports.mosquitto_file",
+    "broker.imports.mosquitto_users": "manage.imports.mosquitto_users",
+    "broker.imports.readings": "manage.imports.readings",
+    "broker.imports.tbmq": "manage.imports.tbmq",
     "collect": "connectors.collect",
     "commission": "manage.commission",
     "commission.collector_config": "connectors.presets.collector_config",
     "commission.collector_presets": "connectors.presets.collector_presets",
     "commission.collector_time": "connectors.presets.collector_time",
+    "common.settings.plc.importing": "manage.tag_import",
+    "common.values": "values",
+    "common.values.review": "manage.value_review.review",
+    "common.values.review_dates": "manage.value_review.dates",
+    "common.values.review_devices": "manage.value_review.devices",
+    "common.values.review_fields": "manage.value_review.fields",
+    "common.values.review_headings": "manage.value_review.headings",
+    "common.values.review_layouts": "manage.value_review.layouts",
+    "common.values.review_names": "manage.value_review.names",
+    "common.values.review_qualities": "manage.value_review.qualities",
+    "common.values.review_series": "manage.value_review.series",
+    "common.values.review_texts": "manage.value_review.texts",
+    "common.values.review_units": "manage.value_review.units",
+    "common.values.transient": "manage.value_review.transient",
+    "common.values.trial": "manage.value_review.trial",
     "container": "appliance.container",
     "core": "broker.core",
     "core.base": "common.base",
-    "core.values": "common.values",
+    "core.values": "values",
     "demo": "cli.demo",
     "doctor": "manage.doctor",
     "doctor.diagnostics": "broker.server.diagnostics",
@@ -72,9 +101,10 @@ def present_name(name: str) -> str | None:
     top, *parts = name.split(".")
     if top != "gateway":
         return None
-    for length in (2, 1):
+    for length in range(len(parts), 0, -1):
         if moved_to := MOVED.get(".".join(parts[:length])):
-            return ".".join([top, moved_to, *parts[length:]])
+            later_name = ".".join([top, moved_to, *parts[length:]])
+            return present_name(later_name) or later_name  # a module may have left its package since
     return None
 
 

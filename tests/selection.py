@@ -19,7 +19,7 @@ FOLDERS = {
         "unit/gateway/broker/core",
         "unit/gateway/broker/services",
         "unit/gateway/common/base",
-        "unit/gateway/common/values",
+        "unit/gateway/values",
         "unit/gateway/mqtt",
     ),
 }

@@ -9,7 +9,6 @@ from typing import Final
 
 from gateway import __version__
 from gateway.appliance.service_install import CONFIG
-from gateway.broker.auth.tokens import FILE as TOKENS
 from gateway.broker.net import control_client, history_flush
 from gateway.broker.services.uplink.saved_state import FILE as UPLINKS
 from gateway.broker.store.admin import history_files
@@ -19,6 +18,7 @@ from gateway.broker.store.admin.restore import Confinement, require_room, restor
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.migrations import COMPRESSED
 from gateway.broker.store.space import room_of
+from gateway.common.auth.tokens import FILE as TOKENS
 from gateway.common.installation import facts, privileged
 from gateway.common.installation.slots import may_switch
 from gateway.common.settings.kinds import lasting

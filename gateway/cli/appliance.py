@@ -26,12 +26,12 @@ from gateway.appliance.provisioning.network import MANAGEMENT
 from gateway.appliance.systemd import reboot
 from gateway.appliance.updates import usb
 from gateway.appliance.updates.network_check import FIREWALL_STATE
-from gateway.broker.auth.passwords import AuthError
-from gateway.broker.auth.policy import AccessError
 from gateway.broker.net import control_client as control
 from gateway.broker.server import last_good, start_check
 from gateway.cli.common.terminal import confirm
 from gateway.cli.common.terminal import shown as printable
+from gateway.common.auth.passwords import AuthError
+from gateway.common.auth.policy import AccessError
 from gateway.common.errors import NoBrokerError, NotStartedError, RefusedError
 from gateway.common.installation import pair
 from gateway.common.installation.facts import Facts, about, read

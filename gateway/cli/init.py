@@ -9,13 +9,13 @@ from typing import Annotated, Any, Final, TypedDict
 
 import typer
 
-from gateway.broker.auth import renewal
-from gateway.broker.auth.passwords import check_user
-from gateway.broker.auth.policy import Access
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.discovery import belongs_to_another_user, default_file
 from gateway.cli.common.options import PasswordFileOption, read_password
 from gateway.cli.common.target import Local, gateway_at
+from gateway.common.auth import renewal
+from gateway.common.auth.passwords import check_user
+from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.system.addresses import addresses
 from gateway.manage.operations import certificates, users

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from typing import Any, Final, TypedDict, final
 
 from gateway.appliance.provisioning import setup_code
-from gateway.broker.auth.passwords import Passwords, is_name
-from gateway.broker.auth.policy import ADMIN, VIEWER, Access, stored_role
+from gateway.common.auth.passwords import Passwords, is_name
+from gateway.common.auth.policy import ADMIN, VIEWER, Access, stored_role
 from gateway.common.base.acl import ANONYMOUS, ROLES, Acl, Rule
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings import sources

@@ -5,7 +5,7 @@ import ipaddress
 import socket
 from typing import NamedTuple
 
-from gateway.broker.auth.ca import Authority, CertificateError
+from gateway.common.auth.ca import Authority, CertificateError
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import pair
 from gateway.common.messages import message

@@ -32,13 +32,13 @@ def _masked(text: str) -> str:
 
 def _failure_of(error: Exception) -> Failure | None:
     from gateway.appliance.service_install import ServiceError
-    from gateway.broker.auth.ca import CertificateError, SubjectError
-    from gateway.broker.auth.passwords import AuthError, UserError
-    from gateway.broker.auth.policy import AccessError
-    from gateway.broker.auth.tokens import HolderError, TokenError
     from gateway.broker.store.admin.backup import BackupError, VersionError
     from gateway.broker.store.admin.queue_reader import QueueError
     from gateway.broker.store.db.connection import StoreError
+    from gateway.common.auth.ca import CertificateError, SubjectError
+    from gateway.common.auth.passwords import AuthError, UserError
+    from gateway.common.auth.policy import AccessError
+    from gateway.common.auth.tokens import HolderError, TokenError
     from gateway.common.installation.privileged import PrivilegedError  # only a failure pays for these imports
     from gateway.common.settings.table import SettingsError
 

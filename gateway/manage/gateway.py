@@ -4,8 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple, final
 
-from gateway.broker.auth.tokens import ADMIN, ROLES
 from gateway.broker.net import control_client as control
+from gateway.common.auth.tokens import ADMIN, ROLES
 from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.table import Settings, Sources, load

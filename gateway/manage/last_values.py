@@ -7,9 +7,9 @@ from typing import Any, Final, final
 from gateway.common.base.commands import is_from_host
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, SourceOptions
 from gateway.common.status.values import LiveValue
-from gateway.common.values.model import GOOD, UNCERTAIN
 from gateway.connectors.collect.value_table import Entry, ValueTable
 from gateway.manage.sparkplug_preview import PAYLOAD_BYTES_MAX
+from gateway.values.model import GOOD, UNCERTAIN
 from sparkplug.topic import CERTIFICATES, MessageType, node_topic
 
 VALUES_MAX: Final = 1000

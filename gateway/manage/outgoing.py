@@ -1,11 +1,11 @@
 """The payload that a destination gets for a message, made by the code that the broker uses for it."""
 
 from gateway.common.base.stamp import LINE_VALUES, PAYLOAD, Stamp, is_sparkplug, with_time
-from gateway.common.values import forms
-from gateway.common.values.conversion import Conversion
-from gateway.common.values.model import STEP_WORK
-from gateway.common.values.ties.memory import TieMemory
-from gateway.common.values.ties.rules import Numbering
+from gateway.values import forms
+from gateway.values.conversion import Conversion
+from gateway.values.model import STEP_WORK
+from gateway.values.ties.memory import TieMemory
+from gateway.values.ties.rules import Numbering
 
 
 def outgoing(topic: str, payload: bytes, form: Stamp, arrived: int) -> bytes | None:

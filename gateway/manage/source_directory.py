@@ -9,13 +9,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, islice
 from typing import Final, NamedTuple, final
 
-from gateway.broker.auth.client_certificates import certificate_ends, issued_in
-from gateway.broker.auth.policy import Access
 from gateway.broker.core.model.publishers import NO_LOGIN
 from gateway.broker.services.report.coverage import FilterIndex
 from gateway.broker.services.report.known_sources import KnownSource, stored_sources
 from gateway.broker.services.report.sources import node_of, of_node
 from gateway.broker.services.report.traffic_summary import Seen, machine_of
+from gateway.common.auth.client_certificates import certificate_ends, issued_in
+from gateway.common.auth.policy import Access
 from gateway.common.base import acl
 from gateway.common.problems import catalogue
 from gateway.common.settings.groups.source import SourceRule

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TypedDict, final
 
-from gateway.broker.auth import trust
-from gateway.broker.auth.certificates import WARN_S, day, kind_of, read_chain
 from gateway.broker.net.tls import Files, TlsError, client_context
+from gateway.common.auth import trust
+from gateway.common.auth.certificates import WARN_S, day, kind_of, read_chain
 from gateway.common.settings.table import Settings, SettingsError
 
 

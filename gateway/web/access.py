@@ -18,12 +18,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from gateway.appliance.provisioning import setup_code
-from gateway.broker.auth import policy
-from gateway.broker.auth.passwords import AuthError, Passwords
-from gateway.broker.auth.policy import ADMIN, STORED_VIEWER
-from gateway.broker.auth.tokens import READ_ONLY
 from gateway.broker.net.listeners import is_loopback
 from gateway.broker.net.login_lockout import FAILURES_S, BusyError, LoginLockout
+from gateway.common.auth import policy
+from gateway.common.auth.passwords import AuthError, Passwords
+from gateway.common.auth.policy import ADMIN, STORED_VIEWER
+from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.base.acl import APPLICATION, OPERATOR
 from gateway.common.installation.audit_log import FAILED, LOCKED_OUT, LOGIN, LOGOUT, OK, UNKNOWN_USER
 from gateway.common.util.files import FileVersion, file_version, replace

@@ -4,8 +4,8 @@ from typing import Final, final
 
 from starlette.requests import Request
 
-from gateway.broker.auth.tokens import LOGIN, OPERATOR, READ_ONLY, Tokens
 from gateway.broker.net.login_lockout import BusyError
+from gateway.common.auth.tokens import LOGIN, OPERATOR, READ_ONLY, Tokens
 from gateway.common.installation import audit_log
 from gateway.common.messages import parts_of
 from gateway.common.util.hostname import is_host

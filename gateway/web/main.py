@@ -13,12 +13,12 @@ import time
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.auth.passwords import AuthError, Passwords
-from gateway.broker.auth.policy import Access as AccessFile
-from gateway.broker.auth.policy import AccessError
-from gateway.broker.auth.tokens import TokenError
 from gateway.broker.net.tls import TlsError
 from gateway.broker.server import last_good, settings_faults
+from gateway.common.auth.passwords import AuthError, Passwords
+from gateway.common.auth.policy import Access as AccessFile
+from gateway.common.auth.policy import AccessError
+from gateway.common.auth.tokens import TokenError
 from gateway.common.settings.table import Settings, SettingsError, Sources
 from gateway.common.system import process
 from gateway.common.util.log import Log, LogHandler

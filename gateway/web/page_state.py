@@ -9,8 +9,8 @@ from typing import Any, Final, NamedTuple, cast, final
 
 from markupsafe import Markup
 
-from gateway.broker.auth.tokens import FILE as TOKENS
-from gateway.broker.auth.tokens import READ_ONLY, Tokens
+from gateway.common.auth.tokens import FILE as TOKENS
+from gateway.common.auth.tokens import READ_ONLY, Tokens
 from gateway.common.settings.table import Settings
 from gateway.common.status.health import Health
 from gateway.common.status.sources import CLIENT, DEVICE, EXPECTED, INPUT, NODE, TOPICS, SourceDetails, SourceSummary

@@ -10,8 +10,8 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, PlainTextResponse, RedirectResponse, Response
 
 from gateway.appliance.provisioning import setup_code
-from gateway.broker.auth.policy import ADMIN
 from gateway.broker.net.login_lockout import BusyError
+from gateway.common.auth.policy import ADMIN
 from gateway.common.installation.audit_log import REFUSED
 from gateway.common.system.clock import read_clocks
 from gateway.manage import queued

@@ -8,13 +8,13 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol, TypeVar, final
 
-from gateway.broker.auth.policy import AccessError
 from gateway.broker.services.backlog import backlog_log
 from gateway.broker.services.backlog.backlog_log import BacklogLog
 from gateway.broker.services.report import traffic
 from gateway.broker.services.report.coverage import FilterIndex
 from gateway.broker.services.report.state import NEVER
 from gateway.broker.services.report.traffic_summary import Seen, machine_of, seen_in
+from gateway.common.auth.policy import AccessError
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.table import Settings
 from gateway.common.status.alarms import AlarmRow

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import urljoin
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import ADMIN, Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import ADMIN, Access
 from gateway.common.util.times import utc_ms
 from gateway.web.navigation import TABS
 from tests.browser import chromium

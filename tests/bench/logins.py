@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.auth.passwords import Passwords
+from gateway.common.auth.passwords import Passwords
 from tests.bench.extended.applications import live
 from tests.bench.measuring import Bench, Figures, cores, pinned
 from tests.support.mqtt import wire_format as mqtt

@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.base.acl import OPERATOR
 from tests.browser import chromium
 from tests.browser.plant import SimulatedTraffic

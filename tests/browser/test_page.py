@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import STORED_VIEWER, Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import STORED_VIEWER, Access
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, Stand, new_context, sign_in, visit
 from tests.browser.pages import PAGES, see, serious

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import ADMIN, Access
 from gateway.broker.services.backlog import backlog_log
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import ADMIN, Access
 from tests.browser import chromium
 from tests.browser.conftest import PASSWORD, USER, WIDTHS, visit
 from tests.browser.pages import PAGES, see, serious

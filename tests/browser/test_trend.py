@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from tests.browser.conftest import PASSWORD, USER, Stand, sign_in, visit
 from tests.browser.pages import see
 from tests.support.aged import life

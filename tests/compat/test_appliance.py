@@ -11,11 +11,11 @@ import pytest
 from gateway.appliance import backups
 from gateway.appliance.provisioning.host import Host, read_host
 from gateway.appliance.provisioning.network import Network, Wifi
-from gateway.broker.auth.certificates import read_chain
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
 from gateway.broker.store.admin.backup import take
 from gateway.broker.store.db.migrations import create
+from gateway.common.auth.certificates import read_chain
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.settings.table import Sources, load
 from tests.compat.appliance import boot, flashed, run
 from tests.compat.release import LATEST

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.imports import mosquitto
 from gateway.broker.store.db.migrations import JOURNALED, MIGRATIONS, SCHEMA, min_reader_of
+from gateway.manage.imports import mosquitto
 from tests.compat.appliance import run
-from tests.compat.release import LATEST, Gateway, configure
+from tests.compat.release import LATEST, RELEASES, Gateway, configure
 from tests.compat.scenario import assert_receives, fill, put, resume, session, subscribe_and_leave, verify
 from tests.support.process.harness import gateway_root
 from tests.unit.gateway.broker.store.plant import query, reading
@@ -72,7 +72,7 @@ def test_released_version_refuses_the_newest_store_format_and_its_backup(release
 
 
 @pytest.mark.sample(LATEST)
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("version", list(RELEASES)[2:])
 def test_rollback_reads_a_new_store_and_its_backup_with_default_settings(released: Path, tmp_path: Path) -> None:
     """The store has the newest format from the start, and the gateway is killed with messages in its journal."""
     folder = configure(tmp_path / "site")
@@ -169,7 +169,7 @@ def test_compression_dictionaries_and_log_survive_update_and_rollback(released: 
 
 
 @pytest.mark.fast
-@pytest.mark.parametrize("version", ["0.2.0", "0.3.0", "0.4.0", "0.5.0"])  # 0.1.0 cannot be told to update
+@pytest.mark.parametrize("version", list(RELEASES)[1:])  # 0.1.0 cannot be told to update
 def test_updater_of_the_released_version_accepts_a_bundle_of_this_version(released: Path, tmp_path: Path) -> None:
     check = f"""
 from pathlib import Path

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from gateway.broker.auth.policy import STORED_VIEWER, VIEWER, Access
+from gateway.common.auth.policy import STORED_VIEWER, VIEWER, Access
 
 IN_RELEASE = """
 import pathlib, sys

@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
+from gateway.common.auth.passwords import Passwords
 from tests.image.laptop import READY, Laptop, allow_ssh, boot, fingerprint_on, ssh
 from tests.image.machine import BOOT_S, Machine
 from tests.support.mqtt.mosquitto_db import Writer

@@ -8,18 +8,19 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
 from gateway.broker.core.import_port import ImportPort
 from gateway.broker.core.router import Router
-from gateway.broker.imports import emqx, environment, hocon, mosquitto, mosquitto_db, tbmq
-from gateway.broker.imports.convert import convert
+from gateway.broker.imports import mosquitto_db
 from gateway.broker.imports.mosquitto_state import StateCopy
 from gateway.broker.imports.table import ImportFileError
+from gateway.common.auth.ca import Authority
 from gateway.common.base.limits import Limits
 from gateway.common.settings.table import Settings
 from gateway.common.system.clock import read_clocks
 from gateway.common.util import pem, typed_toml
 from gateway.common.util.text import TextError, decode
+from gateway.manage.imports import emqx, environment, hocon, mosquitto, tbmq
+from gateway.manage.imports.convert import convert
 from tests.support.mqtt.mosquitto_db import sample
 from tests.support.mqtt.mosquitto_files import hashed
 

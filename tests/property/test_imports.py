@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.broker.imports import emqx, environment, hocon, tbmq
-from gateway.broker.imports.convert import convert
 from gateway.broker.imports.table import FileSetting, ImportFileError, SourceBroker
+from gateway.manage.imports import emqx, environment, hocon, tbmq
+from gateway.manage.imports.convert import convert
 
 pytestmark = pytest.mark.slow
 

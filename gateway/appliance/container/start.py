@@ -13,12 +13,12 @@ from typing import Final
 from gateway.appliance.container import paths
 from gateway.appliance.provisioning import effects, identity, setup_code
 from gateway.appliance.provisioning.effects import Places, hostname
-from gateway.broker.auth import renewal
-from gateway.broker.auth.ca import CertificateError
-from gateway.broker.auth.certificates import read_chain
-from gateway.broker.auth.passwords import PASSWORD_CHARS_MIN, AuthError, Passwords
-from gateway.broker.auth.policy import ADMIN, Access, AccessError
 from gateway.broker.net.listeners import address_text
+from gateway.common.auth import renewal
+from gateway.common.auth.ca import CertificateError
+from gateway.common.auth.certificates import read_chain
+from gateway.common.auth.passwords import PASSWORD_CHARS_MIN, AuthError, Passwords
+from gateway.common.auth.policy import ADMIN, Access, AccessError
 from gateway.common.settings.entry import PREFIX
 from gateway.common.settings.sources import read_secret
 from gateway.common.settings.table import SettingsError, Sources, load

@@ -20,7 +20,7 @@ from gateway.appliance.provisioning.effects import hold_listeners
 from gateway.appliance.provisioning.pair_section import PairSection
 from gateway.appliance.root_service import network, power
 from gateway.appliance.root_service.call import System
-from gateway.broker.auth.renewal import machine_names
+from gateway.common.auth.renewal import machine_names
 from gateway.common.installation.facts import Facts
 from gateway.common.installation.pair import ROOT
 from gateway.common.settings.file import stamp

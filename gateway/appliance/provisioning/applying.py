@@ -24,7 +24,7 @@ from gateway.appliance.provisioning.card_files import CardFile, read_files
 from gateway.appliance.provisioning.effects import SHARED, Places, first_settings, name_machine, offer_setup_code
 from gateway.appliance.provisioning.host import damaged_networks, prepare_new_installation
 from gateway.appliance.provisioning.network import KeyedCardError
-from gateway.broker.auth.policy import ADMIN
+from gateway.common.auth.policy import ADMIN
 from gateway.common.installation import audit_log
 from gateway.common.installation.facts import CARD_ERRORS
 from gateway.common.messages import Message, message, parts_of

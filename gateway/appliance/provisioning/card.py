@@ -21,7 +21,7 @@ from gateway.appliance.provisioning.network import (
 from gateway.appliance.provisioning.pair_section import PairSection, parse_pair
 from gateway.appliance.provisioning.ssh import parse_keys
 from gateway.appliance.provisioning.topology import parse_networks
-from gateway.broker.auth.passwords import is_name
+from gateway.common.auth.passwords import is_name
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.collector import OPTIONAL_KEYS, PRODUCTS, Collectors
 from gateway.common.settings.sources import flat

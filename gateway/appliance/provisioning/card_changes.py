@@ -18,8 +18,8 @@ from gateway.appliance.provisioning.card_files import CardFile
 from gateway.appliance.provisioning.effects import Places
 from gateway.appliance.provisioning.network import NO_PASSWORD, CardError
 from gateway.appliance.provisioning.topology import as_tables
-from gateway.broker.auth.passwords import AuthError, Passwords
-from gateway.broker.auth.policy import AccessError
+from gateway.common.auth.passwords import AuthError, Passwords
+from gateway.common.auth.policy import AccessError
 from gateway.common.messages import message
 from gateway.common.settings.groups.output import LOGIN_SECRETS
 from gateway.common.settings.groups.output import SECRETS as OUTPUT_SECRETS

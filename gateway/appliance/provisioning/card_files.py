@@ -8,11 +8,11 @@ from typing import Any, Final, NamedTuple
 
 from gateway.appliance.provisioning.card import BYTES_MAX, SECRET, Card
 from gateway.appliance.provisioning.network import CardError
-from gateway.broker.auth import trust
-from gateway.broker.auth.passwords import is_hash
 from gateway.broker.imports import mosquitto_db
 from gateway.broker.imports.table import ImportFileError
 from gateway.broker.net.tls import TlsError, client_context
+from gateway.common.auth import trust
+from gateway.common.auth.passwords import is_hash
 from gateway.common.settings.groups.uplink import FIELDS
 from gateway.common.settings.kinds import FilePath
 from gateway.common.settings.table import TABLE

@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 
 from gateway.appliance.provisioning import setup_code
 from gateway.appliance.provisioning.effects import Places
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 
 
 def hashes_of(places: Places, names: Collection[str]) -> dict[str, str]:

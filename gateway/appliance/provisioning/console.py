@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 from gateway.appliance.provisioning import setup_code
 from gateway.appliance.provisioning.card import PASSWORD_CHARS_MIN
 from gateway.appliance.provisioning.network import CardError
-from gateway.broker.auth.passwords import AuthError
-from gateway.broker.auth.policy import ADMIN
+from gateway.common.auth.passwords import AuthError
+from gateway.common.auth.policy import ADMIN
 from gateway.common.base.acl import OPERATOR
 from gateway.common.system import addresses as interfaces
 

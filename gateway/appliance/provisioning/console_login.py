@@ -8,9 +8,9 @@ from typing import Final, final
 
 from gateway.appliance.provisioning import setup_code
 from gateway.appliance.provisioning.effects import Places
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import ADMIN, Access
 from gateway.broker.net.login_lockout import FAILURES_S, LoginLockout
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import ADMIN, Access
 from gateway.common.errors import RefusedError
 from gateway.common.installation import audit_log
 from gateway.common.installation.audit_log import AuditEntry

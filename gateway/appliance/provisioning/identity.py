@@ -11,10 +11,10 @@ from gateway.appliance.provisioning import pair_section
 from gateway.appliance.provisioning.effects import Places, hostname, set_keys
 from gateway.appliance.provisioning.host import read_host
 from gateway.appliance.provisioning.topology import static_addresses
-from gateway.broker.auth import renewal
-from gateway.broker.auth.ca import Authority
-from gateway.broker.auth.certificates import read_chain
 from gateway.broker.net import served_https
+from gateway.common.auth import renewal
+from gateway.common.auth.ca import Authority
+from gateway.common.auth.certificates import read_chain
 from gateway.common.settings.file import read
 from gateway.common.settings.kinds import Addresses
 from gateway.common.settings.sources import flat

@@ -8,8 +8,8 @@ import secrets
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import ADMIN, Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import ADMIN, Access
 
 USER: Final = "setup"
 _LETTERS: Final = "ABCDEFGHJKMNPQRSTUVWXYZ23456789"  # none that look alike

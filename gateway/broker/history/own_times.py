@@ -9,9 +9,9 @@ from gateway.broker.history.index import NUMBER_MAX, Span, spans_of
 from gateway.common.base.limits import Collector
 from gateway.common.base.topics import matches
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions
-from gateway.common.values.model import Value
-from gateway.common.values.reader import Reading
-from gateway.common.values.sparkplug_wire import UnusualError, timestamps_in
+from gateway.values.model import Value
+from gateway.values.reader import Reading
+from gateway.values.sparkplug_wire import UnusualError, timestamps_in
 
 
 @final

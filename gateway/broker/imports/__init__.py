@@ -1,8 +1,5 @@
-"""Import the settings, users and stored messages of mosquitto, EMQX and TBMQ.
+"""Take over the sessions and messages that mosquitto has stored.
 
-Start with ``convert``, which has the result that all importers produce.
-
-An import must never grant more access than the original did: such a line is refused, or access is closed. A harmless
-difference becomes a remark. A realm is a set of listeners with their own users and ACL, and an uplink is Forebay's
-bridge.
+``mosquitto_db`` reads the file, and ``mosquitto_state`` copies its contents into the core. ``table`` has the records
+and errors that this package shares with ``gateway.manage.imports``, which converts other brokers' settings.
 """

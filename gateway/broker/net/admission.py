@@ -8,13 +8,13 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple, final
 
-from gateway.broker.auth.certificates import WARN_S
 from gateway.broker.core.model.publishers import Presented
 from gateway.broker.core.model.session import Connection
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.flapping import Flapping
 from gateway.broker.net.throttle import Failures, host_of
 from gateway.broker.net.tls import user_of, validity_of
+from gateway.common.auth.certificates import WARN_S
 from gateway.common.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED, VOUCHED
 from gateway.mqtt.packets import Connect
 from gateway.mqtt.reasons import BANNED, CONNECTION_RATE_EXCEEDED, NOT_AUTHORIZED

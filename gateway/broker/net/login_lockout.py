@@ -7,8 +7,8 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
-from gateway.broker.auth.passwords import NAME_CHARS_MAX
 from gateway.broker.net.throttle import network_of
+from gateway.common.auth.passwords import NAME_CHARS_MAX
 
 FAILURES_MAX: Final = 5  # per address
 FAILURES_S: Final = 300.0  # duration of the lockout

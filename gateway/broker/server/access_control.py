@@ -2,7 +2,6 @@
 
 from typing import final
 
-from gateway.broker.auth.hash_worker import HashWorkers
 from gateway.broker.net.admission import Admission
 from gateway.broker.net.connection import Turn
 from gateway.broker.net.flapping import Flapping
@@ -10,6 +9,7 @@ from gateway.broker.net.listening import Contexts, Listeners
 from gateway.broker.net.throttle import Failures, host_of
 from gateway.broker.net.tls import TlsError
 from gateway.broker.server.realms import UserFiles
+from gateway.common.auth.hash_worker import HashWorkers
 from gateway.common.base.destinations import OUTPUT_PREFIX
 from gateway.common.base.identity import PASSWORD
 from gateway.common.base.limits import GATEWAY_ID, Limits

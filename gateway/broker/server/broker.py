@@ -16,8 +16,6 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway import __version__
-from gateway.broker.auth.passwords import AuthError
-from gateway.broker.auth.policy import AccessError
 from gateway.broker.core.history_port import HistoryPort
 from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.broker.core.router import Router
@@ -52,6 +50,8 @@ from gateway.broker.store.db.totals import DAMAGE_FOUND
 from gateway.broker.store.driver import StoreDriver
 from gateway.broker.store.read_only import ReadOnlyStore, read_only_reason
 from gateway.broker.store.sqlite import Store
+from gateway.common.auth.passwords import AuthError
+from gateway.common.auth.policy import AccessError
 from gateway.common.base.counters import total_drops
 from gateway.common.base.store_batch import FROM_BACKUP, Snapshot
 from gateway.common.installation import pair

@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, cast, final
 
-from gateway.broker.auth import renewal, token_expiry, trust
-from gateway.broker.auth.ca import Issued
-from gateway.broker.auth.certificates import WARN_S, read_chain
-from gateway.broker.auth.client_certificates import certificate_ends, issued_in
 from gateway.broker.core.source_port import SourcePort
+from gateway.common.auth import renewal, token_expiry, trust
+from gateway.common.auth.ca import Issued
+from gateway.common.auth.certificates import WARN_S, read_chain
+from gateway.common.auth.client_certificates import certificate_ends, issued_in
 from gateway.common.installation import facts, pair
 from gateway.common.settings.table import Settings
 from gateway.common.status.process import CertificateFile, CertificateRow

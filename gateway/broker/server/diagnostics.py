@@ -23,8 +23,8 @@ from gateway.common.status.broker import Status
 from gateway.common.status.diagnostics import CoreFacts
 from gateway.common.status.process import SafeModeStatus
 from gateway.common.status.sparkplug import NodeIdentity, NodeRow
-from gateway.common.values.recent import Message
-from gateway.common.values.samples import ALL_BYTES_MAX, SAMPLES_MAX, STALE_MS, Samples
+from gateway.values.recent import Message
+from gateway.values.samples import ALL_BYTES_MAX, SAMPLES_MAX, STALE_MS, Samples
 
 SHOWN_SAMPLES_MAX: Final = 500
 SHOWN_BYTES_MAX: Final = 1_048_576

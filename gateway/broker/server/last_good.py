@@ -12,10 +12,10 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any, Final, TypedDict, cast
 
-from gateway.broker.auth.passwords import AuthError, Passwords
 from gateway.broker.net import served_https
 from gateway.broker.net.tls import TlsError, server_context
 from gateway.broker.server import start_check
+from gateway.common.auth.passwords import AuthError, Passwords
 from gateway.common.installation.slots import TRIAL
 from gateway.common.settings import sources as source_files
 from gateway.common.settings.groups.security import SecuritySettings

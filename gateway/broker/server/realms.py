@@ -4,9 +4,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import final
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import HEALTH_ID, Access
 from gateway.broker.net.admission import Logins
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import HEALTH_ID, Access
 from gateway.common.base.acl import DEVICE, Realm
 from gateway.common.base.identity import Users
 from gateway.common.base.limits import Limits

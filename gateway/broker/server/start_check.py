@@ -9,11 +9,11 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.broker.auth import trust
-from gateway.broker.auth.passwords import AuthError, Passwords
-from gateway.broker.auth.policy import Access, AccessError
 from gateway.broker.net.listeners import ListenError, bind
 from gateway.broker.net.tls import Files, TlsError
+from gateway.common.auth import trust
+from gateway.common.auth.passwords import AuthError, Passwords
+from gateway.common.auth.policy import Access, AccessError
 from gateway.common.settings.kinds import KEYS
 from gateway.common.settings.ports import Port, ports_of
 from gateway.common.settings.table import TABLE, Settings, SettingsError, Sources, load

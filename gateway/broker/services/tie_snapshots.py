@@ -15,7 +15,7 @@ from gateway.broker.services.base import Context, Service
 from gateway.common.settings.table import Settings
 from gateway.common.util.files import replace
 from gateway.common.util.threads import in_thread
-from gateway.common.values.ties.snapshot import assume_readings, pack_series, restore_series
+from gateway.values.ties.snapshot import assume_readings, pack_series, restore_series
 
 FILE: Final = "readings"
 INTERVAL_S: Final = 0.5

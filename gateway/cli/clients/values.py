@@ -24,13 +24,13 @@ from gateway.common.base.stamp import REQUEST
 from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions
 from gateway.common.settings.groups.values import Given
 from gateway.common.util.safe_csv import utc_text
-from gateway.common.values.forms import metric_of
-from gateway.common.values.model import BAD, GOOD, UNCERTAIN
-from gateway.common.values.recent import Message, Recent
-from gateway.common.values.review import explain
 from gateway.connectors.collect.collector import row_of
 from gateway.connectors.collect.output import Row
 from gateway.connectors.collect.value_table import ValueTable, entry_of
+from gateway.manage.value_review.review import explain
+from gateway.values.forms import metric_of
+from gateway.values.model import BAD, GOOD, UNCERTAIN
+from gateway.values.recent import Message, Recent
 from sparkplug.topic import node_topic
 
 _QUALITIES = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}

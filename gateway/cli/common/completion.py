@@ -6,8 +6,8 @@ from typing import Final
 
 import typer
 
-from gateway.broker.auth.policy import Access
 from gateway.broker.net.control_client import ask
+from gateway.common.auth.policy import Access
 from gateway.common.settings.table import TABLE, Settings, Sources, load
 
 _TIMEOUT_S: Final = 1.0
@@ -32,7 +32,7 @@ def _names(find: Callable[[Settings], Iterable[str]]) -> Callable[[typer.Context
 
 
 def _users(settings: Settings) -> set[str]:
-    from gateway.broker.auth.passwords import Passwords  # every command loads this module, and few need argon2
+    from gateway.common.auth.passwords import Passwords  # every command loads this module, and few need argon2
 
     return {*Passwords(settings.passwords).names(), *Access(settings.access_file).roles}
 

@@ -7,11 +7,11 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import ParamSpec, Protocol, TypeVar, final
 
-from gateway.broker.auth.tokens import ADMIN
 from gateway.cli.common.account import as_broker
 from gateway.cli.common.options import sources_from
 from gateway.cli.common.remote import Remote, addressed
 from gateway.cli.common.terminal import print_error
+from gateway.common.auth.tokens import ADMIN
 from gateway.common.errors import UsageError
 from gateway.common.settings.table import Settings
 from gateway.manage.gateway import Caller, Gateway

@@ -11,7 +11,7 @@ from gateway.cli.common.command import Command
 from gateway.common.base.value_options import Options
 from gateway.common.errors import UsageError
 from gateway.common.settings.groups.values import KEYS, VALUES, Given
-from gateway.common.values.doubts import PLACEHOLDERS
+from gateway.values.doubts import PLACEHOLDERS
 
 _PANEL: Final = "Reading values"
 

@@ -8,7 +8,6 @@ import typer
 
 from gateway.appliance.provisioning import card_check
 from gateway.appliance.provisioning.network import NO_PASSWORD
-from gateway.broker.auth.certificates import day
 from gateway.cli.common import completion
 from gateway.cli.common.discovery import FILE
 from gateway.cli.common.options import ConfigOption, DataDirOption, ListenOption, SetOption, UsageError, settings_from
@@ -16,6 +15,7 @@ from gateway.cli.common.target import gateway_at, is_remote
 from gateway.cli.common.terminal import JsonOption, print_error, say
 from gateway.cli.config import as_code, edit
 from gateway.cli.config.import_broker import import_settings, write_generated
+from gateway.common.auth.certificates import day
 from gateway.common.settings.table import TABLE, as_toml
 from gateway.manage.operations import config as operations
 from gateway.manage.typed_values import from_toml

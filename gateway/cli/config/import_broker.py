@@ -9,8 +9,6 @@ from typing import Annotated
 
 import typer
 
-from gateway.broker.imports import emqx, environment, hocon, mosquitto, tbmq
-from gateway.broker.imports.convert import Imported, convert
 from gateway.broker.imports.table import ImportFileError
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import chosen_remote
@@ -18,6 +16,8 @@ from gateway.common.errors import RefusedError
 from gateway.common.settings.file import create
 from gateway.common.settings.table import SettingsError, Sources, load
 from gateway.common.util.text import TextError, decode, require_utf8
+from gateway.manage.imports import emqx, environment, hocon, mosquitto, tbmq
+from gateway.manage.imports.convert import Imported, convert
 
 
 class Broker(enum.StrEnum):

@@ -12,17 +12,18 @@ from typing import Any
 
 import typer
 
-from gateway.broker.auth.certificates import read_chain
-from gateway.broker.imports import archive, mosquitto_db
-from gateway.broker.imports.convert import Imported
+from gateway.broker.imports import mosquitto_db
 from gateway.broker.imports.table import ImportFileError
 from gateway.broker.net.tls import TlsError, client_context, server_context
 from gateway.cli.common import logins
 from gateway.cli.common.remote import Remote, reason
 from gateway.cli.common.terminal import print_error, shown
 from gateway.cli.system.machine import restarted
+from gateway.common.auth.certificates import read_chain
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.util.fingerprint import fingerprint
+from gateway.manage.imports import archive
+from gateway.manage.imports.convert import Imported
 from gateway.manage.operations import broker, imports, login
 
 

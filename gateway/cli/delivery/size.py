@@ -9,13 +9,13 @@ from typing import Annotated, Final
 import typer
 from rich.progress import Progress, TimeRemainingColumn
 
-from gateway.broker.auth.passwords import AuthError
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.target import Local, Target, for_target
 from gateway.cli.common.terminal import print_error, stdout, table
 from gateway.cli.config.edit import print_outcome
 from gateway.cli.monitor.doctor import OutageOption, seconds_of
+from gateway.common.auth.passwords import AuthError
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.settings.groups.board import ACCEPTED_LIFE_YEARS
 from gateway.common.settings.groups.collector import BATCHING

@@ -24,8 +24,8 @@ from gateway.common.settings.plc.protocols import OPCUA
 from gateway.common.settings.plc.tag_table import Tag, read_table, write_table
 from gateway.common.status.inputs import Node, Probe, TagValue, input_text
 from gateway.common.util.units import span
-from gateway.common.values.model import BAD, GOOD, UNCERTAIN
 from gateway.manage.operations import inputs
+from gateway.values.model import BAD, GOOD, UNCERTAIN
 
 app = typer.Typer(help="Read PLCs over OPC UA, Modbus and S7.", no_args_is_help=True)
 

@@ -12,11 +12,11 @@ from gateway.cli.common.options import UsageError, read_password
 from gateway.cli.common.terminal import print_error
 from gateway.cli.common.transfer import open_upload
 from gateway.common.settings.groups.input import FIELDS
-from gateway.common.settings.plc.importing.answers import Answers
-from gateway.common.settings.plc.importing.register_addresses import completed
-from gateway.common.settings.plc.importing.tag_import import BYTES_MAX, import_tags
 from gateway.common.settings.plc.tag_table import Tag, TagError, checked, decode, read_option
 from gateway.common.status.inputs import Node
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.register_addresses import completed
+from gateway.manage.tag_import.tag_import import BYTES_MAX, import_tags
 
 _TAGS: Final = "Tags"
 _TO_CONNECT: Final = ("timeout", "security", "trust", "user", "user_certificate", "user_key", "plain_password")

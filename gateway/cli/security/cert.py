@@ -6,13 +6,13 @@ from typing import Annotated, BinaryIO
 
 import typer
 
-from gateway.broker.auth.ca import AUTHORITY_DAYS, DAYS
-from gateway.broker.auth.certificates import day
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import read_password
 from gateway.cli.common.target import Local, Target, is_remote
 from gateway.cli.common.terminal import json_text, stdout, table
 from gateway.cli.common.transfer import create, open_upload, require_new
+from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS
+from gateway.common.auth.certificates import day
 from gateway.common.errors import UsageError
 from gateway.common.util import pem
 from gateway.manage.operations import certificates

@@ -4,8 +4,8 @@ from typing import Annotated
 
 import typer
 
-from gateway.broker.auth.tokens import READ_ONLY, ROLES
 from gateway.cli.common.command import Invocation, command
+from gateway.common.auth.tokens import READ_ONLY, ROLES
 from gateway.manage.operations import tokens
 
 app = typer.Typer(

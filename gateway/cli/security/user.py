@@ -5,13 +5,13 @@ from typing import Annotated
 
 import typer
 
-from gateway.broker.auth.passwords import PASSWORD_CHARS_MIN
-from gateway.broker.auth.policy import ADMIN, VIEWER
 from gateway.cli.common import completion
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import PasswordFileOption, UsageError, read_password
 from gateway.cli.common.target import Local, for_target
 from gateway.cli.common.terminal import json_text, print_error, shown
+from gateway.common.auth.passwords import PASSWORD_CHARS_MIN
+from gateway.common.auth.policy import ADMIN, VIEWER
 from gateway.common.base.acl import ROLES
 from gateway.common.settings.sources import Sources
 from gateway.common.util.units import span

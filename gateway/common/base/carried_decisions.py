@@ -2,7 +2,7 @@
 
 Three of them are stored with the message:
 - ``forebay-carried-original``: its place in the first gateway's log, from which the keys of its rows are made.
-- ``forebay-carried-ties``: the ties of its values (common/values/ties/carried.py).
+- ``forebay-carried-ties``: the ties of its values (values/ties/carried.py).
 - ``forebay-carried-definitions``: the part of a birth that names its Sparkplug metrics. No stored birth then applies.
 
 Two exist only between gateways:

@@ -13,9 +13,9 @@ from gateway.common.base.ingest_properties import FOREIGN, UNKNOWN
 from gateway.common.base.stamp import is_sparkplug
 from gateway.common.base.value_options import NO_SOURCES, Options, SourceOptions
 from gateway.common.util.safe_csv import Cell, csv_line, utc_text
-from gateway.common.values.forms import metric_of
-from gateway.common.values.reader import read
 from gateway.connectors.collect.output import Row
+from gateway.values.forms import metric_of
+from gateway.values.reader import read
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug.topic import COMMANDS, Topic, node_topic
 

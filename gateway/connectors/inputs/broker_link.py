@@ -15,9 +15,9 @@ from gateway.common.settings.groups.input import InputRow
 from gateway.common.status.inputs import Progress
 from gateway.common.status.report import INPUT_GAP
 from gateway.common.system.clock import boottime_ms
-from gateway.common.values.reader import CLOCK_UNSET
 from gateway.connectors.inputs.model import Sample
 from gateway.mqtt.packets import V5, Connect
+from gateway.values.reader import CLOCK_UNSET
 
 VALUES_MAX: Final = 20_000  # in a message; these two are within the limits of the payload reader
 BYTES_MAX: Final = 4_000_000

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple, Protocol
 
 from gateway.common.status.inputs import Cover, Node, PollFigures
 from gateway.common.util.times import utc_ms
-from gateway.common.values.model import BAD
 from gateway.connectors.inputs.delivery import DeliveryMeter
+from gateway.values.model import BAD
 
 NO_VALUE: Final = "the device has no value"
 BUSY: Final = "the device is busy"  # in a sample's error; it says nothing about the tag

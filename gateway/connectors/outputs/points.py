@@ -1,9 +1,9 @@
-"""Read the line protocol that ``gateway.common.values.forms`` writes."""
+"""Read the line protocol that ``gateway.values.forms`` writes."""
 
 import re
 from typing import Final, NamedTuple
 
-from gateway.common.values.forms import MEASUREMENT
+from gateway.values.forms import MEASUREMENT
 
 _START: Final = re.escape(MEASUREMENT.encode())
 _TAGS: Final = rb"(?:[^ \\]++|\\.)*+"

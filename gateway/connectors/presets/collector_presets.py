@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, final
 
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.policy import Access
 from gateway.common.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.stamp import NO_STAMP, Stamp

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from gateway.broker.auth.certificates import kind_of
 from gateway.broker.services.alarms import faults
+from gateway.common.auth.certificates import kind_of
 from gateway.common.problems.catalogue import RENEW_CERTIFICATE
 from gateway.common.problems.findings import GATEWAY, HERE, WARNING
 from gateway.common.problems.problem import filled

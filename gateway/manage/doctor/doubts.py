@@ -15,11 +15,11 @@ from gateway.common.settings.groups.source import SourceRule, name_for
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.settings.table import Settings
-from gateway.common.values.reader import read
-from gateway.common.values.recent import Message
-from gateway.common.values.review import explain
-from gateway.common.values.scalars import COMMA_ERROR
 from gateway.manage.doctor.finding import Finding
+from gateway.manage.value_review.review import explain
+from gateway.values.reader import read
+from gateway.values.recent import Message
+from gateway.values.scalars import COMMA_ERROR
 
 TOPICS_MAX: Final = 50  # with doubts, in one report
 COMMA_DOUBT: Final[dict[str, Any]] = {

@@ -20,8 +20,8 @@ def main() -> int:
         Path("/proc/self/oom_score_adj").write_text(FIRST_TO_KILL)
 
     # The imports are most of the work, so they come after that.
-    from gateway.broker.auth.tokens import READ_ONLY
     from gateway.broker.server.last_good import for_management
+    from gateway.common.auth.tokens import READ_ONLY
     from gateway.common.settings.table import Sources
     from gateway.manage.gateway import Caller, Gateway
     from gateway.manage.operations.health import examine

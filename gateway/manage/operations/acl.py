@@ -2,9 +2,9 @@
 
 from typing import Final, Literal, TypedDict
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import ADMIN
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import READ, ROLES, WRITE, Acl, Permissions, Rule, filters_of
 from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.topics import check_filter, split_share

@@ -8,7 +8,7 @@ import threading
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from gateway.broker.auth.tokens import ADMIN
+from gateway.common.auth.tokens import ADMIN
 from gateway.common.errors import NotStartedError, RefusedError
 from gateway.common.installation import privileged
 from gateway.common.status.appliance import RestoreStatus

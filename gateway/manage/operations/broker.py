@@ -4,7 +4,7 @@ import contextlib
 import time
 from typing import Annotated, Any, Final, cast
 
-from gateway.broker.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.errors import RefusedError
 from gateway.common.status.alarms import AlarmsStatus
 from gateway.common.status.broker import Status

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final, NotRequired, TypedDict, cast
 
-from gateway.broker.auth import trust
-from gateway.broker.auth.ca import AUTHORITY_DAYS, DAYS, Authority
-from gateway.broker.auth.certificates import read_chain
-from gateway.broker.auth.tokens import ADMIN, READ_ONLY
+from gateway.common.auth import trust
+from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS, Authority
+from gateway.common.auth.certificates import read_chain
+from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.problems.problem import argument
 from gateway.common.settings.table import SettingsError

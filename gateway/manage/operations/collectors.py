@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, NotRequired, TypedDict, cast
 
-from gateway.broker.auth.passwords import AuthError, Passwords, check_user, generate
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import ADMIN, READ_ONLY
 from gateway.broker.core.outbound.permissions import rule_of
+from gateway.common.auth.passwords import AuthError, Passwords, check_user, generate
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.base.acl import READ, SPARKPLUG_HOST, WRITE, Rule
 from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.name_patterns import matches

@@ -4,8 +4,8 @@ import contextlib
 import difflib
 from typing import Any, NotRequired, TypedDict, cast
 
-from gateway.broker.auth.tokens import OPERATOR, READ_ONLY
 from gateway.broker.server import last_good, start_check
+from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation.facts import CARD_ERRORS
 from gateway.common.settings import file

@@ -4,7 +4,7 @@ import hashlib
 import json
 from typing import BinaryIO, Final
 
-from gateway.broker.auth.tokens import ADMIN
+from gateway.common.auth.tokens import ADMIN
 from gateway.common.errors import RefusedError
 from gateway.common.settings import file, sources
 from gateway.manage.desired import Difference, Plan, exported

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from gateway.broker.auth.tokens import READ_ONLY
+from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.status.health import Health, HealthFacts
 from gateway.common.status.history import HistoryStatus
 from gateway.common.status.report import GapRow

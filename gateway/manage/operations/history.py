@@ -3,7 +3,7 @@
 import time
 from typing import Final
 
-from gateway.broker.auth.tokens import ADMIN, READ_ONLY
+from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.errors import RefusedError
 from gateway.common.status.history import RETAINED_LOG, HistoryStatus
 from gateway.manage.gateway import Gateway

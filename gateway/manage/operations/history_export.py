@@ -7,8 +7,6 @@ from functools import lru_cache
 from itertools import chain
 from typing import Final
 
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import OPERATOR
 from gateway.broker.core.model.history_coverage import Hole
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
@@ -19,6 +17,8 @@ from gateway.broker.services.report import sources
 from gateway.broker.services.report.coverage import index_of
 from gateway.broker.store.admin.queue_reader import QueueError, Waiting
 from gateway.broker.store.db.connection import DATABASE
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.acl import Permissions
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.base.topics import check_filter, matches

@@ -8,12 +8,11 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import ADMIN
-from gateway.broker.imports import archive, mosquitto_db
-from gateway.broker.imports.archive import DATABASE
+from gateway.broker.imports import mosquitto_db
 from gateway.broker.imports.table import ImportFileError
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.name_patterns import matches
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.installation import privileged
@@ -27,6 +26,8 @@ from gateway.common.system import container
 from gateway.common.util.files import locked, replace
 from gateway.manage.first_password import warning_of_lockout
 from gateway.manage.gateway import Gateway
+from gateway.manage.imports import archive
+from gateway.manage.imports.archive import DATABASE
 from gateway.manage.operation import operation
 from gateway.manage.overrides import OVERRIDDEN, overridden
 from gateway.manage.settings_edit import UPLOADS, Saved, is_active, save

@@ -8,16 +8,14 @@ from typing import Any, Final, TypedDict
 
 import tomlkit
 
-from gateway.broker.auth.tokens import ADMIN, READ_ONLY
 from gateway.broker.services.inputs.job import missing_library
+from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation.memory_need import missing_memory
 from gateway.common.messages import message
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.file import read
 from gateway.common.settings.groups.input import InputRow, Inputs
-from gateway.common.settings.plc.importing.answers import Answers
-from gateway.common.settings.plc.importing.tag_import import import_tags
 from gateway.common.settings.plc.modbus_doubts import doubts
 from gateway.common.settings.plc.protocols import FOR_MODBUS
 from gateway.common.settings.plc.tag_table import write_table
@@ -32,6 +30,8 @@ from gateway.manage.masked import complaint, with_input_password
 from gateway.manage.operation import operation
 from gateway.manage.settings_edit import save_or_warn
 from gateway.manage.source_lookup import look_up, renamed_to
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.tag_import import import_tags
 
 BYTES_MAX: Final = 8 << 20  # of a request with tags
 
@@ -200,7 +200,7 @@ def import_(
 @operation("GET", "/inputs/certificate", READ_ONLY)
 def certificate(gateway: Gateway) -> Certificate:
     """Return the certificate that OPC UA servers must trust."""
-    from gateway.broker.auth import opcua_identity  # cryptography takes several megabytes
+    from gateway.common.auth import opcua_identity  # cryptography takes several megabytes
 
     try:
         own = opcua_identity.load(gateway.data_dir)

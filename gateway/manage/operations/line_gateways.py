@@ -3,9 +3,9 @@
 import shlex
 from typing import Annotated, Final, TypedDict
 
-from gateway.broker.auth.passwords import Passwords, check_user, generate
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import ADMIN
+from gateway.common.auth.passwords import Passwords, check_user, generate
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import READ, WRITE, Rule
 from gateway.common.base.topics import check_filter
 from gateway.common.base.uplink_config import HEARTBEAT_PREFIX

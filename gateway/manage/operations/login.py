@@ -6,10 +6,10 @@ from typing import TypedDict
 
 from gateway import __version__
 from gateway.appliance.provisioning import setup_code
-from gateway.broker.auth.passwords import PASSWORD_CHARS_MIN, Passwords, check_user
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import ADMIN, FILE, OPERATOR, READ_ONLY, Tokens
 from gateway.broker.server import listener_trial
+from gateway.common.auth.passwords import PASSWORD_CHARS_MIN, Passwords, check_user
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import ADMIN, FILE, OPERATOR, READ_ONLY, Tokens
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.table import SettingsError
 from gateway.manage.endpoint import port_at

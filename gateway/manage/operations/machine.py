@@ -4,7 +4,7 @@ import dataclasses
 import json
 from typing import Annotated, Any, NotRequired, TypedDict
 
-from gateway.broker.auth.tokens import ADMIN, READ_ONLY
+from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.installation import privileged
 from gateway.common.settings.groups.board import defaults_of, found
 from gateway.common.settings.table import TABLE

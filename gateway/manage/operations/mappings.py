@@ -3,8 +3,8 @@
 import contextlib
 from typing import Any, Final, NotRequired, TypedDict, cast
 
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import ADMIN, OPERATOR, READ_ONLY
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.common.base.acl import READ
 from gateway.common.base.topics import matches, overlap
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError

@@ -3,8 +3,8 @@
 import dataclasses
 from typing import Any, TypedDict, cast
 
-from gateway.broker.auth.tokens import OPERATOR, READ_ONLY
 from gateway.broker.services.nodes.facts import NodeFacts
+from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.errors import RefusedError
 from gateway.common.status.sparkplug import NodeRow
 from gateway.manage.commission.node_level import standing

@@ -6,10 +6,10 @@ import subprocess
 import time
 from typing import Any, Final, TypedDict
 
-from gateway.broker.auth.tokens import ADMIN, READ_ONLY
 from gateway.broker.services.outputs.job import COMMAND, Job, missing_library
 from gateway.broker.store.admin.queue_reader import QueueError, queue_names, waiting
 from gateway.broker.store.db.connection import DATABASE
+from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.base.destinations import dead_queue_of
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate

@@ -1,6 +1,6 @@
 """The standby pair that a flashed gateway may consist of."""
 
-from gateway.broker.auth.tokens import ADMIN, READ_ONLY
+from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.installation import privileged
 from gateway.common.installation.pair_checks import require_status, require_switchable
 from gateway.common.status.pair import PairStatus

@@ -4,8 +4,8 @@ the probe's faults.
 
 from typing import Any, Final, TypedDict, cast
 
-from gateway.broker.auth.tokens import OPERATOR
 from gateway.broker.net.control_client import ControlConnection
+from gateway.common.auth.tokens import OPERATOR
 from gateway.manage.gateway import Gateway
 from gateway.manage.held import Held
 from gateway.manage.operation import operation

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, NotRequired, TypedDict
 
-from gateway.broker.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.util import typed_toml
 from gateway.common.util.files import locked, remove_durably, replace

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Annotated, Final, cast
 
-from gateway.broker.auth.tokens import ADMIN, OPERATOR
 from gateway.broker.store.admin.queue_reader import Waiting, waiting
+from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.values import VALUES

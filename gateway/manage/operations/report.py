@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from gateway.broker.auth.tokens import OPERATOR, READ_ONLY
 from gateway.broker.net.control_path import LINE_BYTES_MAX
 from gateway.broker.services.outputs.record import ROW_PREFIX, unpack_record
 from gateway.broker.services.report import summary
@@ -19,6 +18,7 @@ from gateway.broker.services.report.traffic_summary import with_sources
 from gateway.broker.services.report.witness import last_written, read_witness
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE, StoreError
+from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.base.acl import covers
 from gateway.common.base.destinations import output_name
 from gateway.common.base.topics import SHARE

@@ -5,7 +5,6 @@ import time
 from pathlib import Path
 from typing import Final
 
-from gateway.broker.auth.tokens import ADMIN, OPERATOR
 from gateway.broker.core.model.outcomes import LATE_MS, LOST
 from gateway.broker.services.report import summary
 from gateway.broker.services.report.closures import Entry, entry_of
@@ -16,6 +15,7 @@ from gateway.broker.services.report.state import stored_destinations
 from gateway.broker.services.report.summary import Stored
 from gateway.broker.services.report.traffic_summary import seen_in
 from gateway.broker.store.admin.history_files import why_not_other_folder
+from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.base.acl import covers
 from gateway.common.base.destinations import SPARKPLUG_HOST, output_id
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any, TypedDict, cast
 
-from gateway.broker.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.base.destinations import output_id
 from gateway.common.base.name_patterns import matches
 from gateway.common.errors import NoBrokerError, RefusedError

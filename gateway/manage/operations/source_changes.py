@@ -3,9 +3,9 @@
 import time
 from typing import Final
 
-from gateway.broker.auth.client_certificates import issued_in
-from gateway.broker.auth.tokens import ADMIN
 from gateway.broker.services.report.coverage import index_of
+from gateway.common.auth.client_certificates import issued_in
+from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import covers
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.messages import invalid, message

@@ -5,12 +5,12 @@ import inspect
 from collections.abc import Iterator
 from typing import Any, Final, TypedDict
 
-from gateway.broker.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.broker.core.model.outcomes import HOUR_MS
 from gateway.broker.services.report.coverage import Coverage, as_declared
 from gateway.broker.services.report.sources import common, node_of
 from gateway.broker.services.report.state import NEVER, stored_destinations
 from gateway.broker.services.report.traffic_summary import Seen, machine_of, members, seen_in
+from gateway.common.auth.tokens import ADMIN, OPERATOR, READ_ONLY
 from gateway.common.base.destinations import SERVICE
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message

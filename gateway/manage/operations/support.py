@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Annotated, Any, Final
 
 from gateway import __version__
-from gateway.broker.auth.tokens import ADMIN, OPERATOR
+from gateway.common.auth.tokens import ADMIN, OPERATOR
 from gateway.common.errors import UsageError
 from gateway.common.installation import audit_log as audit
 from gateway.common.installation import pair, privileged

@@ -2,7 +2,7 @@
 
 from typing import NotRequired, TypedDict
 
-from gateway.broker.auth.tokens import ADMIN, FILE, READ_ONLY, Tokens
+from gateway.common.auth.tokens import ADMIN, FILE, READ_ONLY, Tokens
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Annotated, Any, Final, NotRequired, TypedDict, final
 
-from gateway.broker.auth.tokens import OPERATOR
 from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.net.control_client import open_tunnel, unreachable
 from gateway.broker.net.small_client import FAILURE, ClientError, SmallClient, describe
 from gateway.broker.services.nodes.metric_names import Names
+from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.base.stamp import (
     ISO8601,
@@ -29,14 +29,14 @@ from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.entry import RowError
 from gateway.common.settings.groups.values import VALUES
 from gateway.common.system.clock import read_clocks
-from gateway.common.values.recent import MESSAGES_MAX, Message, Recent
-from gateway.common.values.review import explain
 from gateway.manage.gateway import Gateway
 from gateway.manage.held import Held
 from gateway.manage.operation import Range, operation
 from gateway.manage.sparkplug_preview import PAYLOAD_BYTES_MAX, preview
+from gateway.manage.value_review.review import explain
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.packets import V5, Ack, Connack, Connect, Disconnect, Filter, Packet, Publish, Suback, Subscribe
+from gateway.values.recent import MESSAGES_MAX, Message, Recent
 from sparkplug.topic import CERTIFICATES
 
 TOPICS_MAX: Final = 500

@@ -3,8 +3,8 @@
 import dataclasses
 from typing import TYPE_CHECKING
 
-from gateway.broker.auth.tokens import OPERATOR
 from gateway.broker.services.report.summary import summarize
+from gateway.common.auth.tokens import OPERATOR
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.status.report import GATEWAY_DOWN
 from gateway.manage.gateway import Gateway

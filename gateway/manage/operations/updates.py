@@ -2,7 +2,7 @@
 
 from typing import BinaryIO, Final
 
-from gateway.broker.auth.tokens import ADMIN, READ_ONLY
+from gateway.common.auth.tokens import ADMIN, READ_ONLY
 from gateway.common.installation import privileged
 from gateway.common.status.appliance import NextBoot, UpdateCheck, UpdateStatus
 from gateway.manage.gateway import Gateway

@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Sequence
 from typing import Any, NotRequired, TypedDict, cast
 
-from gateway.broker.auth.tokens import OPERATOR, READ_ONLY
+from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.base.destinations import queues_of_uplink, replay_id, uplink_id
 from gateway.common.errors import ForbiddenError, NoBrokerError, RefusedError, UsageError
 from gateway.common.installation import settings_gate

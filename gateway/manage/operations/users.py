@@ -3,10 +3,10 @@
 from typing import NotRequired, TypedDict
 
 from gateway.appliance.provisioning import setup_code
-from gateway.broker.auth.passwords import PASSWORD_CHARS_MIN, Passwords, check_user
-from gateway.broker.auth.passwords import generate as generated
-from gateway.broker.auth.policy import ADMIN, STORED_VIEWER, VIEWER, Access, Ban, read_ban, stored_role
-from gateway.broker.auth.tokens import READ_ONLY
+from gateway.common.auth.passwords import PASSWORD_CHARS_MIN, Passwords, check_user
+from gateway.common.auth.passwords import generate as generated
+from gateway.common.auth.policy import ADMIN, STORED_VIEWER, VIEWER, Access, Ban, read_ban, stored_role
+from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.base.acl import ANONYMOUS, OPERATOR, ROLES
 from gateway.common.base.name_patterns import matches
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError

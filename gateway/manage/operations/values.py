@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Annotated, Final
 
-from gateway.broker.auth.tokens import OPERATOR
 from gateway.broker.net import history_flush
 from gateway.broker.services.report.coverage import index_of
 from gateway.broker.services.report.sources import common
+from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.topics import matches
 from gateway.common.errors import RefusedError
 from gateway.common.status.values import LiveValues

@@ -10,10 +10,10 @@ from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.nodes.interpreter import Interpreter
 from gateway.common.base.value_options import Options
-from gateway.common.values.model import BAD, Result, Scalar, Value
-from gateway.common.values.reader import read
-from gateway.common.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
-from gateway.common.values.times import Clock
+from gateway.values.model import BAD, Result, Scalar, Value
+from gateway.values.reader import read
+from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
+from gateway.values.times import Clock
 from sparkplug.topic import node_topic
 
 TAGS_MAX: Final = 2000  # that are listed as seen

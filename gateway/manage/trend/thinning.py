@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from typing import Final, NamedTuple, final
 
-from gateway.common.values.model import GOOD
 from gateway.manage.trend.samples import Sample
+from gateway.values.model import GOOD
 
 COLUMNS: Final = 1200  # about one for each pixel
 _Numbered = tuple[int, Sample]  # with its order of arrival; making a Point of every sample would be slower

@@ -3,7 +3,7 @@
 import dataclasses
 from typing import Final
 
-from gateway.broker.auth.policy import ADMIN, VIEWER
+from gateway.common.auth.policy import ADMIN, VIEWER
 from gateway.common.base.acl import APPLICATION, DEVICE, OPERATOR, SPARKPLUG_HOST
 from gateway.manage.operations import collectors, line_gateways, users
 from gateway.manage.operations.users import AddedUser

@@ -11,9 +11,9 @@ from gateway.common.base.topics import without_share
 from gateway.common.settings.groups.values import KEYS, Given
 from gateway.common.settings.kinds import Boolean
 from gateway.common.util.units import count
-from gateway.common.values.model import BAD, GOOD, UNCERTAIN
 from gateway.manage.operations import topics
 from gateway.manage.operations.topics import Sample
+from gateway.values.model import BAD, GOOD, UNCERTAIN
 from gateway.web.forms.fields import BLOCK, CHOICE, SWITCH, TEXT, Field, FieldError, folded, group_of, spread
 from gateway.web.forms.form import Content, Job, Link, Note, Printed, Table
 from gateway.web.render import Values

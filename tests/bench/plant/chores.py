@@ -9,7 +9,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from gateway.broker.auth.passwords import Passwords, generate
+from gateway.common.auth.passwords import Passwords, generate
 from tests.bench.plant.load import connect
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.process.harness import Broker

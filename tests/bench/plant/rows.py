@@ -8,8 +8,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from gateway.broker.auth.passwords import Passwords
 from gateway.broker.net.control_client import ask
+from gateway.common.auth.passwords import Passwords
 from gateway.common.system.boards import board
 from gateway.manage.commission import sizing
 from gateway.manage.commission.queued_load import ENTRY_BYTES

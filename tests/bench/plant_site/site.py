@@ -14,7 +14,7 @@ from typing import Any, Final, final
 
 import tomlkit
 
-from gateway.broker.auth.passwords import Passwords, generate
+from gateway.common.auth.passwords import Passwords, generate
 from gateway.common.base.destinations import OUTPUT_PREFIX, UPLINK_PREFIX
 from gateway.common.errors import NoBrokerError, RefusedError
 from tests.bench.measuring import cores, on_core

@@ -21,10 +21,6 @@ import gateway
 from gateway.appliance.provisioning import host, network_trial
 from gateway.appliance.updates import bootfiles
 from gateway.appliance.updates.piboot import BEFORE, PiBoot
-from gateway.broker.auth.ca import Authority
-from gateway.broker.auth.passwords import Passwords, generate
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import Tokens
 from gateway.broker.history.file_writer import Block
 from gateway.broker.history.folder import Folder
 from gateway.broker.history.reader import Reading, Selection
@@ -38,6 +34,10 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.db.damage.quarantine import quarantine
 from gateway.broker.store.db.migrations import JOURNALED, KEY_MIN_READER
 from gateway.broker.store.salvage import rebuild
+from gateway.common.auth.ca import Authority
+from gateway.common.auth.passwords import Passwords, generate
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import Tokens
 from gateway.common.base.store_batch import Batch
 from gateway.common.installation import audit_log
 from gateway.common.settings import file as settings_file

@@ -24,7 +24,7 @@ pytestmark = pytest.mark.needs("cc")
 
 ALL_SUBSETS_MAX = 4  # unsynced changes
 SPARE = {
-    "broker/auth/ca.py:_issue": "the index is saved beside the new folder, before anything is put into that",
+    "common/auth/ca.py:_issue": "the index is saved beside the new folder, before anything is put into that",
     "broker/store/salvage/rebuild.py:salvage": "the next start repeats the last rename",
     "common/util/files.py:rename_on_fat": "only a FAT needs the sync of a renamed folder; see the image's replay",
 }

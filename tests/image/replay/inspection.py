@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 from gateway.appliance.updates import update_history
 from gateway.appliance.updates.systemd_boot import FOLDER, SystemdBoot
-from gateway.broker.auth.passwords import Passwords
 from gateway.broker.store.db.connection import DATABASE, connect
 from gateway.broker.store.read_only import ReadOnlyStore
 from gateway.broker.store.startup import Startup
+from gateway.common.auth.passwords import Passwords
 from gateway.common.settings.table import Sources, load
 from tests.image.replay.recording import CARD, COLLECTOR, MARKER, PASSWORD, USER, Story
 from tests.image.replay.write_log import SECTOR

@@ -11,7 +11,7 @@ from datetime import datetime
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
+from gateway.common.auth.passwords import Passwords
 from tests.property.rows.machines import Row, plant_of
 from tests.support.aged import life
 from tests.support.aged.virtual_gateway import VirtualGateway

@@ -9,8 +9,8 @@ import random
 import shutil
 import time
 
-from gateway.broker.auth.ca import Authority
 from gateway.broker.core.client import redelivery
+from gateway.common.auth.ca import Authority
 from gateway.common.system.boards import board
 from gateway.common.system.commit_pacer import SAVED_SHARE
 from tests.support.aged.virtual_gateway import VirtualGateway

@@ -6,7 +6,7 @@ import ssl
 import time
 from pathlib import Path
 
-from gateway.broker.auth.ca import Authority
+from gateway.common.auth.ca import Authority
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.mosquitto_files import hashed
 from tests.support.mqtt.wire import Wire

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords, generate
 from gateway.broker.services.alarms import added_sources
+from gateway.common.auth.passwords import Passwords, generate
 from tests.support.aged import life
 from tests.support.aged.fixtures import only_new
 from tests.support.aged.virtual_gateway import VirtualGateway

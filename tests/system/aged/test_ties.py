@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from gateway.common.values.ties.memory import SERIES_READINGS_MAX
+from gateway.values.ties.memory import SERIES_READINGS_MAX
 from tests.support.aged import life
 from tests.support.aged.virtual_gateway import VirtualGateway
 

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 import trustme
 
-from gateway.broker.auth.passwords import Passwords
 from gateway.broker.net.control_client import ask
+from gateway.common.auth.passwords import Passwords
 from gateway.common.errors import RefusedError
 from tests.campaigns.crash.shimlog import build_shim, shim_env
 from tests.support.mqtt import wire_format as mqtt

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
 from gateway.broker.net.control_client import ask
 from gateway.broker.server.snapshot import Ask
+from gateway.common.auth.passwords import Passwords
 from gateway.manage.doctor.report import report
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker

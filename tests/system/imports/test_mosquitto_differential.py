@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
-from gateway.broker.imports import mosquitto
 from gateway.broker.imports.table import ImportFileError
+from gateway.common.auth.ca import Authority
 from gateway.common.system.clock import read_clocks
+from gateway.manage.imports import mosquitto
 from tests.support.mqtt.imported_gateway import ImportedGateway, OriginalMosquitto
 from tests.support.mqtt.wire import Wire, WireError
 from tests.support.process.harness import beside_env, free_port

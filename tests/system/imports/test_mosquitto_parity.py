@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.imports import mosquitto
 from gateway.broker.imports.table import ImportFileError
+from gateway.manage.imports import mosquitto
 from tests.support.certificates import MIDDLE, OTHER, ROOT, Party
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.imported_gateway import ImportedGateway, OriginalMosquitto

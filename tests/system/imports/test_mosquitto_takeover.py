@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.imports import mosquitto
+from gateway.manage.imports import mosquitto
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.imported_gateway import ImportedGateway, OriginalMosquitto, run
 from tests.support.mqtt.mosquitto_db import Writer, sample

@@ -10,9 +10,9 @@ from typing import NamedTuple
 import openpyxl
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
 from gateway.broker.net.control_client import ask
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.settings.groups.output import new_defaults
 from gateway.web.forms.routes import FORMS
 from tests.support.mqtt.wire import Wire

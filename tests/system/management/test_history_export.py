@@ -2,9 +2,9 @@
 
 import json
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import FILE, Tokens
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import FILE, Tokens
 from gateway.common.settings.sources import Sources
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operations import trend

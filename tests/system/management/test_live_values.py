@@ -1,6 +1,6 @@
 """Live values, through the operations of the page."""
 
-from gateway.broker.auth.tokens import OPERATOR
+from gateway.common.auth.tokens import OPERATOR
 from gateway.common.settings.table import Sources
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operations import health, values

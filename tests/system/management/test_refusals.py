@@ -2,9 +2,9 @@
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
 from gateway.broker.net.control_client import ask
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from tests.support.mqtt.wire import Wire
 from tests.support.process.status_page import broker_with_page
 from tests.support.process.waiting import wait_for

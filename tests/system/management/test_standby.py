@@ -18,9 +18,9 @@ import pytest
 from gateway.appliance import backups
 from gateway.appliance.root_service import backup_settings
 from gateway.appliance.updates.health import wait_for_health
-from gateway.broker.auth.passwords import Passwords
 from gateway.broker.net import served_https
 from gateway.broker.server import last_good, standby
+from gateway.common.auth.passwords import Passwords
 from gateway.common.installation.slots import TRIAL
 from gateway.common.settings.file import edited
 from gateway.common.settings.table import Settings, Sources, load

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
 from gateway.broker.net.control_client import ask
 from gateway.cli.main import app
+from gateway.common.auth.passwords import Passwords
 from gateway.common.errors import RefusedError
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
 from gateway.broker.net.listening import POLL_MS
+from gateway.common.auth.ca import Authority
 from gateway.common.system.clock import read_clocks
 from gateway.web.serving import CERTIFICATE_S
 from tests.support.mqtt import wire_format as mqtt

@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.tokens import OPERATOR, Tokens
+from gateway.common.auth.ca import Authority
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.tokens import OPERATOR, Tokens
 from gateway.common.system.clock import read_clocks
 from gateway.web import app
 from tests.support.mqtt import wire_format as mqtt

@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 import pytest
 from argon2 import PasswordHasher
 
-from gateway.broker.auth.ca import Authority
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
 from gateway.cli.main import app
+from gateway.common.auth.ca import Authority
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.system.clock import read_clocks
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire

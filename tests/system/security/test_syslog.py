@@ -11,8 +11,8 @@ from gateway.appliance import syslog
 from gateway.appliance.provisioning.console import Actions, answer
 from gateway.appliance.provisioning.console_login import ConsoleLogin
 from gateway.appliance.provisioning.effects import Places
-from gateway.broker.auth.passwords import Passwords, generate
 from gateway.broker.net.login_lockout import FAILURES_MAX
+from gateway.common.auth.passwords import Passwords, generate
 from gateway.common.errors import RefusedError
 from gateway.common.installation import audit_log, syslog_sender
 from gateway.common.settings.table import Sources, load

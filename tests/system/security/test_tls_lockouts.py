@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
+from gateway.common.auth.ca import Authority
 from gateway.common.errors import RefusedError
 from gateway.common.settings.file import planned
 from gateway.common.settings.table import Settings, SettingsError, Sources

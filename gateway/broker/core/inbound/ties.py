@@ -1,6 +1,6 @@
 """Decide a message's ties when it arrives, so that every later delivery and resend gives the same rows.
 
-A tie tells the different readings of one series and millisecond apart (common/values/ties). ``decide_ties`` must run
+A tie tells the different readings of one series and millisecond apart (values/ties). ``decide_ties`` must run
 before the message is retained or queued, because it may add a property and so change its size. A message that is not
 decided here is numbered at its delivery.
 """
@@ -19,10 +19,10 @@ from gateway.broker.core.outbound.sparkplug_values import read_sparkplug
 from gateway.common.base.carried_decisions import encode_ties
 from gateway.common.base.stamp import LINE_VALUES, RECEIVED_KEY, is_sparkplug
 from gateway.common.base.value_options import DEFAULTS, Options
-from gateway.common.values.forms import prepare_points
-from gateway.common.values.model import STEP_WORK, Result
-from gateway.common.values.ties.carried import pack_ties
-from gateway.common.values.ties.rules import Numbering
+from gateway.values.forms import prepare_points
+from gateway.values.model import STEP_WORK, Result
+from gateway.values.ties.carried import pack_ties
+from gateway.values.ties.rules import Numbering
 
 # A message beyond one of these limits is read only at delivery, in steps that hold up no other client.
 PAYLOAD_BYTES_MAX: Final = 262_144

@@ -53,10 +53,10 @@ from gateway.common.base.store_batch import ReadRow, Snapshot
 from gateway.common.base.token_bucket import Meter
 from gateway.common.base.topic_priority import Priorities
 from gateway.common.base.topics import Trie
-from gateway.common.values.checksum_ties import ChecksumTies
-from gateway.common.values.samples import Samples
-from gateway.common.values.shared_readings import SharedReadings
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
+from gateway.values.checksum_ties import ChecksumTies
+from gateway.values.samples import Samples
+from gateway.values.shared_readings import SharedReadings
 
 # After a crash, an uplink or engine gets the messages since its last checkpoint again, so it has frequent ones.
 CHECKPOINT_ACKS: Final = 16

@@ -19,10 +19,10 @@ from gateway.common.base.fifo import Fifo
 from gateway.common.base.identity import PASSWORD
 from gateway.common.base.stamp import NO_STAMP, OFF, REQUEST, Stamp
 from gateway.common.base.token_bucket import Meter
-from gateway.common.values.conversion import Conversion
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.outgoing import Outgoing
 from gateway.mqtt.packets import V5, Connect, Packet, Publish
+from gateway.values.conversion import Conversion
 
 # why a PUBLISH is paused
 WAIT_FOR_COMMIT: Final = 1  # until the next commit or loop iteration

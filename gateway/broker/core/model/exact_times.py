@@ -10,8 +10,8 @@ import json
 from bisect import bisect_right
 from typing import Final, final
 
-from gateway.common.values.ties.memory import TieMemory
-from gateway.common.values.ties.saved_rows import SavedRows
+from gateway.values.ties.memory import TieMemory
+from gateway.values.ties.saved_rows import SavedRows
 
 META_KEY: Final = "exact_times"
 DESTINATIONS_MAX: Final = 1000  # removed ones are kept, since they may be added again for the same database

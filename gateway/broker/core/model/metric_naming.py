@@ -13,7 +13,7 @@ from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, Node, N
 from gateway.broker.core.model.unset_clock import ERROR_MIN_MS
 from gateway.common.base.carried_decisions import definitions_in
 from gateway.common.base.ingest_properties import had_exact_clock, is_late
-from gateway.common.values.sparkplug_metrics import Definitions
+from gateway.values.sparkplug_metrics import Definitions
 
 DEFINITIONS_BYTES_MAX: Final = 33_554_432
 METRIC_KEYS_BYTES_MAX: Final = 16_777_216

@@ -12,9 +12,9 @@ from gateway.broker.core.model.session import Connection
 from gateway.broker.core.model.sparkplug_nodes import DDATA
 from gateway.broker.core.outbound.plain_values import LARGE_BYTES
 from gateway.common.base.stamp import is_sparkplug
-from gateway.common.values.reader import read
-from gateway.common.values.sparkplug_wire import Cursor, UnusualError
-from gateway.common.values.times import EARLIEST_MS
+from gateway.values.reader import read
+from gateway.values.sparkplug_wire import Cursor, UnusualError
+from gateway.values.times import EARLIEST_MS
 from sparkplug.scan import Scan
 
 _TIMESTAMP_TAG: Final = 0x08  # encoders begin a Sparkplug payload with this field, if it has one

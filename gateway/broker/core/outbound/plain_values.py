@@ -24,12 +24,12 @@ from gateway.broker.core.outbound.sparkplug_values import read_sparkplug
 from gateway.common.base.carried_decisions import ties_in
 from gateway.common.base.stamp import LINE_VALUES, is_sparkplug
 from gateway.common.base.value_options import Options
-from gateway.common.values.checksum_ties import Origin
-from gateway.common.values.conversion import Conversion
-from gateway.common.values.forms import ChecksumPoints, ExactPoints, Points
-from gateway.common.values.model import STEP_WORK, SteppedReading
-from gateway.common.values.reader import Reading
-from gateway.common.values.ties.rules import Numbering
+from gateway.values.checksum_ties import Origin
+from gateway.values.conversion import Conversion
+from gateway.values.forms import ChecksumPoints, ExactPoints, Points
+from gateway.values.model import STEP_WORK, SteppedReading
+from gateway.values.reader import Reading
+from gateway.values.ties.rules import Numbering
 
 LARGE_BYTES: Final = 2048  # a smaller payload is converted at once
 UNSENT_MAX: Final = 2  # conversions per connection; a message of a higher priority may overtake one

@@ -16,7 +16,7 @@ from mypy_extensions import i64
 from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Connection, Session
-from gateway.common.values.forms import MEASUREMENT
+from gateway.values.forms import MEASUREMENT
 
 _NEXT_POINT: Final = f"\n{MEASUREMENT},".encode()
 _POINT: Final = re.compile(rb'(?:[^ \\]++|\\.)*+ (?:[^"\n]++|"(?:[^"\\]++|\\.)*+")*+\n', re.DOTALL)

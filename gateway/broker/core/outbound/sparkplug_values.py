@@ -35,10 +35,10 @@ from gateway.common.base.decoded_topics import source_topic
 from gateway.common.base.ingest_properties import UNKNOWN, is_late
 from gateway.common.base.topics import overlap
 from gateway.common.base.value_options import Options
-from gateway.common.values.model import STEP_WORK, Result, SteppedReading, Value
-from gateway.common.values.shared_readings import BYTES_PER_WORK
-from gateway.common.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
-from gateway.common.values.times import Clock
+from gateway.values.model import STEP_WORK, Result, SteppedReading, Value
+from gateway.values.shared_readings import BYTES_PER_WORK
+from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
+from gateway.values.times import Clock
 
 BIRTH_POLL_MS: Final = 250
 

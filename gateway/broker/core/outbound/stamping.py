@@ -37,8 +37,8 @@ from gateway.common.base.stamp import (
     with_time,
 )
 from gateway.common.base.value_options import Options
-from gateway.common.values import forms
 from gateway.mqtt.packets import V5
+from gateway.values import forms
 
 
 def variants(core: Core, connection: Connection, delivery: Delivery, now: i64) -> list[Delivery | None]:

@@ -13,7 +13,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.sparkplug_nodes import Birth, Source
 from gateway.broker.core.sparkplug.undefined_metrics import metric_keys
 from gateway.common.base.ingest_properties import UNSURE
-from gateway.common.values.sparkplug_wire import ABSENT, Cursor, UnusualError
+from gateway.values.sparkplug_wire import ABSENT, Cursor, UnusualError
 
 
 def check_aliases(core: Core, source: Source, payload: bytes) -> None:

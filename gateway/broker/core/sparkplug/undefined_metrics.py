@@ -13,7 +13,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.sparkplug_nodes import Birth, Source
-from gateway.common.values.sparkplug_wire import ABSENT, Cursor, UnusualError
+from gateway.values.sparkplug_wire import ABSENT, Cursor, UnusualError
 
 LABELS_MAX: Final = 4096  # that wait for the node service; a later message reports the others
 REREAD_MS: Final = 10_000  # a birth that the cache has no room for is read at most so often

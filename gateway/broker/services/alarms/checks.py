@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
-from gateway.broker.auth.certificates import WARN_S
 from gateway.broker.services.alarms import faults, flash_life
 from gateway.broker.services.alarms.collectors import CollectorSession
+from gateway.common.auth.certificates import WARN_S
 from gateway.common.base.destinations import dead_queue_of, describe, output_name, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key

@@ -6,7 +6,7 @@ Doctor may have that part from a gateway of an earlier release, which lacks the 
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from gateway.broker.auth.certificates import WARN_S, kind_of
+from gateway.common.auth.certificates import WARN_S, kind_of
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.status.alarms import WebhookStatus

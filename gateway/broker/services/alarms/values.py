@@ -22,9 +22,9 @@ from gateway.common.settings.groups.source import SourceRule, name_for
 from gateway.common.settings.table import Settings
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
-from gateway.common.values.model import GOOD, STEP_WORK, Result
-from gateway.common.values.reader import Reading
-from gateway.common.values.samples import SAMPLES_MAX, STALE_MS, Failure, Sample, Samples
+from gateway.values.model import GOOD, STEP_WORK, Result
+from gateway.values.reader import Reading
+from gateway.values.samples import SAMPLES_MAX, STALE_MS, Failure, Sample, Samples
 
 IN_A_ROW: Final = 3  # fewer odd messages are no change of the device
 LOST_MS: Final = 900_000  # for which a single unreadable message is a problem

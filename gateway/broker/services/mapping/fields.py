@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from gateway.common.values.model import Scalar
+from gateway.values.model import Scalar
 
 PAYLOAD_BYTES_MAX: Final = 131_072
 DEPTH_MAX: Final = 8

@@ -29,8 +29,8 @@ from gateway.broker.services.mapping.rebirth_timer import VALUES_MAX
 from gateway.broker.services.mapping.steps import STEP_VALUES, Steps, finish
 from gateway.common.base.value_options import NO_SOURCES
 from gateway.common.settings.groups.mapping import MappingRow
-from gateway.common.values.model import BAD, Scalar
-from gateway.common.values.samples import Samples
+from gateway.values.model import BAD, Scalar
+from gateway.values.samples import Samples
 from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._metrics.metric_table import BD_SEQ
 from sparkplug.datatypes import DataType

@@ -9,7 +9,7 @@ from gateway.broker.services.mapping.payloads import converted
 from gateway.broker.services.mapping.rebirth_timer import RebirthTimer
 from gateway.broker.services.mapping.steps import STEP_VALUES, Steps, finish
 from gateway.common.settings.groups.mapping import TYPES, MappingRow
-from gateway.common.values.model import BAD, GOOD, Scalar
+from gateway.values.model import BAD, GOOD, Scalar
 from sparkplug._metrics.metric_table import BD_SEQ, QUALITY, REBIRTH
 from sparkplug._metrics.named_values import UNIT
 from sparkplug.datatypes import DataType

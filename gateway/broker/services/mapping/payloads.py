@@ -10,9 +10,9 @@ from gateway.broker.services.mapping.steps import STEP_VALUES, Steps
 from gateway.common.base.topics import matches
 from gateway.common.base.value_options import Options
 from gateway.common.settings.groups.mapping import LEVEL, MappingRow
-from gateway.common.values import reader
-from gateway.common.values.model import BAD, GOOD, Scalar
-from gateway.common.values.roles import ID, NAME, usual_role
+from gateway.values import reader
+from gateway.values.model import BAD, GOOD, Scalar
+from gateway.values.roles import ID, NAME, usual_role
 from sparkplug.datatypes import DataType
 from sparkplug.topic import NodeId
 

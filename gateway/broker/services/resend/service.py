@@ -6,11 +6,11 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final, final
 
-from gateway.broker.auth.policy import Access, AccessError
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.resend.job import ROW_KEY, Job
 from gateway.broker.services.resend.rescue_progress import PROGRESS_KEY, unpack_progress
+from gateway.common.auth.policy import Access, AccessError
 from gateway.common.base.acl import DEVICE
 from gateway.common.base.destinations import (
     DEAD_LETTERS,

@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 
 from gateway.broker.store.admin.report_reader import read_rows
 from gateway.broker.store.db.connection import DATABASE
-from gateway.common.values import checksum_ties
-from gateway.common.values.ties import saved_rows
-from gateway.common.values.ties.rules import POSITIONS_PER_MESSAGE
+from gateway.values import checksum_ties
+from gateway.values.ties import saved_rows
+from gateway.values.ties.rules import POSITIONS_PER_MESSAGE
 
 _POSITIONS_BY_PREFIX: Final = {
     saved_rows.ROW_PREFIX: POSITIONS_PER_MESSAGE,

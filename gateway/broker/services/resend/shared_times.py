@@ -12,7 +12,7 @@ from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.nodes.interpreter import Interpreter
 from gateway.common.base.commands import is_command
-from gateway.common.values.checksum_ties import STOPPED_MS
+from gateway.values.checksum_ties import STOPPED_MS
 from sparkplug.sparkplug_b_pb2 import Payload
 from sparkplug.topic import node_topic
 

@@ -6,7 +6,6 @@ from typing import Final, final
 
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.modbus_tags import Point, Span, points_of
-from gateway.common.values.model import GOOD
 from gateway.connectors.inputs.causes import SECOND_MASTER, Cause
 from gateway.connectors.inputs.delivery import Traffic
 from gateway.connectors.inputs.modbus.answers import UnansweredError
@@ -22,6 +21,7 @@ from gateway.connectors.inputs.model import (
     unreadable_sample,
 )
 from gateway.connectors.inputs.polling import PolledDevice
+from gateway.values.model import GOOD
 
 FACTOR_CHECKS_MAX: Final = 3  # in one poll
 

@@ -8,11 +8,11 @@ from collections.abc import Iterable
 from typing import final
 
 from gateway.common.settings.groups.input import InputRow
-from gateway.common.values.model import BAD, UNCERTAIN
 from gateway.connectors.inputs import causes
 from gateway.connectors.inputs.delivery import DeliveryMeter
 from gateway.connectors.inputs.model import Sample
 from gateway.connectors.inputs.opcua.items import Item
+from gateway.values.model import BAD, UNCERTAIN
 
 
 @final

@@ -16,8 +16,8 @@ from asyncua.client.client import _first_cert_from_chain
 from asyncua.crypto import security_policies as policies
 from asyncua.crypto import uacrypto
 
-from gateway.broker.auth import certificates
-from gateway.broker.auth import opcua_identity as identity
+from gateway.common.auth import certificates
+from gateway.common.auth import opcua_identity as identity
 from gateway.common.messages import message
 from gateway.common.settings.groups.input import ENCRYPT, NONE, SIGN, InputRow
 from gateway.common.util.times import utc_ms

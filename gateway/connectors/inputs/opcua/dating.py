@@ -9,10 +9,10 @@ from asyncua import ua
 from gateway.common.settings.groups.input import FROM_GATEWAY, FROM_SOURCE
 from gateway.common.settings.plc.tag_table import Tag
 from gateway.common.util.times import utc_ms
-from gateway.common.values.model import BAD
-from gateway.common.values.times import EARLIEST_MS
 from gateway.connectors.inputs.model import Sample
 from gateway.connectors.inputs.opcua.nodes import ms_of, sample_of
+from gateway.values.model import BAD
+from gateway.values.times import EARLIEST_MS
 
 # A smaller change of the clocks' offset is ignored, so that a value that arrives twice gets the same time twice.
 _OFFSET_STEP_MS: Final = 1000

@@ -20,7 +20,6 @@ from gateway.common.status.report import INPUT_GAP, SERVER_RESTART
 from gateway.common.system.clock import boottime_ms
 from gateway.common.util.backoff import backoff
 from gateway.common.util.times import utc_ms
-from gateway.common.values.model import BAD
 from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.connectors.inputs.model import InputError, MeasuredRead, Sample, Sink
 from gateway.connectors.inputs.opcua import browsing, notes, saved
@@ -31,6 +30,7 @@ from gateway.connectors.inputs.opcua.history import Backfill
 from gateway.connectors.inputs.opcua.items import Items
 from gateway.connectors.inputs.opcua.nodes import STRUCTURE, Nodes, ms_of
 from gateway.connectors.inputs.opcua.overflows import OverflowWatch
+from gateway.values.model import BAD
 
 KEEP_ALIVE_MS: Final = 2000
 INTERVAL_MS_MAX: Final = 5000  # between two Publish requests, which keep the session alive; PLCs grant it about 30 s

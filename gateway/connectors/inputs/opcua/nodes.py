@@ -11,8 +11,8 @@ from asyncua import ua
 from asyncua.client.ua_session import UaSession
 
 from gateway.common.settings.plc.tag_table import Tag
-from gateway.common.values.model import BAD, GOOD, UNCERTAIN
 from gateway.connectors.inputs.model import InputError, Sample, sample, shortest_single, text_of
+from gateway.values.model import BAD, GOOD, UNCERTAIN
 
 T = TypeVar("T")
 R = TypeVar("R")

@@ -16,7 +16,6 @@ from gateway.common.settings.groups.input import PG, InputRow
 from gateway.common.settings.plc.s7_tags import Point, points_of
 from gateway.common.system.clock import boottime_ms
 from gateway.common.util.times import utc_ms
-from gateway.common.values.model import GOOD
 from gateway.connectors.inputs.causes import Cause, cpu_stopped
 from gateway.connectors.inputs.delivery import Traffic
 from gateway.connectors.inputs.model import Sample, UnreadableError, failed_sample, sample, unreadable_sample
@@ -24,6 +23,7 @@ from gateway.connectors.inputs.polling import PolledDevice
 from gateway.connectors.inputs.s7.connection import ITEMS_MAX, Connection, Item, Refusal
 from gateway.connectors.inputs.s7.decoding import CHARACTER_BYTES, used_bytes, value_of
 from gateway.connectors.inputs.s7.mode import ModeWatch
+from gateway.values.model import GOOD
 
 HOLE_MAX: Final = 100  # unused bytes that a run may include
 SPOT_CHECK_MS: Final = 5000

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
-from gateway.broker.auth.tokens import Holder, Tokens
 from gateway.broker.store.admin import backup as store
 from gateway.broker.store.db.migrations import create
 from gateway.cli import backup as command
 from gateway.cli.common import logins
 from gateway.cli.common.remote import Remote, UnauthorizedError
+from gateway.common.auth.ca import Authority
+from gateway.common.auth.tokens import Holder, Tokens
 from gateway.common.errors import NoBrokerError
 from gateway.common.installation.slots import TRIAL
 from gateway.common.settings import kinds

@@ -4,7 +4,7 @@ import tomllib
 
 import pytest
 
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.desired import Plan, difference_lines, exported
 from gateway.manage.operations import acl, users

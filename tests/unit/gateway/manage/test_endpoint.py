@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
+from gateway.common.auth.ca import Authority
 from gateway.common.errors import UsageError
 from gateway.common.installation import pair
 from gateway.manage.endpoint import endpoint

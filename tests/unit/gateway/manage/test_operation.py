@@ -1,6 +1,6 @@
 import pytest
 
-from gateway.broker.auth.tokens import READ_ONLY
+from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.errors import ForbiddenError
 from gateway.manage.operations import users, values
 from tests.unit.gateway.manage.prepared import REMOTE

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
+from gateway.common.auth.ca import Authority
 from gateway.common.settings.table import Settings, SettingsError
 from gateway.manage import tls_check
 from tests.support.history_files import T0

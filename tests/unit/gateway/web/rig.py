@@ -9,9 +9,9 @@ from typing import Any, Self, final
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access as AccessFile
 from gateway.broker.net.control import CommandError, ControlProtocol, ControlServer
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access as AccessFile
 from gateway.common.settings.table import Sources, load
 from gateway.common.util.log import Log
 from gateway.web.access import COOKIE, Access, Roles

@@ -11,11 +11,11 @@ import pytest
 from starlette.requests import Request
 from starlette.responses import Response
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import STORED_VIEWER
-from gateway.broker.auth.policy import Access as AccessFile
-from gateway.broker.auth.tokens import Tokens
 from gateway.broker.net.login_lockout import FAILURES_MAX, FAILURES_S, BusyError
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import STORED_VIEWER
+from gateway.common.auth.policy import Access as AccessFile
+from gateway.common.auth.tokens import Tokens
 from gateway.common.installation import audit_log
 from gateway.common.util.log import Log
 from gateway.web.access import (

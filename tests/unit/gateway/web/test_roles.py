@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.policy import Access
 from gateway.web.access import Roles
 
 FILE = '[roles]\nann = "operator"\nhistorian = "application"\nplc = "device"\n'

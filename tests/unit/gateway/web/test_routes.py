@@ -6,8 +6,8 @@ from pathlib import Path
 
 from starlette.routing import Route
 
-from gateway.broker.auth.policy import Access
-from gateway.broker.auth.tokens import ROLES, Tokens
+from gateway.common.auth.policy import Access
+from gateway.common.auth.tokens import ROLES, Tokens
 from gateway.manage.catalog import catalog
 from gateway.web import manage_pages
 from gateway.web.forms.routes import ACTIONS, FORMS

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.policy import Access
 from gateway.manage.operations import inputs
 from gateway.web.forms.form import ROWS_MAX, Job
 from tests.unit.gateway.web.rig import Rig

@@ -2,8 +2,8 @@
 
 from starlette.routing import Route
 
-from gateway.broker.auth.policy import STORED_VIEWER, VIEWER, Access
-from gateway.broker.auth.tokens import ADMIN
+from gateway.common.auth.policy import STORED_VIEWER, VIEWER, Access
+from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import READ, WRITE, Rule
 from gateway.common.settings.table import Sources
 from gateway.common.util.times import utc_ms

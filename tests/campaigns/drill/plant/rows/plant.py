@@ -21,8 +21,8 @@ from unittest import mock
 
 import tomlkit
 
-from gateway.broker.auth.tokens import READ_ONLY
 from gateway.cli.main import main
+from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.errors import NoBrokerError
 from gateway.common.settings.table import Sources
 from gateway.manage.gateway import Caller, Gateway

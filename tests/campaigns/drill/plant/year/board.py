@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final, final
 from unittest import mock
 
-from gateway.broker.auth.tokens import READ_ONLY
 from gateway.broker.services.alarms import service as alarm_service
 from gateway.broker.store import writer
+from gateway.common.auth.tokens import READ_ONLY
 from gateway.common.settings.table import Sources
 from gateway.common.status.health import Health
 from gateway.manage.gateway import Caller, Gateway

@@ -12,7 +12,7 @@ from typing import Final, final
 
 from librt.vecs import vec
 
-from gateway.common.values import forms, roles
+from gateway.values import forms, roles
 from tests.campaigns.drill.plant.year.board import Board
 
 TOLERANCE: Final = 0.1

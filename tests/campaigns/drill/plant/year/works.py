@@ -12,9 +12,9 @@ from unittest import mock
 
 import tomlkit
 
-from gateway.broker.auth.ca import Authority
 from gateway.broker.net import tls
 from gateway.broker.services.alarms import webhook
+from gateway.common.auth.ca import Authority
 from gateway.common.settings.groups.output import new_defaults
 from gateway.manage.doctor import limits as doctor_limits
 from gateway.manage.operations import outputs

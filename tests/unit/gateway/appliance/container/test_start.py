@@ -6,7 +6,7 @@ import pytest
 
 from gateway.appliance.container import paths, start
 from gateway.appliance.provisioning.effects import Places
-from gateway.broker.auth.ca import Authority
+from gateway.common.auth.ca import Authority
 from gateway.common.system.addresses import Address
 from gateway.common.system.clock import read_clocks
 

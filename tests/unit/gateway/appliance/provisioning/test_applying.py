@@ -6,8 +6,8 @@ import pytest
 from gateway.appliance.provisioning.applying import ERRORS, Outcome, apply, has_card_errors, note_start_error
 from gateway.appliance.provisioning.effects import Places, hostname
 from gateway.appliance.provisioning.fat import remounted
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.installation import audit_log
 from gateway.common.installation.facts import CARD_ERRORS
 from gateway.common.settings.groups.collector import DELIVERY_KEYS

@@ -19,9 +19,9 @@ from gateway.appliance.provisioning.card_changes import Changes
 from gateway.appliance.provisioning.effects import Places, add_uplink, add_user, give, set_keys
 from gateway.appliance.provisioning.host import WIFI, read_host
 from gateway.appliance.provisioning.topology import FIRST as NETWORK
-from gateway.broker.auth.certificates import read_chain
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.certificates import read_chain
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.util.fingerprint import fingerprint
 from tests.unit.gateway.appliance.provisioning.booting import STAMP, card, start
 

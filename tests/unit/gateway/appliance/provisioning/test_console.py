@@ -1,7 +1,7 @@
 import pytest
 
 from gateway.appliance.provisioning.console import Actions, View, addresses, answer, screen
-from gateway.broker.auth.passwords import AuthError
+from gateway.common.auth.passwords import AuthError
 
 
 class Done:

@@ -22,8 +22,8 @@ from gateway.appliance.provisioning.effects import (
 from gateway.appliance.provisioning.host import read_host
 from gateway.appliance.provisioning.identity import make_certificate
 from gateway.appliance.provisioning.network import Network, Wifi
-from gateway.broker.auth.passwords import AuthError, Passwords
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.passwords import AuthError, Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
 
 NOW_MS = 1_796_000_000_000

@@ -13,7 +13,7 @@ from gateway.appliance.provisioning.card_check import is_card
 from gateway.appliance.provisioning.effects import Places
 from gateway.appliance.provisioning.firewall import Listener, ruleset
 from gateway.appliance.provisioning.network import MANAGEMENT, MQTT, SSH, Network
-from gateway.broker.auth.passwords import Passwords
+from gateway.common.auth.passwords import Passwords
 from gateway.common.errors import UsageError
 from gateway.common.settings.table import Sources
 from gateway.manage.gateway import Caller, Gateway

@@ -2,8 +2,8 @@ import re
 from pathlib import Path
 
 from gateway.appliance.provisioning.setup_code import USER, finish, is_offered, make_code, offer
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import ADMIN, Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import ADMIN, Access
 
 
 def test_setup_codes_are_unique_and_avoid_ambiguous_characters() -> None:

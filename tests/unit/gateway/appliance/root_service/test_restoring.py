@@ -21,10 +21,10 @@ from gateway.appliance.provisioning.effects import give, valid_setup_code
 from gateway.appliance.provisioning.host import Host, read_host
 from gateway.appliance.root_service import restoring
 from gateway.appliance.root_service.call import Call, System
-from gateway.broker.auth.ca import Authority
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
 from gateway.broker.store.db.migrations import COMPRESSED, create
+from gateway.common.auth.ca import Authority
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.installation import facts, pair, privileged
 from gateway.common.installation.privileged import PrivilegedError
 from gateway.common.installation.slots import SWITCHING, TRIAL

@@ -9,7 +9,7 @@ from gateway.broker.core.model.message import Message
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import line_values
 from gateway.common.base.value_options import DEFAULTS
-from gateway.common.values.ties.memory import TieMemory
+from gateway.values.ties.memory import TieMemory
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.engine_rig import application, come_up, keep, port_of, taken, with_engine
 from tests.support.sparkplug.messages import T0

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.imports import mosquitto
 from gateway.broker.imports.mosquitto_db import Queued, Session, parse
 from gateway.broker.imports.table import ImportFileError
+from gateway.manage.imports import mosquitto
 from tests.support.mqtt.mosquitto_db import Writer, sample
 
 

@@ -6,7 +6,7 @@ from unittest.mock import ANY, Mock, call
 import pytest
 
 from gateway.broker.core.router import Router
-from gateway.broker.imports import mosquitto, mosquitto_state
+from gateway.broker.imports import mosquitto_state
 from gateway.broker.imports.mosquitto_db import Database, Queued, Session, Stored
 from gateway.broker.imports.mosquitto_state import StateCopy
 from gateway.broker.imports.table import ImportFileError
@@ -16,6 +16,7 @@ from gateway.common.base.identity import PASSWORD, UNVERIFIED
 from gateway.common.base.limits import NEVER, Limits
 from gateway.common.settings.realm_kinds import RealmRow
 from gateway.common.settings.table import Settings, Sources, load
+from gateway.manage.imports import mosquitto
 from gateway.mqtt.packets import Filter
 from tests.support.mqtt.mosquitto_files import hashed
 

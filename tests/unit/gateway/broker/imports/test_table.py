@@ -1,7 +1,7 @@
 """Looking up a source broker's setting by key, by environment variable and by key group."""
 
-from gateway.broker.imports.readings import Flag
 from gateway.broker.imports.table import Mapped, SourceBroker, Unmapped
+from gateway.manage.imports.readings import Flag
 
 _A = Mapped("a.b", "ours", Flag(), env="A_B")
 _ALSO = Mapped("a.b", "ours.too", Flag())

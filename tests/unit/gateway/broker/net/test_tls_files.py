@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
-from gateway.broker.auth.certificates import read_chain
 from gateway.broker.net.tls import Files, client_context, server_context
+from gateway.common.auth.ca import Authority
+from gateway.common.auth.certificates import read_chain
 from gateway.common.settings.table import Settings, SettingsError
 from gateway.common.system.clock import read_clocks
 from gateway.common.util import pem

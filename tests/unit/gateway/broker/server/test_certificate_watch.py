@@ -12,12 +12,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
-from gateway.broker.auth.certificates import read_chain
 from gateway.broker.core.model.publishers import Presented
 from gateway.broker.server import certificate_watch
 from gateway.broker.server.certificate_watch import CertificateWatch
 from gateway.broker.services.alarms import faults
+from gateway.common.auth.ca import Authority
+from gateway.common.auth.certificates import read_chain
 from gateway.common.installation import facts, pair
 from gateway.common.settings.table import Settings
 from gateway.common.system.clock import read_clocks

@@ -10,7 +10,7 @@ from gateway.broker.server import diagnostics
 from gateway.broker.server.diagnostics import gateway_of, topics_at_limit, value_samples
 from gateway.common.base.limits import NEVER
 from gateway.common.base.value_options import DEFAULTS
-from gateway.common.values.samples import STALE_MS, Sample, Samples
+from gateway.values.samples import STALE_MS, Sample, Samples
 from tests.support.history_files import T0
 from tests.support.process.harness import Broker, beside_env
 

@@ -5,11 +5,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.auth.ca import Authority
 from gateway.broker.server import start_check
 from gateway.broker.server.last_good import dismiss, fall_back, for_management, keep, reverted
 from gateway.broker.server.settings_faults import SettingsFaults
 from gateway.broker.server.start_check import Problem
+from gateway.common.auth.ca import Authority
 from gateway.common.installation.slots import TRIAL
 from gateway.common.settings.ports import Port
 from gateway.common.settings.table import Sources, load

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.auth.policy import AccessError
 from gateway.broker.server import realms
 from gateway.broker.server.realms import UserFiles
+from gateway.common.auth.policy import AccessError
 from gateway.common.base.acl import DEVICE, READ, Rule
 from gateway.common.base.limits import Limits
 from gateway.common.settings.realm_kinds import RealmRow

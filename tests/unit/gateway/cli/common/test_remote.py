@@ -15,8 +15,8 @@ from typing import NamedTuple
 import pytest
 import trustme
 
-from gateway.broker.auth.tokens import OPERATOR, READ_ONLY, Tokens
 from gateway.cli.common.remote import Remote, at_url
+from gateway.common.auth.tokens import OPERATOR, READ_ONLY, Tokens
 from gateway.common.errors import NoBrokerError, UsageError
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay, Result

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.tokens import OPERATOR
+from gateway.common.auth.tokens import OPERATOR
 from gateway.common.errors import ForbiddenError
 from gateway.common.settings.table import TABLE, Sources, as_toml, load
 from gateway.manage.gateway import Caller, Gateway

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay
 from tests.support.process.harness import Broker

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import gateway.manage.doctor
-from gateway.broker.auth.ca import Authority
+from gateway.common.auth.ca import Authority
 from gateway.common.system.clock import read_clocks
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.policy import Access
 from gateway.common.base.acl import READ, WRITE, Rule
 from tests.support.process.command import Forebay
 from tests.unit.gateway.cli.scripted import Scripted

@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from gateway.broker.auth.tokens import Tokens
+from gateway.common.auth.tokens import Tokens
 from tests.support.process.command import Forebay
 
 

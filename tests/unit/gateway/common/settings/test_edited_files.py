@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords
-from gateway.broker.auth.policy import Access
-from gateway.broker.imports import environment, mosquitto
 from gateway.broker.imports.table import ImportFileError
+from gateway.common.auth.passwords import Passwords
+from gateway.common.auth.policy import Access
 from gateway.common.settings import file
 from gateway.common.settings.table import SettingsError, Sources, load
 from gateway.common.util.text import first_line
+from gateway.manage.imports import environment, mosquitto
 from tests.support.mqtt.mosquitto_files import hashed
 
 SAVED = pytest.mark.parametrize(

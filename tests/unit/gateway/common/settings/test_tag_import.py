@@ -4,10 +4,10 @@ import pytest
 
 from gateway.common.installation import settings_gate
 from gateway.common.settings.groups.input import Inputs
-from gateway.common.settings.plc.importing.answers import Answers
-from gateway.common.settings.plc.importing.tag_import import import_tags
 from gateway.common.settings.plc.modbus_doubts import doubts
 from gateway.common.settings.plc.tag_table import Tag, TagError, read_option, read_table, write_table
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.tag_import import import_tags
 
 KEPWARE = (
     "Tag Name,Address,Data Type,Respect Data Type,Client Access,Scan Rate,Scaling,Raw Low,Raw High,Scaled Low,"

@@ -4,8 +4,8 @@ import cProfile
 
 import pytest
 
-from gateway.common.settings.plc.importing.answers import Answers
-from gateway.common.settings.plc.importing.tag_import import import_tags
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.tag_import import import_tags
 
 KEPWARE = "Tag Name,Address,Data Type,Respect Data Type\n"
 BLOCK = "Name\tData type\tOffset\tStart value\n"

@@ -3,8 +3,8 @@
 import pytest
 
 from gateway.cli.inputs.options import TagOptions
-from gateway.common.settings.plc.importing.answers import Answers
-from gateway.common.settings.plc.importing.tag_import import import_tags
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.tag_import import import_tags
 
 MAP = "Signal,Address,Type"
 

@@ -6,9 +6,9 @@ import zipfile
 import openpyxl
 import pytest
 
-from gateway.common.settings.plc.importing import workbook
-from gateway.common.settings.plc.importing.answers import Answers
-from gateway.common.settings.plc.importing.tag_import import import_tags
+from gateway.manage.tag_import import workbook
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.tag_import import import_tags
 
 pytestmark = pytest.mark.slow
 

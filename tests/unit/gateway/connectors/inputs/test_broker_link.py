@@ -5,10 +5,10 @@ from unittest.mock import AsyncMock, Mock
 
 from gateway.broker.net.control_stream import ControlStream
 from gateway.broker.net.small_client import RejectedError
-from gateway.common.values.model import GOOD, VALUES_MAX
 from gateway.connectors.inputs import broker_link
 from gateway.connectors.inputs.broker_link import BrokerLink
 from gateway.connectors.inputs.model import Sample
+from gateway.values.model import GOOD, VALUES_MAX
 from tests.unit.gateway.connectors.inputs.running import row_of
 from tests.unit.gateway.connectors.inputs.virtual_time import START_S, elapsed_ms, in_virtual_time
 

@@ -6,7 +6,6 @@ import random
 
 import pytest
 
-from gateway.common.values.model import BAD, GOOD, UNCERTAIN
 from gateway.connectors.inputs.causes import Cause
 from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.connectors.inputs.model import InputError, Sample, failed_sample, sample
@@ -14,6 +13,7 @@ from gateway.connectors.inputs.opcua.account import SubscriptionAccount
 from gateway.connectors.inputs.opcua.items import Grant, Item
 from gateway.connectors.inputs.poll_account import Poll, PollAccount
 from gateway.connectors.inputs.polling import PolledDevice
+from gateway.values.model import BAD, GOOD, UNCERTAIN
 from tests.unit.gateway.connectors.inputs.running import Running, row_of
 from tests.unit.gateway.connectors.inputs.virtual_time import delivery, in_virtual_time, shortfall_causes
 

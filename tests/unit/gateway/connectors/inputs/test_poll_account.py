@@ -4,11 +4,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.common.values.model import BAD, GOOD
 from gateway.connectors.inputs import causes
 from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.connectors.inputs.model import Sample
 from gateway.connectors.inputs.poll_account import Poll, PollAccount
+from gateway.values.model import BAD, GOOD
 
 FINE, FAILED = Sample("a", 1, 0, GOOD, ""), Sample("a", None, 0, BAD, "", "refused")
 

@@ -4,11 +4,11 @@ import asyncio
 from unittest.mock import AsyncMock
 
 from gateway.common.status.report import MISSED_POLLS
-from gateway.common.values.model import BAD, GOOD
 from gateway.connectors.inputs import polling
 from gateway.connectors.inputs.delivery import Traffic
 from gateway.connectors.inputs.model import InputError, Sample
 from gateway.connectors.inputs.polling import PolledDevice
+from gateway.values.model import BAD, GOOD
 from tests.unit.gateway.connectors.inputs.running import Running, row_of
 from tests.unit.gateway.connectors.inputs.virtual_time import elapsed_ms, in_virtual_time
 

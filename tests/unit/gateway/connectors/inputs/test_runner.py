@@ -8,11 +8,11 @@ import pytest
 
 from gateway.broker.net.control import ControlServer
 from gateway.broker.net.control_stream import BrokerLostError
-from gateway.common.values.model import GOOD
 from gateway.connectors.inputs import runner
 from gateway.connectors.inputs.broker_link import BrokerLink
 from gateway.connectors.inputs.model import InputError, Sample
 from gateway.connectors.inputs.polling import PolledDevice
+from gateway.values.model import GOOD
 from tests.unit.gateway.connectors.inputs.running import row_of
 from tests.unit.gateway.connectors.inputs.virtual_time import START_S, elapsed_ms, in_virtual_time
 

@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.common.values import forms
-from gateway.common.values.model import GOOD
-from gateway.common.values.scalars import value_of
 from gateway.connectors.outputs.points import FIELDS, points_of, series_of
 from gateway.connectors.outputs.rows import DAY_MS, Rows
 from gateway.connectors.outputs.statements import TYPES
+from gateway.values import forms
+from gateway.values.model import GOOD
+from gateway.values.scalars import value_of
 
 T = 1_767_225_600_000
 TEXTS = st.text(' ,="\\\n\0%4Aü{}values', min_size=1)

@@ -4,8 +4,8 @@ import tomllib
 
 import pytest
 
-from gateway.broker.auth.passwords import AuthError
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.passwords import AuthError
+from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.operations import acl, collectors, users
 from tests.unit.gateway.manage.prepared import prepared, session

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.auth.passwords import Passwords, generate
+from gateway.common.auth.passwords import Passwords, generate
 from gateway.common.errors import RefusedError
 from gateway.common.installation import privileged
 from gateway.common.settings.table import Settings

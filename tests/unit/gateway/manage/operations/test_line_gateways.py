@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.policy import Access
 from gateway.common.base.acl import READ, WRITE
 from gateway.common.errors import UsageError
 from gateway.manage.operations import acl, line_gateways, users

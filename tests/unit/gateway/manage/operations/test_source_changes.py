@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.auth.policy import Access
+from gateway.common.auth.policy import Access
 from gateway.common.errors import RefusedError, UsageError
 from gateway.manage.operations import certificates, users
 from gateway.manage.operations.source_changes import rename, retire

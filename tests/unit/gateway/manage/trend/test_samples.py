@@ -4,8 +4,8 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.stored_message import StoredMessage
-from gateway.common.values.model import BAD, GOOD
 from gateway.manage.trend.samples import Sample, TagReader
+from gateway.values.model import BAD, GOOD
 from tests.support.history_files import BIRTH, DATA_TOPIC, T0
 from tests.support.sparkplug import spb_bytes as spb
 

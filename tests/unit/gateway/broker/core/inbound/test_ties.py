@@ -15,10 +15,10 @@ from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import line_values
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions
-from gateway.common.values.model import GOOD, Value
-from gateway.common.values.ties.carried import pack_ties
-from gateway.common.values.ties.memory import TieMemory
 from gateway.manage.doctor.doubts import check_ties
+from gateway.values.model import GOOD, Value
+from gateway.values.ties.carried import pack_ties
+from gateway.values.ties.memory import TieMemory
 from tests.support.core.core_rig import broker, connect, core_of
 from tests.support.sparkplug.messages import T0, data, metric, nbirth
 from tests.support.sparkplug.value_rig import install

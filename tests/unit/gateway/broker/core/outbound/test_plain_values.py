@@ -10,11 +10,11 @@ from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, with_values
 from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions
-from gateway.common.values import checksum_ties as ties
-from gateway.common.values.checksum_ties import ChecksumTies, Origin
-from gateway.common.values.conversion import Conversion
-from gateway.common.values.model import STEP_WORK
-from gateway.common.values.reader import read
+from gateway.values import checksum_ties as ties
+from gateway.values.checksum_ties import ChecksumTies, Origin
+from gateway.values.conversion import Conversion
+from gateway.values.model import STEP_WORK
+from gateway.values.reader import read
 from tests.support.core.core_rig import broker, connect, core_of
 from tests.unit.gateway.broker.core.known_state import reload_with
 

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.broker.core.outbound.point_limit import first_part, with_content
-from gateway.common.values.forms import MEASUREMENT
+from gateway.values.forms import MEASUREMENT
 from tests.support.core.core_rig import broker, connect, fill, session_of
 
 

@@ -8,8 +8,8 @@ from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, with_values
 from gateway.common.base.value_options import DEFAULTS, Options
-from gateway.common.values.reader import Reading
-from gateway.common.values.shared_readings import LAST_WORK_MAX, WORK_MAX, SharedReadings
+from gateway.values.reader import Reading
+from gateway.values.shared_readings import LAST_WORK_MAX, WORK_MAX, SharedReadings
 from tests.support.core.core_rig import broker, connect, core_of
 from tests.support.sparkplug.messages import T0, data, metric, nbirth
 from tests.support.sparkplug.value_rig import install

@@ -15,8 +15,8 @@ from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import JSON_VALUES, LINE_VALUES, NO_STAMP, Stamp, with_values
 from gateway.common.base.value_options import DEFAULTS
-from gateway.common.values import forms
-from gateway.common.values.reader import read
+from gateway.values import forms
+from gateway.values.reader import read
 from sparkplug._cache.stored_message import Record
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PropertySet, PropertyValue

@@ -13,9 +13,9 @@ from gateway.broker.services.mapping.steps import finish
 from gateway.broker.services.mapping.trial import try_sample
 from gateway.common.settings.groups.mapping import Mappings, mapping_of
 from gateway.common.settings.table import SettingsError, Sources, load
-from gateway.common.values.model import BAD, GOOD
 from gateway.connectors.inputs.broker_link import payload_of
 from gateway.connectors.inputs.model import Sample
+from gateway.values.model import BAD, GOOD
 from sparkplug._cache.stored_message import Origin, Record
 from sparkplug._metrics.birth import Birth, as_data, as_offline
 from sparkplug.datatypes import DataType

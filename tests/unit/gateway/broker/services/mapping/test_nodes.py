@@ -4,7 +4,7 @@ import json
 
 from gateway.broker.services.mapping.nodes import Metric, Node, Source
 from gateway.broker.services.mapping.steps import finish
-from gateway.common.values.model import BAD
+from gateway.values.model import BAD
 from sparkplug.datatypes import DataType
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import NodeId

@@ -15,10 +15,10 @@ from gateway.common.base.stamp import JSON_VALUES, REQUEST, Stamp
 from gateway.common.base.value_options import DEFAULTS
 from gateway.common.system.clock import boottime_ms
 from gateway.common.util.safe_csv import utc_text
-from gateway.common.values.model import GOOD
 from gateway.connectors.inputs.broker_link import BrokerLink
 from gateway.connectors.inputs.model import Sample
 from gateway.manage.doctor import gaps
+from gateway.values.model import GOOD
 from sparkplug.model import Payload
 from sparkplug.payload import encode
 from tests.support.core.report_rig import ReportRig, live_rows

@@ -1,10 +1,10 @@
 """The values that a subscription was to bring."""
 
-from gateway.common.values.model import BAD, GOOD, UNCERTAIN
 from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.connectors.inputs.model import Sample
 from gateway.connectors.inputs.opcua.account import SubscriptionAccount
 from gateway.connectors.inputs.opcua.items import Grant, Item
+from gateway.values.model import BAD, GOOD, UNCERTAIN
 from tests.unit.gateway.connectors.inputs.running import row_of
 
 

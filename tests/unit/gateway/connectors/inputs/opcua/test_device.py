@@ -6,9 +6,9 @@ from unittest.mock import AsyncMock, call
 import pytest
 from asyncua import ua
 
-from gateway.common.values.model import BAD
 from gateway.connectors.inputs.model import InputError, Sample
 from gateway.connectors.inputs.opcua import dating, device, saved
+from gateway.values.model import BAD
 from tests.unit.gateway.connectors.inputs.opcua.memory_server import BEHIND_MS, Server, T, dated, server_now
 from tests.unit.gateway.connectors.inputs.running import Running, row_of
 from tests.unit.gateway.connectors.inputs.virtual_time import elapsed_ms, in_virtual_time

@@ -7,9 +7,9 @@ import pytest
 from asyncua import ua
 
 from gateway.common.settings.plc.tag_table import Tag
-from gateway.common.values.model import BAD, GOOD, UNCERTAIN
 from gateway.connectors.inputs.model import InputError
 from gateway.connectors.inputs.opcua.nodes import ITEMS, Nodes, datetime_of, ms_of, sample_of
+from gateway.values.model import BAD, GOOD, UNCERTAIN
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,136 @@
+"""Judge a column whose heading does not settle its role: may it change values, or does it repeat what is known?"""
+
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from gateway.common.settings.plc import s7_tags
+from gateway.common.settings.plc.modbus_tags import TABLE_OF_DIGIT, TYPES, table_named
+from gateway.common.settings.plc.tag_table import plain
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.register_addresses import table_of
+from gateway.manage.tag_import.register_types import size_of, translated
+
+NEUTRAL: Final = ("0", "false", "no", "none")  # a cell that turns a feature off
+
+# Signs that a column changes values, and its likely roles
+_RISKY_HEADINGS: Final = {
+    r"scal|skal|factor|faktor|conver|coeff|\bratio|formula|divi|multipl|teiler|\bgain|resolution": ("scale", "divisor"),
+    r"precision|decimals|decimal (place|point)|exponent": ("scale", "decimals", "exponent"),
+    r"endian|swap|(byte|word).?order": ("word_order",),
+    r"slave|(unit|device|station).?(id|addr)": ("unit_id",),
+    r"mask|^bit\b": ("bit",),
+    r"^(is.?|un)?sign(ed)?\b": ("type",),
+    r"array": ("elements",),
+    r"\bfc\b|function.?code": ("table",),
+}
+_RISKY_CELLS: Final = {
+    "cdab|badc|dcba|littleendian|lowfirst": ("word_order",),
+    "bcd|signed": ("type",),
+    "holding|(holding|input)registers?": ("table",),
+}
+_WRITE_FUNCTIONS: Final = re.compile(r"((0x)?(0?[56]|0f|1[056])[ ,/]*){1,4}")
+_TENTHS: Final = re.compile("0[.,]0*1")  # or hundredths, and so on
+_TENS: Final = re.compile("10*([.,]0)?")
+
+
+class Sample(NamedTuple):
+    """A cell, and what the known columns say in its line."""
+
+    cell: str
+    address: str
+    table: str
+    type: str
+    has_scale: bool
+
+    @property
+    def own_type(self) -> str:
+        return TYPES.get(translated(self.type).type.lower(), "")
+
+
+class Column(NamedTuple):
+    heading: str
+    cells: list[str]
+    lines: list[Sample]  # without their cells, and shared by all columns
+
+    @property
+    def samples(self) -> list[Sample]:
+        return [line._replace(cell=cell) for line, cell in zip(self.lines, self.cells, strict=True)]
+
+    @property
+    def filled(self) -> list[Sample]:
+        return [sample for sample in self.samples if sample.cell]
+
+    @property
+    def words(self) -> set[str]:
+        return {plain(cell) for cell in set(self.cells) if cell}
+
+
+def names_tables(column: Column) -> bool:
+    words = column.words
+    return bool(words) and all(table_named(word) or re.fullmatch("[0134]x+|hr|ir", word) for word in words)
+
+
+def likely_roles(column: Column) -> Sequence[str]:
+    """Return the roles in which a column may change values, and none for a harmless one."""
+    words = column.words
+    for pattern, roles in _RISKY_HEADINGS.items():
+        if re.search(pattern, column.heading.lower()):
+            return roles
+    for pattern, roles in _RISKY_CELLS.items():
+        if any(re.fullmatch(pattern, word) for word in words):
+            return roles
+    if names_tables(column):
+        return ("table",)
+    if all(_TENTHS.fullmatch(word) or _TENS.fullmatch(word) for word in words):
+        for sample in column.filled:
+            if _TENTHS.fullmatch(sample.cell) and not sample.has_scale and not sample.own_type.startswith("float"):
+                return ("scale",)
+    return ()
+
+
+def is_redundant(column: Column, role: str, answers: Answers) -> bool:
+    """Tell whether the other columns and the options already settle what the column would say in this role."""
+    if role == "unit_id":
+        ids = set(column.cells)
+        # A template has a placeholder here, which must not replace the input's unit id.
+        return len(ids) == 1 and (answers.has_unit_id or ids == {"1"} or not min(ids)[:1].isdigit())
+    if role == "word_order":
+        unstated = any(not sample.cell and size_of(sample.own_type) != 2 for sample in column.samples)
+        return answers.has_word_order and len(column.words) == 1 and not unstated
+    if role == "table":
+        return all(_agrees_on_table(sample, answers.table) for sample in column.filled)
+    if role == "type":
+        return not plain(column.heading).startswith("un") and all(map(_agrees_on_sign, column.filled))
+    if role == "bit":
+        return not any(map(_selects_bits, column.filled))
+    if role == "elements":
+        return column.words <= {"1"}
+    return False
+
+
+def _agrees_on_table(sample: Sample, given: str) -> bool:
+    if re.search("[:=]", sample.address) or s7_tags.is_address(sample.address):
+        return True  # it names its table, or is no Modbus address
+    known = table_named(table_of(sample.table) or given)
+    if not known and re.fullmatch(r"[0-9]{5,6}(\.[0-9]+)?", sample.address):
+        known = TABLE_OF_DIGIT.get(sample.address[0], "")
+    is_write_function = _WRITE_FUNCTIONS.fullmatch(sample.cell.lower()) is not None
+    return is_write_function or (bool(known) and table_named(table_of(sample.cell)) == known)
+
+
+def _agrees_on_sign(sample: Sample) -> bool:
+    if plain(sample.cell) in ("signed", "yes", "y", "true", "1"):
+        return sample.own_type.startswith(("int", "float"))
+    if plain(sample.cell) in ("unsigned", "n", *NEUTRAL):
+        return sample.own_type.startswith(("uint", "float", "bool"))
+    return False
+
+
+def _selects_bits(sample: Sample) -> bool:
+    size = size_of(sample.own_type)
+    if not size:
+        return True
+    is_whole_value = sample.cell.lower() in (str(8 * size), "0x" + "ff" * size)
+    is_legend = "=" in sample.cell
+    return not is_whole_value and not is_legend

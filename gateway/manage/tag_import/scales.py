@@ -1,0 +1,150 @@
+"""Combine the columns that scale a value, and question those that can be read in two ways."""
+
+import re
+from collections.abc import Container, Sequence
+from decimal import Decimal
+from typing import Final
+
+from gateway.common.settings.plc.modbus_doubts import SCALED_UNIT
+from gateway.common.settings.plc.modbus_tags import TYPES
+from gateway.common.settings.plc.scaling import number_of
+from gateway.common.settings.plc.tag_table import Tag, TagError, plain
+from gateway.manage.tag_import.account import NOTE, QUESTION, Account
+from gateway.manage.tag_import.column_evidence import NEUTRAL
+from gateway.manage.tag_import.columns import Header, ambiguous
+from gateway.manage.tag_import.rows import Row
+
+SMA_DECIMALS: Final = {"FIX0": 0, "FIX1": 1, "FIX2": 2, "FIX3": 3, "FIX4": 4, "TEMP": 1}  # by the format
+_SCALING_FORMAT: Final = re.compile(r"[X×*/] ?[0-9][0-9.,]*|[0X#]+[.,][0-9X#]+|FIX[5-9]")  # such as x0.1 or XX.X
+_FACTOR: Final = re.compile(r"(?:x|1|raw|value)? ?(?P<operator>[*/x×÷]) ?(?P<number>[0-9.,]+)")  # such as x/10
+_UNIT_WITH_NUMBER: Final = re.compile(r"(?<![0-9])0[.,][0-9]|[*/x×] ?10+\)?$|^(1/|[*x×] ?)10|10\^")  # such as V/10
+_FINE_UNITS: Final = ("V", "A", "Hz", "%", "°C", "℃")  # devices count these in tenths, and rarely in tens
+_EXPONENT_MAX: Final = 20
+
+
+def large_number_of(column: str, cell: str) -> Decimal:
+    """Read a cell that often has thousands, which a spreadsheet may write as 4.000. Raises TagError."""
+    if re.fullmatch(r"-?[1-9][0-9]{0,2}\.[0-9]{3}", cell):
+        raise TagError(f"{column} {cell}: write {cell.replace('.', '')} if these are thousands, or else {cell}0")
+    return number_of(column, cell)
+
+
+def question_scales(header: Header, rows: Sequence[Row], account: Account, is_own_layout: bool = False) -> None:
+    """Ask whether a column of scales multiplies, divides or has powers of ten, unless that is evident."""
+    _question_thousands(rows, is_own_layout or header.is_named("scale"), account)
+    _question_directions(header.heading_of("scale"), rows, account)
+    if header.is_named("scale"):
+        return
+    heading = header.heading_of("scale")
+    numbers = {row["scale"] for row in rows if re.fullmatch("-?[0-9.,]+", row["scale"])} - {"1"}
+    has_fractions = any(re.match("0?[.,]", number) for number in numbers)
+    tens = [] if has_fractions else [row for row in rows if re.fullmatch("[x×*]? ?10+([.,]0)?", row["scale"])]
+    may_be_powers = not has_fractions and any(re.fullmatch("0|-[0-9]", number) for number in numbers)
+    multiplies = is_own_layout or plain(heading).startswith(("multiplier", "resolution"))
+    may_divide = not multiplies and any(row["unit"] in _FINE_UNITS and not _is_float(row["type"]) for row in tens)
+    if may_be_powers or may_divide or (numbers and plain(heading) in ("scalefactor", "sf")):
+        account.ask(ambiguous(heading, ("divisor", "scale", "exponent")))
+    elif tens:
+        advice = f"if it divides them, give --columns 'divisor={heading}'"
+        account.remark(NOTE, f"column {heading!r}", f"it multiplies the raw values; {advice}")
+
+
+def _question_directions(heading: str, rows: Sequence[Row], account: Account) -> None:
+    """Ask about both 1/10 and *10 for one unit. A manual may give a setpoint's factor for writing it."""
+    dividing, multiplying = set(), set()
+    for row in rows:
+        found = _FACTOR.fullmatch(row["scale"].lower())
+        if found and found["number"] != "1" and row["unit"] in _FINE_UNITS:
+            if found["operator"] in "/÷":
+                dividing.add((row["unit"], found["number"]))
+            else:
+                multiplying.add((row["unit"], found["number"]))
+    if both := dividing & multiplying:
+        unit, number = min(both)
+        account.ask(
+            f"the column {heading!r} both divides and multiplies {unit} by {number}, perhaps for reading and writing: "
+            f"give --columns 'divisor={heading}' to divide all, or --columns 'formula={heading}' to apply it as written"
+        )
+
+
+def _question_thousands(rows: Sequence[Row], is_named: bool, account: Account) -> None:
+    """Ask about a scale such as 1.000, unless its column shows that the point is a decimal one."""
+    doubtful = [row for row in rows if re.fullmatch(r"[1-9][0-9]{0,2}\.000", row["scale"])]
+    has_decimal_points = sum("." in row["scale"] for row in rows) > len(doubtful)
+    is_fixed_format = len(doubtful) == len(rows) > 1
+    has_decimal_commas = any("," in row["scale"] for row in rows)
+    if has_decimal_commas or not (has_decimal_points or is_fixed_format or is_named):
+        for row in doubtful:
+            cell = row["scale"]
+            cause = f"scale {cell}: write {cell.replace('.', '')} if these are thousands, or else {cell}0"
+            account.remark_on_line(QUESTION, row.line, row["name"], cause)
+
+
+def with_scale(tag: Tag, row: Row, type_scale: str, names: Container[str] = ()) -> Tag:
+    """Apply a row's scaling columns. A cell may have one of ``names``, as a scale register. Raises TagError."""
+    exponent = row["exponent"]
+    if tag.scale in names:
+        tag = tag._replace(scale="", scale_register=tag.scale)
+    if exponent in names:
+        tag, exponent = tag._replace(scale_register=exponent), ""
+    with_operator = _FACTOR.fullmatch(row["divisor"].lower())  # the column's role overrides the operator
+    divisor = large_number_of("divisor", with_operator["number"] if with_operator else row["divisor"] or "1")
+    if not divisor:
+        raise TagError("the divisor is 0")
+    scale = _factor("scale", tag.scale) * _power("exponent", exponent) / divisor
+    scale = _agreed(scale, 1 / _power("decimals", row["decimals"]), "the decimals")
+    if row["formula"].lower() not in ("", "x", *NEUTRAL):
+        if not _FACTOR.fullmatch(row["formula"].lower()):
+            raise TagError(f"its scaling ({row['formula']}) cannot be applied: expected a formula such as x/10")
+        scale = _agreed(scale, _factor("formula", row["formula"]), "the formula")
+    scale = _agreed(scale, _factor("scale", type_scale), f"the type {row['type']}")
+    scale = _agreed(scale, Decimal(10) ** -SMA_DECIMALS.get(row["format"].upper(), 0), f"the format {row['format']}")
+    return tag._replace(scale=_text(scale))
+
+
+def with_scale_of_unit(tag: Tag, row: Row, account: Account) -> Tag:
+    """Apply a unit such as 0.1V, and refuse a format that only hints at a scale. Raises TagError."""
+    has_scale = tag.scale or any(row[role] for role in ("scale", "scale_register", "divisor", "exponent"))
+    if _SCALING_FORMAT.fullmatch(row["format"].upper()) and not has_scale and not _is_float(tag.type):
+        raise TagError(f"the format {row['format']} may be a scale: add a column scale, with 0.1 or 1, for example")
+    if scaled := SCALED_UNIT.fullmatch(tag.unit):
+        scale = _agreed(_factor("scale", tag.scale), number_of("unit", scaled["scale"]), f"the unit {tag.unit}")
+        return tag._replace(unit=scaled["unit"], scale=_text(scale))
+    if re.fullmatch("0[.,]0*1", tag.unit):  # as for a power factor, which has no unit
+        scale = _agreed(_factor("scale", tag.scale), number_of("unit", tag.unit), f"the unit {tag.unit}")
+        return tag._replace(unit="", scale=_text(scale))
+    if _UNIT_WITH_NUMBER.search(tag.unit) and not has_scale:
+        account.remark_on_line(NOTE, row.line, tag.name, f"the values are not scaled, and keep the unit {tag.unit}")
+    return tag
+
+
+def _is_float(type_name: str) -> bool:
+    return TYPES.get(type_name.lower(), "").startswith("float")
+
+
+def _factor(column: str, cell: str) -> Decimal:
+    found = _FACTOR.fullmatch(cell.lower())
+    number = large_number_of(column, found["number"]) if found else number_of(column, cell or "1")
+    if not number:
+        raise TagError(f"the {column} is 0")
+    return 1 / number if found and found["operator"] in "/÷" else number
+
+
+def _power(column: str, cell: str) -> Decimal:
+    exponent = number_of(column, cell or "0")
+    if abs(exponent) > _EXPONENT_MAX or exponent % 1:
+        raise TagError(f"{column} {cell}: expected a whole number from -{_EXPONENT_MAX} to {_EXPONENT_MAX}")
+    return Decimal(10) ** exponent
+
+
+def _agreed(scale: Decimal, other: Decimal, source: str) -> Decimal:
+    """Apply a scale once, even if two cells state it."""
+    if other == 1:
+        return scale
+    if scale not in (1, other):
+        raise TagError(f"both {source} and another column have a scale: remove one")
+    return other
+
+
+def _text(scale: Decimal) -> str:
+    return "" if scale == 1 else f"{float(scale):.15g}"

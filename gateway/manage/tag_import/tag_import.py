@@ -1,0 +1,194 @@
+"""Recognise the layout of a tag file, read it, and decide whether the result may be used.
+
+A line that cannot be read stops the import, unless the user skips such lines. A question always stops it.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final
+
+from gateway.common.settings.plc import s7_tags
+from gateway.common.settings.plc.modbus_tags import HIGH_FIRST
+from gateway.common.settings.plc.protocols import MODBUS, OPCUA, PROTOCOLS, S7
+from gateway.common.settings.plc.tag_table import TagDefaults, TagError, checked, decode
+from gateway.manage.tag_import import (
+    arrays,
+    columns,
+    kepware_export,
+    own_layout,
+    register_map,
+    s7_layout,
+    s7_source,
+    s7_syntax,
+    symbol_table,
+    tia_block,
+    verification,
+    workbook,
+)
+from gateway.manage.tag_import.account import NOTE, QUESTION, UNREADABLE, Account, Imported
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.grid import (
+    HeaderPlace,
+    locate_header,
+    read_grid,
+    require_small,
+    without_header,
+)
+from gateway.manage.tag_import.rows import read_rows
+
+BYTES_MAX: Final = 8 << 20
+
+
+def import_tags(file: bytes | str, answers: Answers) -> Imported:
+    """Read a file, or its text. A failure is in the result's ``error``."""
+    account = Account()
+    try:
+        _read(_text_of(file, answers, account), answers, account)
+        _require_consent(account, answers)
+        tags, error = checked(tag for _, tag in account.entries), ""
+    except TagError as refusal:
+        tags, error = [], str(refusal)
+    return Imported(tags, sorted(account.remarks, key=lambda remark: remark.line), error)
+
+
+def _require_consent(account: Account, answers: Answers) -> None:
+    kinds = Counter(remark.kind for remark in account.remarks)
+    must_skip = kinds[UNREADABLE] and not answers.skip_unreadable
+    if kinds[QUESTION]:
+        offer = "; --skip-unreadable leaves out only what cannot be read" if must_skip else ""
+        raise TagError(f"nothing was imported: settle what is unclear{offer}")
+    if not account.entries:
+        raise TagError("it has no tags that can be read" if kinds[UNREADABLE] else "it has no tags")
+    if must_skip:
+        raise TagError(
+            "nothing was imported: correct what cannot be read, or give --skip-unreadable to import the rest "
+            f"(tags: {len(account.entries)})"
+        )
+
+
+def _text_of(file: bytes | str, answers: Answers, account: Account) -> str:
+    if len(file) + len(answers.udts) > BYTES_MAX:
+        raise TagError(f"it is larger than {BYTES_MAX >> 20} MiB")
+    if isinstance(file, bytes) and workbook.is_workbook(file):
+        return _chosen_sheet(workbook.sheets_of(file), answers, account)
+    if answers.sheet:
+        raise TagError("it is no workbook, so leave out --sheet")
+    text = decode(file) if isinstance(file, bytes) else file
+    require_small(text)
+    return text.lstrip("\ufeff")
+
+
+def _chosen_sheet(sheets: dict[str, str], answers: Answers, account: Account) -> str:
+    names = [name for name, text in sheets.items() if text]
+    for text in sheets.values():
+        require_small(text)
+    if answers.sheet:
+        chosen = [name for name in names if name.strip().lower() == answers.sheet.strip().lower()]
+    else:
+        named = columns.parse_columns(answers.columns)
+        chosen = [name for name in names if _header_place(sheets[name], named)] or names
+    if not names:
+        return ""
+    if len(chosen) != 1:
+        raise TagError(f"choose a sheet with --sheet: it has {', '.join(map(repr, names))}")
+    for name in names:
+        if name not in chosen:
+            account.remark(NOTE, f"sheet {name!r}", f"not read; the tags are from {chosen[0]!r}")
+    return sheets[chosen[0]]
+
+
+def _read(text: str, answers: Answers, account: Account) -> None:
+    if s7_syntax.is_source(text):
+        s7_source.read(text, answers, account)
+        _verify(answers, account)
+    elif symbol_table.is_asc(text):
+        symbol_table.read(symbol_table.asc_rows(text, account), answers, account)
+        _verify(answers, account)
+    elif text.strip():
+        _read_table(text, answers, account)
+
+
+def _read_table(text: str, answers: Answers, account: Account) -> None:
+    named = columns.parse_columns(answers.columns)
+    place = _header_place(text, named)
+    if place is None:
+        place, named = _implied_header(text)
+    grid = read_grid(text, place, account)
+    if kepware_export.is_header(grid.headings):
+        kepware_export.read(grid, answers, account)
+        _verify(answers, account)
+        return
+    if own_layout.fits(grid, answers):
+        own_layout.read(grid, answers, account)
+        _verify(answers, account, may_repeat=False)
+        own_layout.suggest_register_map(grid, account)
+        return
+    header = columns.read_header(grid, named, answers, account)
+    rows = read_rows(grid, header, account)
+    scheme = _scheme(answers, (row["address"] for row in rows))
+    has_blocks = s7_layout.block_number(answers.table) or (scheme == S7 and "table" in header.roles)
+    has_offsets = has_blocks and 2 * sum(row["address"][0].isdigit() for row in rows) > len(rows)
+    if has_offsets or (columns.is_tia_block(grid.headings) and not header.is_named("address")):
+        tia_block.read(rows, answers, account)
+        _verify(answers, account)
+    elif scheme in (S7, OPCUA):
+        symbol_table.read(rows, answers, account)
+        _verify(answers, account)
+    else:
+        register_map.read(header, rows, answers, account)
+        _verify_register_map(answers, account)
+
+
+def _header_place(text: str, named: columns.Named) -> HeaderPlace | None:
+    if columns.is_positional(named):
+        return locate_header(text, lambda cells: columns.is_header(cells, {})) or without_header(text)
+    return locate_header(text, lambda cells: columns.is_header(cells, named))
+
+
+def _implied_header(text: str) -> tuple[HeaderPlace, columns.Named]:
+    if implied := symbol_table.implied_columns(text):
+        separator, roles = implied
+        return HeaderPlace(separator, 0), columns.parse_columns(roles)
+    if locate_header(text, columns.is_tia_block):
+        raise TagError(s7_layout.OPTIMISED)
+    raise TagError(
+        "no header was found: expected the columns name and address, separated by commas, semicolons or tabs. "
+        "If they have other headings, name them, as in --columns 'name=Signal,address=Reg'. "
+        "If they have none, number them, as in --columns 'name=#2,address=#1'"
+    )
+
+
+def _scheme(answers: Answers, addresses: Iterable[str]) -> str:
+    """Return the input's scheme if it was given, or else the one that most addresses have."""
+    if answers.scheme in PROTOCOLS:
+        return answers.scheme
+    votes = Counter({MODBUS: 0})
+    for address in addresses:
+        if "=" in address:
+            votes[OPCUA] += 1
+        elif s7_tags.is_address(symbol_table.s7_address(address)):
+            votes[S7] += 1
+        elif re.match("[a-z _]+:|[0-9]", address.lower()):
+            votes[MODBUS] += 1
+    return votes.most_common(1)[0][0]
+
+
+def _defaults(answers: Answers) -> TagDefaults:
+    return TagDefaults(1, HIGH_FIRST, answers.first_address or 0)
+
+
+def _verify(answers: Answers, account: Account, may_repeat: bool = True) -> None:
+    scheme = _scheme(answers, (tag.address for _, tag in account.entries))
+    arrays.expand(answers, _defaults(answers), account)
+    verification.drop_equal_names(account, may_repeat)
+    verification.drop_invalid(account, scheme, _defaults(answers))
+
+
+def _verify_register_map(answers: Answers, account: Account) -> None:
+    if any(remark.kind == QUESTION for remark in account.remarks):
+        verification.assume_table(account)
+    _verify(answers._replace(scheme=MODBUS), account)
+    verification.drop_colliding(account, _defaults(answers))
+    if any(tag.scale_register for _, tag in account.entries):  # that register's own line may have been dropped
+        verification.drop_invalid(account, MODBUS, _defaults(answers))

@@ -1,0 +1,118 @@
+"""Find values that are not what they seem: numbers and readings within texts, and markers for no value."""
+
+import re
+from typing import Final
+
+from gateway.common.base.value_options import Options
+from gateway.manage.value_review.dates import date_of
+from gateway.manage.value_review.fields import LEAVES_MAX
+from gateway.manage.value_review.layouts import LayoutReview
+from gateway.values import delimited, roles
+from gateway.values.model import GOOD, Result, Value
+from gateway.values.scalars import (
+    is_marker,
+    is_number,
+    quantity_in,
+)
+from gateway.values.times import Clock
+
+_MARKERS: Final = frozenset(
+    [
+        *(-999.0, -999.9, -999.99, -999.25, -9999.0, -9999.9, -99999.0, -999999.0, 9999.9, -3276.8, 3276.7, 6553.5),
+        *(-32768.0, -32767.0, 32767.0, 65535.0, 327.67, -327.68, 655.35, -2147483648.0, 2147483647.0, 4294967295.0),
+    ]
+)
+_TEMPERATURE_MARKERS: Final = frozenset([-127.0, 999.0, 999.9, 9999.0, -273.15])
+_FLOAT_LIMIT: Final = 9.9e37  # SCPI's overflow, and just below the largest 32-bit float
+_ENCODED_KEYS: Final = (
+    "data",
+    "payload",
+    "frmpayload",
+    "payloadraw",
+    "payloadhex",
+    "payloaddata",
+    "raw",
+    "hex",
+    "pdin",
+)
+_ENCODED: Final = re.compile(r"(?:0x)?(?:[0-9A-Fa-f]{2} ?){2,}|(?=.*[0-9=+/A-Z].)[A-Za-z0-9+/]{4,}={0,2}")
+_SEVERAL: Final = re.compile(r"<[?\w].*>|(?:[^,;|\t]*[,;|\t]){2}|.*[=:] ?-?\d[\d.]*\W.*[=:] ?-?\d|-?[\d.]+[; |]-?\d")
+_LABELLED: Final = re.compile(r"[A-Za-z][A-Za-z_,]{0,40} ?[=:] ?-?\d{1,20}(?:\.\d{1,20})?(?: ?[^\d\s]\S{0,11})?")
+_NAMED_SAMPLE: Final = re.compile(r"\S{1,150} -?[\d.]{1,24} \d{10}")  # a name, a value and a time
+_JSON: Final = re.compile(r'\s*(?:\{\s*".*\}|\[\s*[-\d"{\[].*\])\s*', re.DOTALL)
+
+
+def review_text(value: Value, options: Options, result: Result) -> None:
+    text = value.value
+    if not isinstance(text, str) or value.declared_text:
+        return
+    key = roles.plain(value.name.rpartition("/")[2])
+    if quantity_in(text, value.name, options._replace(decimal_comma=True)) is not None:
+        if result.shape != "SenML":
+            doubt = result.doubt("quoted_number").concerns(value.name).suggest("quoted_numbers", True)
+            if "," in text and not options.decimal_comma:
+                doubt.suggest("decimal_comma", True)
+    elif _JSON.fullmatch(text):
+        doubt = result.doubt("quoted_json").concerns(value.name)
+        if result.shape == "JSON" and not options.quoted_json:
+            doubt.suggest("quoted_json", True)
+    elif key in _ENCODED_KEYS and _ENCODED.fullmatch(text[:200]) and not _has_decoded_values(result):
+        result.doubt("packed_text").concerns(value.name)
+    elif (len(result.values) == 1 or key in _ENCODED_KEYS) and _SEVERAL.match(text[:200].replace("\n", " ")):
+        result.doubt("packed_text").concerns(value.name)
+    elif len(result.values) == 1 and _NAMED_SAMPLE.match(text):
+        result.doubt("packed_text").concerns(value.name)
+    elif _LABELLED.fullmatch(text) and (len(result.values) == 1 or key.endswith(("val", "value"))):
+        result.doubt("packed_text").concerns(value.name)
+
+
+def review_delimited(value: Value, arrived: int, synchronised: bool, options: Options, result: Result) -> None:
+    """Find a text that has readings between delimiters or after labels, and suggest how to split it."""
+    text = value.value
+    if not isinstance(text, str) or value.declared_text or options.split_text or roles.is_identifier(value.name):
+        return
+    is_quantity = quantity_in(text, value.name, options._replace(decimal_comma=True)) is not None
+    if is_quantity or text.lstrip().startswith(("<", "{", "[")) or date_of(text, arrived, synchronised, options)[0]:
+        return
+    is_payload = result.shape == "bare value"
+    document = delimited.split(text, options, is_payload)
+    row = document[0] if isinstance(document, list) and document else document
+    if not row:
+        return
+    cells = [cell for _, cell in row]
+    numbers = [cell for cell in cells if type(cell) in (int, float, tuple)]
+    has_fraction = any(type(number) is not int for number in numbers)
+    if len(numbers) < 2 and not (is_payload and has_fraction) and "packed_text" not in result.doubts:
+        return  # such as "Station 4"
+    doubt = result.doubt("packed_text").concerns(value.name).suggest("split_text", True)
+    if all(key.isdigit() for key, _ in row):
+        layout = LayoutReview(Clock(arrived, synchronised, options, Result()), options, result)
+        doubt.suggest("columns", layout.columns_of([cells]))
+
+
+def review_positions(result: Result) -> None:
+    for value in result.values[:LEAVES_MAX]:
+        if value.name.rpartition("/")[2].isdigit():
+            result.doubt("unnamed_columns").concerns(value.name).suggest("columns", "")
+
+
+def _has_decoded_values(result: Result) -> bool:
+    return any("decoded" in value.name.lower() or value.name.startswith("object/") for value in result.values[:200])
+
+
+def review_marker(value: Value, options: Options, result: Result) -> None:
+    reading = value.value
+    if value.quality != GOOD or reading is None or isinstance(reading, bool) or roles.is_identifier(value.name):
+        return
+    if isinstance(reading, str) and not is_number(reading):
+        is_suspect = is_marker(reading) and not value.declared_text
+    else:
+        number = float(reading)
+        is_temperature = "temp" in value.name.lower()
+        is_suspect = number in _MARKERS or abs(number) >= _FLOAT_LIMIT
+        is_suspect = is_suspect or (is_temperature and number in _TEMPERATURE_MARKERS)
+    if is_suspect:
+        doubt = result.doubt("no_value_marker").concerns(value.name)
+        markers = [marker for marker in str(doubt.options.get("no_value", options.no_value)).split(",") if marker]
+        if str(reading) not in markers and len(markers) < 8:
+            doubt.options["no_value"] = ",".join([*markers, str(reading)])

@@ -1,0 +1,133 @@
+"""Try the options of a doubt on a topic's messages, and withdraw those that do harm."""
+
+from typing import Any, Final, final
+
+from gateway.common.base.value_options import DEFAULTS, Options
+from gateway.manage.value_review.dates import as_utc, has_device_time
+from gateway.manage.value_review.fields import LEAVES_MAX, Parsed
+from gateway.manage.value_review.qualities import is_good_status_byte, ratings_in
+from gateway.manage.value_review.transient import looks_generated
+from gateway.values.doubts import TURNS_BAD, Doubt
+from gateway.values.model import GOOD, Result
+from gateway.values.reader import read
+from gateway.values.scalars import (
+    NO_QUALITY,
+    is_marker,
+    is_number,
+    quality_of,
+)
+
+UNREADABLE: Final = "make a message unreadable"
+NEW_SERIES: Final = "start a new series with each message"
+LOSES_TIMES: Final = "discard good times of the device"
+ONE_TIME: Final = "give different readings the same time"
+
+_STANDING_MS: Final = 60_000  # a clock may count whole minutes
+
+
+@final
+class Trial:
+    def __init__(self, topic: str, messages: list[Parsed], options: Options) -> None:
+        self.topic = topic
+        self.messages = messages
+        self.options = options
+        self._accepted: dict[str, str | bool] = {}
+
+    def check(self, doubt: Doubt) -> None:
+        """Try its options alone, and with those of the earlier doubts, since a user may apply either."""
+        options = self.options_with(doubt.options)
+        if options == self.options:
+            return
+        doubt.harm = self.harm_of(options, self.results_with(options))
+        together = self.options_with(self._accepted | doubt.options)
+        if not doubt.harm and together != options:
+            doubt.harm = self.harm_of(together, self.results_with(together))
+        if doubt.harm == TURNS_BAD:  # only the user knows what the codes mean
+            doubt.options = {option: "" for option in [*doubt.options, "good_quality"] if "quality" in option}
+        elif doubt.harm:
+            doubt.options = {}
+        else:
+            self._accepted.update(doubt.options)
+
+    def options_with(self, suggested: dict[str, str | bool]) -> Options:
+        """Add the options that have a value. UTC stands in for a zone that only the user knows."""
+        known: dict[str, Any] = {option: value for option, value in suggested.items() if value}
+        if known and "time_zone" in suggested:
+            known["zone"] = as_utc
+        return self.options._replace(**known)
+
+    def results_with(self, options: Options) -> list[Result]:
+        messages = [parsed.message for parsed in self.messages]
+        return [read(self.topic, each.payload, each.arrived, each.synchronised, options) for each in messages]
+
+    def harm_of(self, options: Options, results: list[Result]) -> str:
+        """Return what the options make worse, or ""."""
+        for before, after in zip(self.messages, results, strict=True):
+            if after.error:
+                return UNREADABLE
+            if self._has_transient_name(before, after, options):
+                return NEW_SERIES
+            if _has_turned_bad(before.result, after) and not self._are_failures_stated(options):
+                return TURNS_BAD
+            if has_device_time(before.result) and not has_device_time(after):
+                return LOSES_TIMES
+        if options.time_field != self.options.time_field and self._has_standing_time(results):
+            return ONE_TIME
+        return ""
+
+    def _has_transient_name(self, before: Parsed, after: Result, options: Options) -> bool:
+        if options.columns != self.options.columns:  # a cell has no key to judge it by
+            return any(looks_generated(level) for level in _levels(after) - _levels(before.result))
+        fields = _naming_fields(options) - _naming_fields(self.options)
+        for leaf in before.leaves:
+            addresses = [leaf.path, *leaf.path.split("/")[-2:]]  # an option may name an object of labels
+            if (leaf.is_transient or leaf.never_returns) and not fields.isdisjoint(addresses):
+                return True
+        return False
+
+    def _are_failures_stated(self, options: Options) -> bool:
+        """Tell whether each quality that the options reject is a failure in its usual meaning too."""
+        ratings = [leaf for parsed in self.messages for leaf in ratings_in(parsed.leaves, options)]
+        rejected = [leaf for leaf in ratings if quality_of("quality", leaf.content, options) != GOOD]
+        is_any_good = len(rejected) < len(ratings)
+        for leaf in rejected:
+            if leaf.content is None or (isinstance(leaf.content, bool) and options.good_quality in ("", "false")):
+                continue
+            usual = quality_of("quality", leaf.content, DEFAULTS)
+            if usual == GOOD or (usual == NO_QUALITY and options.good_quality):
+                return False
+            if is_number(leaf.content) and (not is_any_good or is_good_status_byte(leaf)):
+                return False  # a code means a failure only in contrast to another
+        return True
+
+    def _has_standing_time(self, results: list[Result]) -> bool:
+        """Tell whether a reading changes while its time stays, as it does with the date of a batch or a restart."""
+        firsts: dict[tuple[str, int], tuple[int, object]] = {}
+        for parsed, result in zip(self.messages, results, strict=True):
+            arrived = parsed.message.arrived
+            for value in result.values[:LEAVES_MAX]:
+                since, reading = firsts.setdefault((value.name, value.time), (arrived, value.value))
+                if value.from_device and arrived - since > _STANDING_MS and reading != value.value:
+                    return True
+        return False
+
+
+def _naming_fields(options: Options) -> set[str]:
+    return {field for field in [options.device_field, *options.name_field.split(",")] if field}
+
+
+def _levels(result: Result) -> set[str]:
+    return {level for value in result.values[:LEAVES_MAX] for level in value.name.split("/")}
+
+
+def _count_bad_readings(result: Result) -> int:
+    """A marker for no value is meant to be bad, so it does not count."""
+    readings = [value.value for value in result.values if value.quality != GOOD and value.value is not None]
+    return len([reading for reading in readings if not is_marker(str(reading))])
+
+
+def _has_turned_bad(before: Result, after: Result) -> bool:
+    """Names and places may have changed, so this also compares how many readings are bad."""
+    good = {(value.name, value.time) for value in before.values if value.quality == GOOD}
+    bad = {(value.name, value.time) for value in after.values if value.quality != GOOD and is_number(value.value)}
+    return not good.isdisjoint(bad) or _count_bad_readings(after) > _count_bad_readings(before)

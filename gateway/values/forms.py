@@ -1,0 +1,264 @@
+"""Write values in the forms that receivers get: the JSON of decoded topics, and InfluxDB line protocol."""
+
+import re
+from base64 import b64encode
+from json.encoder import encode_basestring
+from typing import Any, Final, final
+from zlib import crc32
+
+from mypy_extensions import i64
+
+from gateway.values.checksum_ties import NS_PER_MS, ChecksumTies, Origin
+from gateway.values.model import GOOD, UnreadableError, Value
+from gateway.values.reader import text_of
+from gateway.values.ties.carried import unpack_ties
+from gateway.values.ties.rules import NONE, Numbering
+
+MEASUREMENT: Final = "values"
+PART_CHARS: Final = 16_000  # of a text in one point, which keeps it below InfluxDB's 64 KiB
+TOPIC_CHARS_MAX: Final = 1024  # in a tag
+
+CACHED_CHARS_MAX: Final = 1 << 20
+_ENTRY_CHARS: Final = 150  # what an entry of the cache takes beside its texts
+_SERIAL_STEP: Final = 4099  # between Sparkplug messages, whose values count on from there
+_SPECIAL: Final = re.compile(r"[ ,=\\\x00-\x1f]|%(?=[0-9A-F]{2})")
+
+
+def metric_of(value: Value) -> dict[str, Any]:
+    """Return a value with the fields of a decoded metric."""
+    return {
+        "name": value.name,
+        "datatype": value.datatype,
+        "value": value.value,
+        "timestamp": value.time or None,
+        "quality": value.quality,
+        "unit": value.unit or None,
+        "historical": False,
+    }
+
+
+def as_json(values: list[Value], arrived: int) -> bytes:
+    """Return a document with the ``metric_of`` each value."""
+    return json_document(json_metrics(values), arrived)
+
+
+def json_document(metrics: bytes, arrived: int, error: str = "", payload: bytes = b"") -> bytes:
+    """``error`` says why values of the ``payload`` are missing."""
+    missing = f'"error":{_json(error)},"payload_base64":"{b64encode(payload).decode()}",' if error else ""
+    return b"".join([f'{{"timestamp":{_json(arrived or None)},{missing}"metrics":['.encode(), metrics, b"]}"])
+
+
+def json_metrics(values: list[Value]) -> bytes:
+    """Return the items of the list of metrics. Formatting them here is several times faster than ``json``."""
+    metrics = [
+        f'{{"name":{encode_basestring(value.name)},"datatype":"{value.declared_type or value.datatype}",'
+        f'"value":{_json(value.value)},"timestamp":{_json(value.time or None)},"quality":{value.quality},'
+        f'"unit":{_json(value.unit or None)},"historical":{_json(value.historical)}}}'
+        for value in values
+    ]
+    return ",".join(metrics).encode()
+
+
+def _json(value: object) -> str:
+    if isinstance(value, str):
+        return encode_basestring(value)
+    return "null" if value is None else "true" if value is True else "false" if value is False else repr(value)
+
+
+class Points:
+    """Writes the values of one message as points. Names are tags, so each field has one type, whatever devices send.
+
+    InfluxDB keeps one point per series and time, so a subclass chooses nanoseconds that tell points apart.
+    """
+
+    def begin(self, values: list[Value]) -> None:
+        """Take all the values, before the first is written."""
+
+    def lines(self, topic: str, values: list[Value]) -> bytes:
+        """Return the points of the message's next values. They must not change afterwards."""
+        prepare_points(topic, values)
+        lines: list[str] = []
+        for value in values:
+            reading = value.value
+            if isinstance(reading, str):
+                lines += _parts(value.series, "value_string", reading, value.fields, self.timestamp(value))
+            else:
+                lines.append(f"{value.series} {value.fields}{self.timestamp(value)}\n")
+        return "".join(lines).encode()
+
+    def timestamp(self, value: Value) -> str:
+        """Return the end of the next value's line."""
+        raise NotImplementedError
+
+
+@final
+class ExactPoints(Points):
+    """Points at their own millisecond. The ties are those that the message has ``carried``, or from ``numbering``."""
+
+    def __init__(self, carried: bytes, numbering: Numbering) -> None:
+        self._carried = carried
+        self._numbering = numbering
+        self._ties: list[int] | None = None
+        self._written: int = 0
+        # the last timestamp, which the values of a message mostly share
+        self._utc_ms: int = 0
+        self._tie: int = 0
+        self._text = ""
+
+    def begin(self, values: list[Value]) -> None:
+        self._ties = unpack_ties(values, self._carried)
+        self._numbering.begin(values)
+
+    def timestamp(self, value: Value) -> str:
+        ties = self._ties
+        tie = self._numbering.tie_of(value, NONE if ties is None else ties[self._written])
+        self._written += 1
+        # Under a clock that has stood for long, the ties go on in the next millisecond.
+        utc_ms = value.time - value.shift + tie // NS_PER_MS
+        if utc_ms != self._utc_ms or tie != self._tie:
+            self._utc_ms = utc_ms
+            self._tie = tie
+            self._text = _time(utc_ms, tie)
+        return self._text
+
+
+@final
+class ChecksumPoints(Points):
+    """Points for a receiver without ``exact_times``.
+
+    The nanoseconds come from the message's ``serial``, if it has one and is dated by its arrival, or from ``ties``.
+    """
+
+    def __init__(self, serial: int, ties: ChecksumTies, origin: Origin, is_sparkplug: bool = False) -> None:
+        self._serial = serial * _SERIAL_STEP if is_sparkplug else serial  # of the next value
+        self._serial_step = 1 if is_sparkplug and serial else 0  # Sparkplug may have several samples of one metric
+        self._ties = ties
+        self._origin = origin
+
+    def timestamp(self, value: Value) -> str:
+        serial = self._serial
+        self._serial += self._serial_step
+        if serial and not value.from_device:
+            return _time(value.time, serial)
+        if value.time <= 0:
+            return ""
+        tie = self._ties.tie_of(self._origin, value.series, value.shift, value.time, value.content_checksum())
+        return _time(value.time, tie)
+
+
+@final
+class _SeriesCache:
+    """The series of recent values. They need not be escaped and hashed for each value."""
+
+    def __init__(self) -> None:
+        self.chars: int = 0
+        self._by_topic: dict[str, dict[str, str]] = {}
+        # the last topic
+        self._topic = ""
+        self._head = ""
+        self._by_name: dict[str, str] | None = None
+
+    def series(self, topic: str, name: str) -> str:
+        by_name = self._by_name
+        if by_name is None or topic != self._topic:
+            by_name = self._by_topic.setdefault(topic, {})
+            self._by_name = by_name
+            self._topic = topic
+            self._head = ""
+        series = by_name.get(name)
+        if series is None:
+            self._head = self._head or _head(topic)
+            series = f"{self._head},metric={_tag(name)}"
+            self.chars += _ENTRY_CHARS + len(name) + len(series) + (0 if by_name else _ENTRY_CHARS + len(topic))
+            by_name[name] = series
+            if self.chars > CACHED_CHARS_MAX:
+                self.chars = 0
+                self._by_topic = {}
+                self._by_name = None
+        return series
+
+
+_SERIES: Final = _SeriesCache()
+
+
+def prepare_points(topic: str, values: list[Value]) -> None:
+    """Give values the ``series`` and ``fields`` of their points. A Sparkplug value has its series already."""
+    for value in values:
+        if not value.series:
+            value.series = _SERIES.series(topic, value.name)
+        if not value.fields:
+            value.fields = _fields_of(value)
+
+
+def _fields_of(value: Value) -> str:
+    """Return the fields of a value's point, other than a text."""
+    fields = "quality=192i" if value.quality == GOOD else f"quality={value.quality}i"
+    if value.unit:
+        fields = f"{fields},unit={_string(value.unit[:PART_CHARS])}"
+    reading = value.value
+    if reading is None or isinstance(reading, str):
+        return fields
+    number = _json(reading)  # compiled, "!r" in an f-string is much slower
+    if isinstance(reading, bool):
+        return f"value_bool={number},{fields}"
+    if value.datatype == "Double":
+        return f"value={number},{fields}"
+    return f'value={number},digits="{number}",{fields}'
+
+
+def as_lines(topic: str, values: list[Value], serial: int) -> bytes:
+    """Return the points of a message that is written on its own."""
+    return ChecksumPoints(serial, ChecksumTies(), Origin("", serial, 0)).lines(topic, values)
+
+
+def series_of(topic: str, name: str) -> str:
+    return f"{_head(topic)},metric={_tag(name)}"
+
+
+def unread_lines(topic: str, payload: bytes, reason: str, arrived: int, serial: int) -> bytes:
+    """Return a whole payload as a point, because Telegraf discards a message that it cannot parse."""
+    try:
+        text_of(payload)
+        field, text = "payload", payload.decode()
+    except (UnreadableError, UnicodeDecodeError):
+        field, text = "payload_base64", b64encode(payload).decode()
+    rest = f"error={_string(reason)}"
+    time = _time(arrived, serial or crc32((text + rest).encode()))
+    return "".join(_parts(_head(topic), field, text, rest, time)).encode()
+
+
+def _parts(series: str, field: str, text: str, rest: str, time: str) -> list[str]:
+    if len(text) <= PART_CHARS:
+        return [f"{series} {field}={_string(text)},{rest}{time}\n"]
+    return [
+        f"{series},part={at // PART_CHARS + 1} {field}={_string(text[at : at + PART_CHARS])},{rest}{time}\n"
+        for at in range(0, len(text), PART_CHARS)
+    ]
+
+
+def _time(utc_ms: int, tie: int) -> str:
+    if not 0 < utc_ms < 9_000_000_000_000:  # InfluxDB's times end in 2262
+        return ""
+    ms: i64 = utc_ms  # compiled code would multiply an int of this size as an object
+    within_ms: i64 = tie % NS_PER_MS
+    nanoseconds: int = ms * NS_PER_MS + within_ms
+    return f" {nanoseconds}"
+
+
+def _head(topic: str) -> str:
+    if len(topic) > TOPIC_CHARS_MAX:
+        topic = f"{topic[:TOPIC_CHARS_MAX]}~{crc32(topic.encode()):08x}"
+    return f"{MEASUREMENT},topic={_tag(topic)}"
+
+
+def _tag(text: str) -> str:
+    """Escape a tag's value. No escape works for a backslash or a control character, so those are percent-encoded."""
+    return text if text.isidentifier() or text.isalnum() else _SPECIAL.sub(_escaped, text)
+
+
+def _escaped(found: re.Match[str]) -> str:
+    return "\\" + found[0] if found[0] in " ,=" else f"%{ord(found[0]):02X}"
+
+
+def _string(text: str) -> str:
+    return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'

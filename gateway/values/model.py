@@ -1,0 +1,141 @@
+"""The results of reading a payload."""
+
+from typing import Final, TypeAlias, final
+from zlib import crc32
+
+from mypy_extensions import mypyc_attr
+
+from gateway.values.doubts import Doubt
+
+Scalar: TypeAlias = bool | int | float | str | None
+
+# qualities, as in OPC DA and Sparkplug
+GOOD: Final = 192
+UNCERTAIN: Final = 64
+BAD: Final = 0
+
+PAYLOAD_BYTES_MAX: Final = 4_194_304
+DEPTH_MAX: Final = 64  # steps of the reader, which takes up to four for a level of JSON
+VALUES_MAX: Final = 50_000
+FIELDS_MAX: Final = VALUES_MAX + 100  # of one object; few of them can describe the others
+CONTAINERS_MAX: Final = 200_000  # objects and lists, also empty ones
+NAME_CHARS_MAX: Final = 1024
+ALL_NAMES_CHARS_MAX: Final = 8_388_608  # a long folder is repeated in every name below it
+
+# Work is counted in units of about one value, since the core has no clock.
+STEP_WORK: Final = 1000  # a few milliseconds
+CHARS_PER_WORK: Final = 128
+
+TOO_MANY: Final = f"it has more than {VALUES_MAX} values, or their names and units are too long"
+
+
+class UnreadableError(Exception):
+    """A payload has no values that could be trusted. The text gives the reason, and quotes no value."""
+
+
+class TooLargeError(UnreadableError):
+    """A payload has more values than the reader takes."""
+
+
+@mypyc_attr(acyclic=True)
+@final
+class Value:
+    def __init__(self, name: str, value: Scalar, time: int, quality: int, unit: str, origin: int = 0) -> None:
+        self.name = name
+        self.value = value  # None for null, NaN and infinity
+        self.time = time  # UTC ms; while the payload is being read, 0 stands for the arrival time
+        self.quality = quality
+        self.unit = unit  # "" = none
+        self.from_device: bool = time != 0  # the time is the device's
+        self.datatype: str = datatype_of(value)
+        self.origin = origin  # identifies its place in the payload's structure
+        self.declared_text: bool = False  # its tag has a text type
+        self.spelling: str = ""  # the text in which a number was quoted
+        self.shift: int = 0  # the ms by which its time is set apart from earlier samples
+        self.variant: int = 0  # identifies its tag's further names, such as an id beside the name
+        self.spot: int = 0  # identifies its position in the document, however it is named
+        # only for a Sparkplug metric
+        self.declared_type: str = ""
+        self.historical: bool = False
+        self.topic: str = ""  # its decoded topic
+        # its point in line protocol, kept for the next receiver
+        self.series: str = ""  # the beginning
+        self.fields: str = ""
+        self.arrival_position: int = 0  # its position in the log, if its message has arrived without needing ties
+        self._checksum: int = -1
+
+    def content_checksum(self) -> int:
+        """Return a checksum of its point's fields, which must be set. Databases have it in their keys."""
+        if self._checksum < 0:
+            reading = self.value
+            self._checksum = crc32((reading + self.fields if isinstance(reading, str) else self.fields).encode())
+        return self._checksum
+
+
+@final
+class Result:
+    """The values of one message, or the ``error`` that says why it has none."""
+
+    def __init__(self) -> None:
+        self.values: list[Value] = []
+        self.shape: str = ""  # the structure that was recognized
+        self.error: str = ""
+        self.is_too_large: bool = False  # the error is a limit of the reader, and no fault of the payload
+        self.rejected_times: int = 0  # device times that gave way to the arrival time
+        self.has_relative_times: bool = False  # the device has given some as a distance from the present
+        self.doubts: dict[str, Doubt] = {}  # by code, in order
+        self.work: int = 0  # spent on reading it so far
+        self.withholds_payload: bool = False  # the ACL denies the receiver some values of this source
+        self._chars: int = 0
+
+    def add(self, value: Value) -> None:
+        chars = len(value.name) + len(value.unit)
+        self._chars += chars
+        self.work += 1 + chars // CHARS_PER_WORK
+        if len(self.values) == VALUES_MAX or self._chars > ALL_NAMES_CHARS_MAX:
+            raise TooLargeError(TOO_MANY)
+        self.values.append(value)
+
+    def needs_clock(self) -> bool:
+        """Tell whether the time of any value depends on the gateway's clock."""
+        return self.has_relative_times or not all(value.from_device for value in self.values)
+
+    def doubt(self, code: str) -> Doubt:
+        """Note a doubt, and return it for its fields and options."""
+        doubt = self.doubts.get(code)
+        if doubt is None:
+            doubt = self.doubts[code] = Doubt(code)
+        return doubt
+
+    @property
+    def notes(self) -> list[str]:
+        """Its doubts as sentences."""
+        return [doubt.note() for doubt in self.doubts.values()]
+
+
+class SteppedReading:
+    """Reads one message in steps: call ``advance`` until it returns True, and take ``result``."""
+
+    def __init__(self) -> None:
+        self.result = Result()
+
+    def advance(self, work: int = STEP_WORK) -> bool:
+        """Do about so much work, and tell whether the result is complete."""
+        raise NotImplementedError
+
+
+def joined(folder: str, name: str) -> str:
+    if len(folder) + len(name) >= NAME_CHARS_MAX:
+        raise UnreadableError(f"a name is longer than {NAME_CHARS_MAX} characters")
+    return folder + "/" + name if folder else name
+
+
+def datatype_of(value: Scalar) -> str:
+    """Return the Sparkplug datatype. A number is a Double unless that would lose digits."""
+    if isinstance(value, bool):
+        return "Boolean"
+    if isinstance(value, str):
+        return "String"
+    if isinstance(value, int) and abs(value) > 1 << 53:
+        return "Int64" if value < 1 << 63 else "UInt64"
+    return "Unknown" if value is None else "Double"

@@ -1,0 +1,280 @@
+"""Read a Sparkplug message as values, with the names that a birth defines.
+
+``UsualReader`` reads scalar metrics straight from the payload. ``read_rows`` takes what the full decoder has made of
+any other message. Both give the values that the message's decoded topics would give.
+"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from gateway.common.base.decoded_topics import metric_levels
+from gateway.common.base.value_options import Options
+from gateway.values import decoded
+from gateway.values.forms import series_of
+from gateway.values.model import (
+    NAME_CHARS_MAX,
+    STEP_WORK,
+    VALUES_MAX,
+    Result,
+    SteppedReading,
+    UnreadableError,
+    Value,
+)
+from gateway.values.scalars import value_of
+from gateway.values.sparkplug_wire import (
+    ABSENT,
+    BOOLEAN_VALUE,
+    DOUBLE_VALUE,
+    FLOAT_VALUE,
+    INT_VALUE,
+    LONG_VALUE,
+    STRING_VALUE,
+    Cursor,
+    UnusualError,
+)
+from gateway.values.times import Clock
+
+_INT8: Final = 1
+_INT32: Final = 3
+_INT64: Final = 4
+_UINT8: Final = 5
+_UINT32: Final = 7
+_UINT64: Final = 8
+_FLOAT: Final = 9
+_DOUBLE: Final = 10
+_BOOLEAN: Final = 11
+_STRING: Final = 12
+_DATETIME: Final = 13
+_TEXT: Final = 14
+_UUID: Final = 15
+_TYPE_NAMES: Final = (
+    "Unknown Int8 Int16 Int32 Int64 UInt8 UInt16 UInt32 UInt64 Float Double Boolean String DateTime Text UUID"
+).split()
+# The number of values of 8, 16 and 32 bits. mypyc would compute a shift of a constant in 32 bits.
+_RANGES: Final = [0x100, 0x1_0000, 0x1_0000_0000]
+_SESSION_METRICS: Final = ["bdSeq", "Node Control/Rebirth"]  # a node's own; they are no values
+_UNIT_CHARS_MAX: Final = 64  # every value repeats its unit, so the full decoder limits longer ones
+_DEFINITION_BYTES: Final = 600  # RAM of a definition, without its texts
+
+
+@final
+class Layout:
+    """The decoded topics of a node or device, which identify its points. ``levels_max``: 0 = unlimited."""
+
+    def __init__(self, base: str, per_metric: bool, levels_max: int) -> None:
+        self.base = base
+        self._per_metric = per_metric
+        self._levels = max(levels_max - base.count("/") - 1, 1) if levels_max else 0
+
+    def topic_of(self, name: str) -> str:
+        return f"{self.base}/{metric_levels(name, self._levels)}" if self._per_metric else self.base
+
+
+@final
+class Definition:
+    """What a birth says about a metric, and the beginning of its points in line protocol.
+
+    ``topic`` and ``series`` are filled in with its first value, since a birth cannot be read in steps.
+    """
+
+    def __init__(self, name: str, datatype: i64, unit: str) -> None:
+        self.name = name
+        self.datatype = datatype
+        self.unit = unit
+        self.topic: str = ""
+        self.series: str = ""
+
+
+_SESSION: Final = Definition("", 0, "")
+_UNUSUAL: Final = Definition("", 0, "")
+
+
+@final
+class Definitions:
+    """The metrics of one birth. It is empty if only the full decoder can read that birth."""
+
+    def __init__(self, birth: bytes, of_node: bool, layout: Layout) -> None:
+        self.size: int = _DEFINITION_BYTES  # estimated RAM
+        self.layout = layout
+        self._by_alias: dict[int, Definition] = {}
+        self._by_name: dict[str, Definition] = {}
+        try:
+            self._read(birth, of_node, layout)
+        except UnusualError:
+            self._by_alias = {}
+            self._by_name = {}
+
+    def _read(self, birth: bytes, of_node: bool, layout: Layout) -> None:
+        cursor = Cursor(birth)
+        cursor.read_header()
+        if cursor.metrics > VALUES_MAX:
+            raise UnusualError()
+        while cursor.next_metric():
+            name = cursor.name()
+            unit = cursor.unit or ""
+            if of_node and name in _SESSION_METRICS:
+                definition = _SESSION
+            elif cursor.unusual or not 0 < len(name) < NAME_CHARS_MAX or len(unit) > _UNIT_CHARS_MAX:
+                definition = _UNUSUAL
+            else:
+                definition = Definition(name, cursor.datatype, unit)
+            self.size += _DEFINITION_BYTES + 5 * len(name) + 2 * len(layout.base)
+            if name:
+                self._by_name[name] = definition
+            if cursor.alias != ABSENT:
+                self._by_alias[cursor.alias] = definition
+
+    def names(self) -> list[str]:
+        """List the metrics that ``UsualReader`` can read."""
+        return [definition.name for definition in self._by_name.values() if definition.name]
+
+    def find(self, cursor: Cursor) -> Definition | None:
+        """Look up the cursor's metric by its alias, or else by its name."""
+        found = None if cursor.alias == ABSENT else self._by_alias.get(cursor.alias)
+        return self._by_name.get(cursor.name()) if found is None else found
+
+
+@final
+class UsualReader(SteppedReading):
+    """Reads a message's values in steps. ``received`` is the UTC ms for one without any timestamp."""
+
+    def __init__(
+        self,
+        payload: bytes,
+        definitions: Definitions,
+        received: int,
+        arrived: int,
+        synchronised: bool,
+        options: Options,
+    ) -> None:
+        super().__init__()
+        self.has_failed: bool = False  # the message needs the full decoder, and the result is of no use
+        self.only_name: str = ""  # if set, the other metrics are skipped
+        self._cursor = Cursor(payload)
+        self._definitions = definitions
+        self._clock = Clock(arrived, synchronised, options, self.result)
+        self._default_timestamp: i64 = received
+        try:
+            self._cursor.read_header()
+        except UnusualError:
+            self.has_failed = True
+        if self._cursor.payload_timestamp != 0:
+            self._default_timestamp = self._cursor.payload_timestamp
+
+    def advance(self, work: int = STEP_WORK) -> bool:
+        """Return True when the message is read, or has failed."""
+        if not self.has_failed:
+            try:
+                return self._read(self.result.work + work)
+            except (UnusualError, UnreadableError):
+                self.has_failed = True
+            except Exception:  # a defect; whoever shares the reading must not go on without this metric
+                self.has_failed = True
+                raise
+        return True
+
+    def _read(self, until: int) -> bool:
+        cursor = self._cursor
+        checked: i64 = -1  # the last timestamp and its instant, since most metrics of a message share theirs
+        instant = 0
+        while cursor.next_metric():
+            definition = self._definitions.find(cursor)
+            if definition is _SESSION:
+                continue
+            if definition is None or definition is _UNUSUAL or cursor.unusual:
+                raise UnusualError()
+            if self.only_name and definition.name != self.only_name:
+                continue
+            if not definition.series:
+                definition.topic = self._definitions.layout.topic_of(definition.name)
+                definition.series = series_of(definition.topic, definition.name)
+            timestamp: i64 = cursor.timestamp if cursor.timestamp else self._default_timestamp
+            if timestamp != checked:
+                checked = timestamp
+                instant = self._clock.checked(timestamp)
+            self.result.add(_value(cursor, definition, self._clock.time_for(instant)))
+            if self.result.work >= until:
+                return False
+        return True
+
+
+def _value(cursor: Cursor, definition: Definition, time: int) -> Value:
+    datatype: i64 = cursor.datatype if cursor.datatype else definition.datatype
+    if datatype < _INT8 or datatype > _UUID:
+        raise UnusualError()
+    unit = cursor.unit
+    if unit is None:
+        unit = definition.unit
+    value = value_of(definition.name, _scalar(cursor, datatype), time, cursor.quality, unit)
+    value.declared_type = _TYPE_NAMES[datatype]
+    value.historical = cursor.historical
+    value.topic = definition.topic
+    value.series = definition.series
+    return value
+
+
+def _scalar(cursor: Cursor, datatype: i64) -> object:
+    tag = cursor.value_tag
+    if cursor.is_null or tag == ABSENT:
+        return None
+    if tag == DOUBLE_VALUE and datatype == _DOUBLE:
+        return cursor.double_value()
+    if tag == FLOAT_VALUE and datatype == _FLOAT:
+        return cursor.float_value()
+    if tag == BOOLEAN_VALUE and datatype == _BOOLEAN:
+        return cursor.number != 0 or cursor.number_top_bit
+    if tag == STRING_VALUE and (datatype == _STRING or datatype == _TEXT or datatype == _UUID):
+        return cursor.string_value()
+    if tag == INT_VALUE and datatype <= _INT32:
+        return _signed(cursor.number & 0xFFFF_FFFF, _RANGES[datatype - _INT8])
+    if tag == INT_VALUE and _UINT8 <= datatype <= _UINT32:
+        return _unsigned(cursor.number & 0xFFFF_FFFF, _RANGES[datatype - _UINT8])
+    if tag == LONG_VALUE:
+        return _long(cursor.number, cursor.number_top_bit, datatype)
+    raise UnusualError()
+
+
+def _signed(raw: i64, count: i64) -> int:
+    """Read an integer that is masked to its width, or sign-extended to 32 bits."""
+    half: i64 = count // 2
+    if raw < half:
+        return raw
+    if raw < count:
+        return raw - count
+    if raw >= 0x1_0000_0000 - half:
+        return raw - 0x1_0000_0000
+    raise UnusualError()
+
+
+def _unsigned(raw: i64, count: i64) -> int:
+    if raw >= count:
+        raise UnusualError()
+    return raw
+
+
+def _long(low_bits: int, top_bit: bool, datatype: i64) -> int:
+    if datatype == _INT64:
+        return low_bits - (1 << 63) if top_bit else low_bits
+    if datatype == _UINT64:
+        return low_bits + (1 << 63) if top_bit else low_bits
+    if not top_bit and (datatype == _DATETIME or (datatype == _UINT32 and low_bits < 1 << 32)):
+        return low_bits
+    raise UnusualError()
+
+
+def read_rows(rows: list[dict[str, object]], layout: Layout, clock: Clock, result: Result) -> None:
+    """Add the values of metrics that have the fields of decoded topics. ``result.error`` says why any are missing."""
+    for row in rows:
+        first = len(result.values)
+        try:
+            decoded.read_metrics([row], clock, result)
+        except UnreadableError as error:
+            result.error = str(error)
+        topic = layout.topic_of(str(row["name"]))
+        for value in result.values[first:]:
+            value.topic = topic
+            value.series = series_of(topic, value.name)
+            value.historical = row["historical"] is True
+            if value.name == row["name"]:  # it is no element of an array or a DataSet
+                value.declared_type = str(row["datatype"])
