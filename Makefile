@@ -1,4 +1,4 @@
-.PHONY: help run compile draft test test-slow test-all image container release soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill docs lock clean
+.PHONY: help run compile draft test test-slow test-all keys image container release soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST = PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= $(NICE) .venv/bin/pytest
@@ -36,7 +36,10 @@ SAMPLED = and not exhaustive
 test-all: SAMPLED =
 test-all: compile test test-slow  ## run both tiers on the optimised build, with every case of each matrix, of which test-slow runs a sample
 
-image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter test journey inputs recovery import plant syslog replay pair upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=test, journey, inputs, recovery, import, plant, syslog, replay, pair, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
+keys:  ## create the keys that sign images and updates, once; CA_KEY=FILE puts the CA's key elsewhere, such as on a USB stick
+	@tools/image keys
+
+image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter test journey inputs recovery import plant syslog replay pair upgrade faults update-test,$(TASK)),.venv/.dev .venv/.installed)  ## build the image of BOARD (x86-64, arm64, rpi, rpi5); TASK=bundle adds its update bundle; TASK=test, journey, inputs, recovery, import, plant, syslog, replay, pair, upgrade, faults or update-test tests it in QEMU; TASK=twice checks reproducibility
 	@tools/image $(or $(TASK),build) $(or $(BOARD),x86-64)
 
 container: $(if $(filter test,$(TASK)),.venv/.peers .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=test tests it with podman

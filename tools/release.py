@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import Final
 
 from gateway import __version__
+from gateway.appliance.image.keys import find_signing
 from gateway.appliance.image.manifest import digest
 from gateway.appliance.image.plan import BuildError
-from gateway.appliance.image.signing import check, open_signing, sign
+from gateway.appliance.image.signing import check, sign
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 SOURCES: Final = ("gateway", "sparkplug", "firmware_profiles", "systemd", "images", "requirements", "pyproject.toml")
@@ -40,7 +41,7 @@ def gather(output: Path, build: Path, images: Path) -> None:
     """Create the release folder, or replace an earlier one once the new one is complete."""
     if output.exists() and any(output.iterdir()) and not (output / SUMS).is_file():
         raise BuildError(f"{output}: is not a release: expected a new folder")
-    signing, folder = open_signing(images / "signing"), output.with_name(output.name + ".new")
+    signing, folder = find_signing(None, images, print), output.with_name(output.name + ".new")
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     # without the compiler, so that the one wheel installs on every system

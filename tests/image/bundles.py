@@ -12,8 +12,9 @@ from typing import Final
 
 from gateway.appliance.image.boot_partition import loader_entry
 from gateway.appliance.image.bundling import ROOT, manifest, pack
+from gateway.appliance.image.keys import create_signing, find_signing
 from gateway.appliance.image.plan import read_plan
-from gateway.appliance.image.signing import Signing, open_signing
+from gateway.appliance.image.signing import Signing
 from gateway.appliance.updates.update_history import Version
 from gateway.appliance.updates.update_sources import write_index
 from gateway.broker.store.db.migrations import MIGRATIONS, SCHEMA
@@ -47,7 +48,7 @@ class Bundles:
         self.folder = folder
         self.built = built
         self.plan = read_plan(REPO / "images", "x86-64")
-        self.keys = open_signing(Path(os.environ.get("FOREBAY_SIGNING", built.parent / "signing")))
+        self.keys = find_signing(None, built.parent, print)
         self.initrd = self._initrd({})  # of what is flashed
         small = os.urandom(1 << 20)
         self.make(GOOD, "99.0.0")
@@ -61,7 +62,7 @@ class Bundles:
         self.make("kernel.raucb", "93.0.0", root=small, kernel=small)
         self.make("one-way.raucb", "92.0.0", MASKED, data=(SCHEMA + 1, SCHEMA + 1))
         self.make("board.raucb", "91.0.0", root=small, compatible="forebay-rpi")
-        self.make("alien.raucb", "90.0.0", root=small, keys=open_signing(folder / "alien"))
+        self.make("alien.raucb", "90.0.0", root=small, keys=create_signing(folder / "alien"))
         self.make("old.raucb", "0.0.1", root=small, data=(0, 0))
         tampered = self.make("tampered.raucb", "89.0.0", root=small)
         data = bytearray(tampered.read_bytes())

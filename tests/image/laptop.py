@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, final
 
+from gateway.appliance.image.keys import find_signing
 from tests.image.machine import BOOT_S, Machine, free_port
 
 REPO = Path(__file__).parents[2]
@@ -64,7 +65,8 @@ class Laptop:
         out = self.folder / "bundle"
         (out / board).mkdir(parents=True)
         (out / board / "slot").symlink_to(built / "slot")
-        self.run(f"image bundle --board {board} --out {out} --signing {built.parent / 'signing'} --tree {REPO}")
+        keys = find_signing(None, built.parent, print)
+        self.run(f"image bundle --board {board} --out {out} --signing {keys.folder} --tree {REPO}")
         (bundle,) = (out / board).glob("*.raucb")
         return bundle
 

@@ -11,13 +11,13 @@ from gateway import __version__
 from gateway.appliance.updates.update_history import Version
 from gateway.broker.store.db.migrations import MIGRATIONS, SCHEMA
 from gateway.cli.common.options import UsageError
-from gateway.cli.common.terminal import JsonOption, say
+from gateway.cli.common.terminal import JsonOption, print_error, say
+from gateway.cli.image import keys
 from gateway.cli.image.flash import flash_command
+from gateway.cli.image.keys import OUT, SigningOption
 from gateway.common.errors import RefusedError
 
 app = typer.Typer(help="Build, verify and flash appliance images.", no_args_is_help=True)
-
-OUT = Path("/var/tmp/forebay-image")
 
 
 @app.command()
@@ -29,10 +29,7 @@ def build(
         list[Path], typer.Option("--deb", help="Forebay .deb package; may be repeated.", show_default=False)
     ],
     out: Annotated[Path, typer.Option("--out", help="Output folder; each board gets a subfolder.")] = OUT,
-    signing: Annotated[
-        Path | None,
-        typer.Option("--signing", help="Folder of signing keys, created if missing (default: OUT/signing)."),
-    ] = None,
+    signing: SigningOption = None,
     tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),
     apt: Annotated[Path, typer.Option("--apt", help="APT configuration to take package sources from.")] = Path(
         "/etc/apt"
@@ -45,8 +42,8 @@ def build(
     except ModuleNotFoundError as error:
         raise UsageError(f'{error.name} is not installed: pip install "forebay[image]", or run make image') from None
     from gateway.appliance.image.build import build as build_image
+    from gateway.appliance.image.keys import find_signing
     from gateway.appliance.image.plan import BuildError, boards, read_plan
-    from gateway.appliance.image.signing import open_signing
 
     known = boards(tree / "images")
     if board not in known:
@@ -62,7 +59,7 @@ def build(
             tree=tree,
             packages=[package.resolve() for package in packages],
             apt=apt,
-            signing=open_signing(signing or out / "signing"),
+            signing=find_signing(signing, out, print_error),
             out=(out / board).resolve(),
             epoch=source_epoch(tree),
         )
@@ -98,16 +95,14 @@ def bundle_command(
         str, typer.Option("--board", help="Target board: a folder name under images/.", show_default=False)
     ],
     out: Annotated[Path, typer.Option("--out", help="Output folder of forebay image build.")] = OUT,
-    signing: Annotated[
-        Path | None, typer.Option("--signing", help="Folder with the keys that the image was built with.")
-    ] = None,
+    signing: SigningOption = None,
     tree: Annotated[Path, typer.Option("--tree", help="Source tree containing images/.")] = Path("."),
     as_json: JsonOption = False,
 ) -> None:
     """Create a signed update bundle from an image build, with an index for a web server."""
     from gateway.appliance.image.bundling import make_bundle
+    from gateway.appliance.image.keys import find_signing
     from gateway.appliance.image.plan import BuildError, boards, read_plan
-    from gateway.appliance.image.signing import open_signing
 
     known = boards(tree / "images")
     if board not in known:
@@ -115,12 +110,13 @@ def bundle_command(
             f"--board {board}: expected one of {', '.join(known) or 'the boards in images/ (none in --tree)'}"
         )
     try:
-        plan, keys = read_plan(tree / "images", board), open_signing(signing or out / "signing", create=False)
+        plan, signer = read_plan(tree / "images", board), find_signing(signing, out, print_error)
         version = Version(__version__, SCHEMA, MIGRATIONS[-1][1])
-        bundle = make_bundle(plan, (out / board).resolve(), version, keys, (out / board).resolve())
+        bundle = make_bundle(plan, (out / board).resolve(), version, signer, (out / board).resolve())
         say(as_json, str(bundle), bundle=bundle)
     except BuildError as error:
         raise RefusedError(str(error)) from None
 
 
 app.command("flash")(flash_command)
+app.add_typer(keys.app, name="keys")

@@ -1,15 +1,13 @@
 """Update bundles with the built system under another version. Only their initrd differs."""
 
-import os
 import shutil
 import stat
-from pathlib import Path
 
 from gateway.appliance.image.boot_partition import loader_entry
 from gateway.appliance.image.bundling import ROOT, manifest, pack
 from gateway.appliance.image.initrd import CpioEntry, newc
+from gateway.appliance.image.keys import find_signing
 from gateway.appliance.image.plan import read_plan
-from gateway.appliance.image.signing import open_signing
 from gateway.appliance.updates.update_history import Version
 from tests.image.agent import HANDOVER
 from tests.image.bundles import ABOUT, NOW, REPO
@@ -34,7 +32,7 @@ def make_bundle(folder, built, version, fault=""):
     (content / "boot/entry.conf").write_text(loader_entry(plan, version, "@"))
     (content / "manifest.raucm").write_text(manifest(plan.compatible, Version(version, *NOW)))
     bundle = folder / f"forebay-{version}-x86-64.raucb"
-    pack(content, bundle, open_signing(Path(os.environ.get("FOREBAY_SIGNING", built.folder.parent / "signing"))))
+    pack(content, bundle, find_signing(None, built.folder.parent, print))
     shutil.rmtree(content)
     return bundle
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from gateway.appliance.image.bundling import make_bundle
+from gateway.appliance.image.keys import create_signing
 from gateway.appliance.image.plan import BuildError, read_plan
-from gateway.appliance.image.signing import open_signing
 from gateway.appliance.updates.bundle import read_bundle
 from gateway.appliance.updates.update_history import Version
 from gateway.appliance.updates.update_sources import newest
@@ -24,7 +24,7 @@ def content(bundle: Path, keys: Path, folder: Path) -> Path:
 
 @needs_rauc
 def test_update_bundle_is_built_for_a_pc(tmp_path: Path) -> None:
-    plan, keys = read_plan(IMAGES, "x86-64"), open_signing(tmp_path / "keys")
+    plan, keys = read_plan(IMAGES, "x86-64"), create_signing(tmp_path / "keys")
     made = make_bundle(plan, built(tmp_path / "built"), VERSION, keys, tmp_path / "out")
     assert made == tmp_path / "out/forebay-1.3.0-x86-64.raucb"
     assert sorted(path.name for path in made.parent.iterdir()) == [made.name, "forebay-x86-64.json"]
@@ -42,7 +42,7 @@ def test_update_bundle_is_built_for_a_pc(tmp_path: Path) -> None:
 
 @needs_rauc
 def test_update_bundle_is_built_for_a_raspberry_pi(tmp_path: Path) -> None:
-    plan, keys = read_plan(IMAGES, "rpi"), open_signing(tmp_path / "keys")
+    plan, keys = read_plan(IMAGES, "rpi"), create_signing(tmp_path / "keys")
     folder = built(tmp_path / "built", "bcm2711-rpi-4-b.dtb", "cmdline.txt")
     made = make_bundle(plan, folder, VERSION, keys, tmp_path / "out")
     boot = content(made, keys.folder, tmp_path / "content") / "boot"
@@ -58,6 +58,6 @@ def test_update_bundle_is_built_for_a_raspberry_pi(tmp_path: Path) -> None:
 
 
 def test_bundling_without_a_build_fails(tmp_path: Path) -> None:
-    plan, keys = read_plan(IMAGES, "x86-64"), open_signing(tmp_path / "keys")
+    plan, keys = read_plan(IMAGES, "x86-64"), create_signing(tmp_path / "keys")
     with pytest.raises(BuildError, match=r"root\.squashfs: not found: run forebay image build"):
         make_bundle(plan, tmp_path, VERSION, keys, tmp_path)

@@ -2,9 +2,10 @@ from pathlib import Path
 
 import pytest
 
+from gateway.appliance.image.keys import create_signing
 from gateway.appliance.image.manifest import describe, stem, verify
 from gateway.appliance.image.plan import BuildError, read_plan
-from gateway.appliance.image.signing import Signing, open_signing, sign
+from gateway.appliance.image.signing import Signing, sign
 
 IMAGES = Path(__file__).parents[5] / "images"
 
@@ -15,7 +16,7 @@ def built(tmp_path: Path) -> tuple[Path, Signing]:
     image.write_bytes(b"packed")
     bmap.write_bytes(b"map")
     disk.write_bytes(b"unpacked")
-    signing = open_signing(tmp_path / "signing")
+    signing = create_signing(tmp_path / "signing")
     text = describe(read_plan(IMAGES, "rpi"), "1", 7, disk, [image, bmap])
     (tmp_path / "f-1-rpi.manifest.json").write_text(text)
     sign(signing, tmp_path / "f-1-rpi.manifest.json", tmp_path / "f-1-rpi.manifest.sig")

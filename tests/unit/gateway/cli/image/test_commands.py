@@ -1,9 +1,10 @@
 import json
 from pathlib import Path
 
+from gateway.appliance.image.keys import create_signing
 from gateway.appliance.image.manifest import describe
 from gateway.appliance.image.plan import read_plan
-from gateway.appliance.image.signing import open_signing, sign
+from gateway.appliance.image.signing import sign
 from tests.support.process.command import Forebay
 
 TOP = Path(__file__).parents[5]
@@ -31,7 +32,7 @@ def test_missing_deb_package_is_a_usage_error(forebay: Forebay, tmp_path: Path) 
 def test_verify_accepts_a_signed_image_and_rejects_a_modified_one(forebay: Forebay, tmp_path: Path) -> None:
     image = tmp_path / "f-1-rpi.img"
     image.write_bytes(b"disk")
-    signing = open_signing(tmp_path / "signing")
+    signing = create_signing(tmp_path / "signing")
     manifest = tmp_path / "f-1-rpi.manifest.json"
     manifest.write_text(describe(read_plan(TOP / "images", "rpi"), "1", 7, image, []))
     sign(signing, manifest, tmp_path / "f-1-rpi.manifest.sig")
