@@ -244,6 +244,13 @@ class Client:
     def recv_many(self, kind: str, count: int) -> list[Got]:
         return [self.expect(kind) for _ in range(count)]
 
+    def is_silent(self) -> bool:
+        """Tell whether no packet arrives and the connection stays open. A packet is kept for later calls."""
+        got = self._next(QUIET_S)
+        if got is not None:
+            self.waiting.appendleft(got)
+        return got is None and not self.closed and not self.data
+
     def expect_nothing(self) -> None:
         """Assert that no packet arrives and the connection stays open."""
         got = self._next(QUIET_S)

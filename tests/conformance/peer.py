@@ -1,12 +1,12 @@
 """One interface to the broker under test, in memory or as a process over TCP."""
 
 import contextlib
-import functools
 import json
+import math
 import os
 import socket
 import time
-import warnings
+from collections.abc import Callable
 from typing import Any, Protocol, final
 
 import pytest
@@ -14,9 +14,7 @@ import pytest
 from tests.conformance.client import Client, Link
 from tests.support.core.memory import MemoryBroker
 from tests.support.process.harness import Broker, Mosquitto
-
-LATE_S = 0.2  # the smallest margin of a test that ``must_be_on_time``
-REPEATS_MAX = 2
+from tests.support.process.waiting import wait_for
 
 
 class Host(Protocol):
@@ -25,6 +23,8 @@ class Host(Protocol):
     kind: str
 
     def open(self) -> Link: ...
+
+    def now_ms(self) -> int: ...
 
     def advance(self, seconds: float) -> None: ...
 
@@ -41,7 +41,6 @@ class Host(Protocol):
 @final
 class TcpLink:
     def __init__(self, host: "TcpHost") -> None:
-        self.host = host
         self.sock = socket.create_connection(("127.0.0.1", host.server.port), 5)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
@@ -54,7 +53,6 @@ class TcpLink:
         try:
             return self.sock.recv(262_144)
         except TimeoutError:
-            self.host.waited_s += wait_s
             return None
         except ConnectionError:
             return b""
@@ -81,21 +79,20 @@ class TcpHost:
     def __init__(self, server: Broker | Mosquitto) -> None:
         self.server = server
         self.read = 0
-        self.waited_s = 0.0  # on purpose: for the time to pass, for a restart, or for a packet that never came
 
     def open(self) -> Link:
         return TcpLink(self)
 
+    def now_ms(self) -> int:
+        return time.monotonic_ns() // 1_000_000
+
     def advance(self, seconds: float) -> None:
         time.sleep(seconds)
-        self.waited_s += seconds
 
     def restart(self) -> None:
         if isinstance(self.server, Mosquitto):
             pytest.skip("mosquitto keeps nothing over a kill -9")
-        began = time.monotonic()
         self.server.restart()
-        self.waited_s += time.monotonic() - began
 
     def check(self) -> None:
         """Check that the process is running and has printed no traceback since the last test."""
@@ -141,6 +138,9 @@ class MemoryHost:
     def open(self) -> Link:
         return self.broker.open()
 
+    def now_ms(self) -> int:
+        return self.broker.now
+
     def advance(self, seconds: float) -> None:
         self.broker.advance(round(seconds * 1000))
 
@@ -165,6 +165,37 @@ class MemoryHost:
         row = self.broker.router.session(client_id, self.broker.now)
         assert row is not None, f"no session {client_id}"
         return row
+
+
+@final
+class Timer:
+    """The test's copy of one of the broker's timers, such as a will delay.
+
+    The test starts it before the step that starts the broker's timer, so the broker's timer cannot expire earlier. In
+    memory, both timers expire at the same moment. Over TCP, a busy machine can delay any step, so a test asks the
+    timer how much time has really passed.
+    """
+
+    def __init__(self, host: Host, seconds: float) -> None:
+        self._host = host
+        self._expires_ms = host.now_ms() + round(seconds * 1000)
+
+    def has_expired(self) -> bool:
+        return self._host.now_ms() >= self._expires_ms
+
+    def whole_seconds_left(self) -> int:
+        return math.floor((self._expires_ms - self._host.now_ms()) / 1000)
+
+    def expect_nothing_early(self, client: Client) -> None:
+        """Assert that the client gets no packet and stays connected, unless the timer has expired."""
+        if not client.is_silent() and not self.has_expired():
+            raise client.failure("the broker acted before its timer had expired")
+
+    def skip_if_expired(self) -> None:
+        """Skip a test whose last step had to precede the timer, if the machine was too busy for that."""
+        if self.has_expired():
+            assert self._host.kind == "tcp", "the test has advanced the clock past its own timer"
+            pytest.skip("the machine was too busy to act before the broker's timer")
 
 
 @final
@@ -202,6 +233,16 @@ class Peer:
         """Advance the time. Over TCP, really wait, for ``tcp`` seconds if given."""
         self.host.advance(seconds if self.kind == "memory" or tcp is None else tcp)
 
+    def timer(self, seconds: float) -> Timer:
+        return Timer(self.host, seconds)
+
+    def expect_soon(self, condition: Callable[[], bool]) -> None:
+        """In memory, assert that the condition holds now. Over TCP, wait until it holds."""
+        if self.kind == "memory":
+            assert condition()
+        else:
+            wait_for(condition)
+
     def settle(self) -> None:
         """Over TCP, wait briefly so that one connection's packets are handled before another's."""
         if self.kind == "tcp":
@@ -223,31 +264,6 @@ class Peer:
         for client in self.clients:
             client.link.close()
         self.clients.clear()
-
-
-def must_be_on_time(test):
-    """Mark a test that must act before one of the broker's timers expires, which a busy machine can prevent.
-
-    Over TCP, a failed attempt that ran late is repeated with a warning. In memory the clock is exact, so it is not.
-    """
-
-    @functools.wraps(test)
-    def attempts(peer, **arguments):
-        for number in range(REPEATS_MAX if peer.kind == "tcp" else 0):
-            attempt, began = Peer(peer.host, f"{peer.prefix}a{number}"), time.monotonic()
-            peer.host.waited_s = 0.0
-            try:
-                return test(attempt, **arguments)
-            except AssertionError as error:
-                late_s = time.monotonic() - began - peer.host.waited_s
-                if late_s < LATE_S:
-                    raise
-                warnings.warn(f"repeated, since it ran {late_s:.1f} s late: {error}", stacklevel=1)
-            finally:
-                attempt.close()
-        return test(peer, **arguments)
-
-    return pytest.mark.filterwarnings("always:repeated, since")(attempts)
 
 
 _OLD = ("clean", "keep_alive", "will", "username", "password")

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.conformance.client import Client
-from tests.conformance.peer import Peer, must_be_on_time
+from tests.conformance.peer import Peer
 
 
 def subscriber(peer: Peer, *, qos: int = 1, version: int = 5, receive_maximum: int | None = None) -> Client:
@@ -396,11 +396,14 @@ def test_dup_flag_of_the_publisher_is_not_forwarded(peer: Peer) -> None:
     client.expect("PUBLISH", payload=b"x", dup=False)
 
 
-@must_be_on_time
 def test_qos_2_handshake_continues_after_message_expiry(peer: Peer) -> None:
     """A message that was already sent no longer expires: PUBREL follows its PUBREC [MQTT-4.3.3-7]."""
     client = subscriber(peer, qos=2)
+    expiry = peer.timer(1)
     peer.connect("p").put(f"{peer.topic}/a", b"x", qos=2, message_expiry_interval=1)
+    client.ping()
+    if client.is_silent():
+        expiry.skip_if_expired()
     pid = client.expect("PUBLISH").pid
     peer.advance(1.5)
     client.ack("PUBREC", pid)

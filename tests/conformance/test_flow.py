@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.conformance.peer import Peer, must_be_on_time
+from tests.conformance.peer import Peer
 
 
 def test_receive_maximum_of_one_allows_one_inflight_message(peer: Peer) -> None:
@@ -292,48 +292,56 @@ def test_persistent_session_has_no_limit_on_the_number_of_queued_messages(peer: 
 
 
 @pytest.mark.settings({"mqtt.server_keepalive": 1})
-@must_be_on_time
 def test_server_keep_alive_overrides_the_client_value(peer: Peer) -> None:
     """The keep alive is announced in CONNACK. After 1.5 times that interval, an idle client is disconnected with 0x8D
     [MQTT-3.2.2-21], [MQTT-3.1.2-22].
     """
+    since_connect = peer.timer(1.5)
     client = peer.connect("s", keep_alive=600)
     assert client.connack.props["server_keep_alive"] == 1
-    peer.advance(1.0)
-    client.ping()
+    peer.advance(1.0, tcp=0.6)
+    since_ping = peer.timer(1.5)
+    try:
+        client.ping()
+    finally:
+        since_connect.skip_if_expired()
     peer.advance(1.1)
-    client.expect_nothing()
-    peer.advance(1.2)
+    since_ping.expect_nothing_early(client)
+    peer.advance(1.2, tcp=0)
     client.expect_closed(0x8D)
 
 
 @pytest.mark.parametrize("version", [4, 5])
-@must_be_on_time
 def test_silent_client_is_closed_at_one_and_a_half_times_keep_alive(peer: Peer, version: int) -> None:
     """The close counts as a network failure, so the will is sent [MQTT-3.1.2-22]."""
     watcher = peer.connect("w")
     watcher.subscribe(f"{peer.topic}/will", qos=0)
+    keep_alive = peer.timer(1.5)
     client = peer.connect("s", version=version, keep_alive=1, will=(f"{peer.topic}/will", b"dead", 0, False))
     peer.advance(1.2)
-    client.expect_nothing()
-    peer.advance(1.4)
+    keep_alive.expect_nothing_early(client)
+    peer.advance(1.4, tcp=0)
     client.expect_closed(0x8D if version == 5 else None, silent=version == 4)
     watcher.take(payload=b"dead")
 
 
-@must_be_on_time
 def test_only_packets_from_the_client_reset_keep_alive(peer: Peer) -> None:
     """Deliveries of QoS 0 do not keep a silent client alive [MQTT-3.1.2-22]."""
+    keep_alive = peer.timer(1.5)
     client = peer.connect("s", keep_alive=1)
-    client.subscribe(peer.topic, qos=0)
+    try:
+        client.subscribe(peer.topic, qos=0)
+    finally:
+        keep_alive.skip_if_expired()
     publisher = peer.connect("p")
-    for _ in range(6):
+    for _ in range(6 if peer.kind == "memory" else 75):
         publisher.publish(peer.topic, b"x")
         peer.advance(0.4)
-    got = client.drain()
-    assert client.closed
-    assert got[-1].type == "DISCONNECT"
-    assert got[-1].reason == 0x8D
+        got = client.recv()
+        if got.type != "PUBLISH":
+            break
+    assert (got.type, got.reason) == ("DISCONNECT", 0x8D)
+    client.expect_closed(silent=True)
 
 
 def test_keep_alive_zero_never_times_out(peer: Peer) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.conformance.client import Client, Got
-from tests.conformance.peer import Peer, must_be_on_time
+from tests.conformance.peer import Peer
 from tests.support.sparkplug.spb_bytes import data, metric, nbirth, ndeath, payload, varint
 
 T = 1_700_000_000_000
@@ -158,15 +158,17 @@ def test_latest_births_are_retained_on_the_sparkplug_certificates_topics(peer: P
 
 
 @pytest.mark.settings({"bridge.command_expiry": "1s"})
-@must_be_on_time
 def test_expired_commands_are_not_delivered(peer: Peer) -> None:
     edge = peer.connect("edge", clean=False, expiry=1000)
-    edge.subscribe(topic(peer, "NCMD"), qos=1)
+    edge.subscribe(topic(peer, "NCMD"), peer.topic, qos=1)
     edge.drop()
     host = peer.connect("host")
     host.put(topic(peer, "NCMD"), b"old", 1)
     peer.advance(2.2)
+    expiry = peer.timer(1)
     host.put(topic(peer, "NCMD"), b"new", 1)
+    host.put(peer.topic, b"no command", 1)
     edge = peer.connect("edge", clean=False, expiry=1000)
-    edge.take(payload=b"new")
+    commands = list(iter(lambda: edge.take().payload, b"no command"))
+    assert commands == [b"new"] or (commands == [] and expiry.has_expired())
     edge.expect_nothing()

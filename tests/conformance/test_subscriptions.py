@@ -3,7 +3,7 @@
 import pytest
 
 from tests.conformance.client import Client
-from tests.conformance.peer import Peer, must_be_on_time
+from tests.conformance.peer import Peer
 
 
 @pytest.mark.parametrize("filter", ["#", "+/x", "+/broker/#", "+/#"])
@@ -332,26 +332,27 @@ def test_retained_messages_survive_a_crash(peer: Peer, qos: int) -> None:
     client.take(payload=b"kept", qos=qos, retain=True)
 
 
-@must_be_on_time
 def test_message_expiry_counts_down_in_the_queue(peer: Peer) -> None:
     """The waiting time is subtracted, and expired messages are not delivered [MQTT-3.3.2-5], [MQTT-3.3.2-6]."""
     client = peer.connect("s", expiry=1000)
     client.subscribe(peer.topic, qos=1)
     publisher = peer.connect("p")
+    expiry = peer.timer(100)
     publisher.put(peer.topic, b"live", message_expiry_interval=100)
-    assert client.take(payload=b"live").props["message_expiry_interval"] == 100
+    left_s = client.take(payload=b"live").props["message_expiry_interval"]
+    assert expiry.whole_seconds_left() <= left_s <= 100
     client.drop()
     publisher.put(peer.topic, b"short", message_expiry_interval=1)
     publisher.put(peer.topic, b"long", message_expiry_interval=100)
     publisher.put(peer.topic, b"for ever")
     peer.advance(2.2)
     back = peer.connect("s", clean=False, expiry=1000)
-    assert back.take(payload=b"long").props["message_expiry_interval"] in (97, 98)
+    left_s = back.take(payload=b"long").props["message_expiry_interval"]
+    assert expiry.whole_seconds_left() <= left_s <= 98
     assert "message_expiry_interval" not in back.take(payload=b"for ever").props
     back.expect_nothing()
 
 
-@must_be_on_time
 def test_messages_expire_while_waiting_for_a_full_inflight_window(peer: Peer) -> None:
     """Expiry also applies while the client is connected and busy [MQTT-3.3.2-5]."""
     client = peer.connect("s", receive_maximum=1)
@@ -359,10 +360,12 @@ def test_messages_expire_while_waiting_for_a_full_inflight_window(peer: Peer) ->
     publisher = peer.connect("p")
     publisher.put(peer.topic, b"1")
     publisher.put(peer.topic, b"2", message_expiry_interval=1)
+    expiry = peer.timer(50)
     publisher.put(peer.topic, b"3", message_expiry_interval=50)
     peer.advance(1.6)
     client.take(payload=b"1")
-    assert client.take(payload=b"3").props["message_expiry_interval"] in (48, 49)
+    left_s = client.take(payload=b"3").props["message_expiry_interval"]
+    assert expiry.whole_seconds_left() <= left_s <= 49
     client.expect_nothing()
 
 
@@ -386,16 +389,17 @@ def test_message_expiry_continues_across_a_restart(peer: Peer) -> None:
     reader.expect_nothing()
 
 
-@must_be_on_time
 def test_retained_messages_expire(peer: Peer) -> None:
     """The Message Expiry Interval also counts down for retained messages [MQTT-3.3.2-6]."""
     publisher = peer.connect("p")
     publisher.put(f"{peer.topic}/short", b"short", retain=True, message_expiry_interval=1)
+    expiry = peer.timer(100)
     publisher.put(f"{peer.topic}/long", b"long", retain=True, message_expiry_interval=100)
     peer.advance(1.6)
     client = peer.connect("s")
     client.subscribe(f"{peer.topic}/#", qos=1)
-    assert client.take(payload=b"long").props["message_expiry_interval"] in (98, 99)
+    left_s = client.take(payload=b"long").props["message_expiry_interval"]
+    assert expiry.whole_seconds_left() <= left_s <= 99
     client.expect_nothing()
 
 

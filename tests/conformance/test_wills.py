@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from tests.conformance.client import Client
-from tests.conformance.peer import Peer, must_be_on_time
+from tests.conformance.peer import Peer
 
 
 def watch(peer: Peer) -> Client:
@@ -58,59 +58,61 @@ def test_a_protocol_error_sends_the_will(peer: Peer) -> None:
     watcher.take(payload=b"gone")
 
 
-@must_be_on_time
 def test_will_honours_its_retain_flag_and_message_expiry(peer: Peer) -> None:
     """The will's retain flag applies [MQTT-3.1.2-15], [MQTT-3.1.2-16], and its properties are forwarded (section
     3.1.3.2).
     """
     watcher = watch(peer)
-    properties = {"message_expiry_interval": 1, "content_type": "c", "user_property": [("k", "v"), ("k", "v")]}
+    properties = {"message_expiry_interval": 100, "content_type": "c", "user_property": [("k", "v"), ("k", "v")]}
+    expiry = peer.timer(100)
     mortal(peer, retain=True, will=properties).drop()
     got = watcher.take(payload=b"gone", retain=False)
-    assert got.props.pop("message_expiry_interval") in (0, 1)
+    assert expiry.whole_seconds_left() <= got.props.pop("message_expiry_interval") <= 100
     assert got.props == {"content_type": "c", "user_property": [("k", "v"), ("k", "v")]}
     reader = peer.connect("r")
     reader.subscribe(f"{peer.topic}/will", qos=1)
     reader.take(payload=b"gone", retain=True)
+    mortal(peer, retain=True, will={"message_expiry_interval": 1}).drop()
     peer.advance(1.6)
     late = peer.connect("late")
     late.subscribe(f"{peer.topic}/will", qos=1)
     late.expect_nothing()
 
 
-@must_be_on_time
 def test_will_is_published_only_after_its_delay(peer: Peer) -> None:
     """The will is published when its delay has passed, and not before [MQTT-3.1.3.2.2]."""
     watcher = watch(peer)
+    delay = peer.timer(1)
     mortal(peer, expiry=100, will={"will_delay_interval": 1}).drop()
     peer.advance(0.6)
-    watcher.expect_nothing()
-    peer.advance(0.8)
+    delay.expect_nothing_early(watcher)
+    peer.advance(0.8, tcp=0)
     watcher.take(payload=b"gone")
     watcher.expect_nothing()
 
 
-@must_be_on_time
 def test_a_reconnect_cancels_a_delayed_will(peer: Peer) -> None:
     """A reconnect within the delay cancels the will permanently [MQTT-3.1.3-9]."""
     watcher = watch(peer)
+    delay = peer.timer(1)
     mortal(peer, expiry=100, will={"will_delay_interval": 1}).drop()
     peer.advance(0.4)
     peer.connect("m", clean=False, expiry=100)
+    delay.skip_if_expired()
     peer.advance(1.2)
     watcher.expect_nothing()
 
 
-@must_be_on_time
 def test_session_expiry_cuts_the_will_delay_short(peer: Peer) -> None:
     """The will is sent at the earlier of will delay and session expiry; expiry 0 sends it at once [MQTT-3.1.2-8]."""
     watcher = watch(peer)
     mortal(peer, expiry=0, will={"will_delay_interval": 100}).drop()
     watcher.take(payload=b"gone")
+    expiry = peer.timer(1)
     mortal(peer, expiry=1, will={"will_delay_interval": 100}).drop()
     peer.advance(0.5)
-    watcher.expect_nothing()
-    peer.advance(1.0)
+    expiry.expect_nothing_early(watcher)
+    peer.advance(1.0, tcp=0)
     watcher.take(payload=b"gone")
 
 
@@ -162,27 +164,30 @@ def test_new_connection_replaces_the_will_of_the_old_connection(peer: Peer) -> N
     watcher.expect_nothing()
 
 
-@must_be_on_time
 def test_a_pending_will_survives_a_restart(peer: Peer) -> None:
     """The will delay keeps running during the restart [MQTT-3.1.2-8]."""
     watcher = watch(peer)
+    delay = peer.timer(2)
     mortal(peer, expiry=100, will={"will_delay_interval": 2}).drop()
-    watcher.expect_nothing()
+    delay.expect_nothing_early(watcher)
     watcher.disconnect()
     peer.advance(1.3)
+    if peer.kind == "tcp":  # the PUBACK shows that a commit has followed the will
+        peer.connect("p").put(f"{peer.prefix}/commit", b"x", retain=True)
     peer.restart()
     watcher = watch(peer)
-    peer.advance(1.3)
+    peer.advance(1.3, tcp=0)
     watcher.take(payload=b"gone")
     watcher.expect_nothing()
 
 
-@must_be_on_time
 def test_a_cancelled_will_stays_cancelled_after_a_restart(peer: Peer) -> None:
     """The cancellation by a reconnect is persisted like the will itself [MQTT-3.1.3-9]."""
     watch(peer).disconnect()
+    delay = peer.timer(1)
     mortal(peer, expiry=100, will={"will_delay_interval": 1}).drop()
     peer.connect("m", clean=False, expiry=100).disconnect()
+    delay.skip_if_expired()
     peer.restart()
     peer.advance(1.5)
     watch(peer).expect_nothing()
