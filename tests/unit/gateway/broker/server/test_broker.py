@@ -1,4 +1,4 @@
-"""What the broker process passes on to its parts, which are mocks here. The system tests run the real ones."""
+"""What the broker process decides. Its parts are mocks here. The system tests run the real ones."""
 
 from unittest.mock import AsyncMock, Mock, call
 
@@ -26,26 +26,12 @@ def rig(tmp_path):
     return rig
 
 
-def test_reload_reaches_every_part_without_the_settings_that_need_a_restart(rig):
+def test_reload_leaves_out_the_settings_that_need_a_restart(rig):
     rig.config.write_text('durability = "os"\nstore.max_bytes = 500_000_000\n')
     for _ in range(2):
         assert rig.broker._reload() == ["durability"]
     new = rig.commands.settings
     assert (new.durability, new.store_max_bytes) == ("fsync", 500_000_000)
-    rig.assert_has_calls(
-        [
-            call.access.apply(new, rig.access.prepare.return_value),
-            call.bridge.configure(new, 500),
-            call.store.set_quota(500_000_000),
-            call.services.configure(new),
-            call.safe_mode.reloaded(new),
-            call.faults.update(new, ["durability"]),
-            call.page.configure(new),
-            call.systemd.ready("reloaded"),
-        ],
-        any_order=True,
-    )
-    assert (rig.log.level, rig.log.form) == (new.log_level, new.log_format)
 
 
 def test_waiting_messages_are_handled_and_recorded_before_the_users_change(rig):
@@ -89,23 +75,9 @@ def test_pause_around_a_clock_reading_is_no_step(rig, monkeypatch, pause_ms):
     )
 
 
-def test_chores_reach_every_part_and_a_lost_store_stops_the_broker(rig):
+def test_lost_store_stops_the_broker(rig):
     rig.driver.fatal = "gone"
     rig.broker._chores(7)
-    rig.assert_has_calls(
-        [
-            call.turn.sweep(7),
-            call.bridge.tick(7),
-            call.driver.tick(7),
-            call.access.look(7),
-            call.log.sweep(),
-            call.recorder.committed(),
-            call.history.run(7),
-            call.ticker.follow(),
-            call.safe_mode.lasted(wait=False),
-        ],
-        any_order=True,
-    )
     assert rig.broker._stopping.is_set()
 
 

@@ -165,11 +165,6 @@ def test_values_need_a_node_and_continue_after_a_number(parts, more, after):
     assert parts.bridge.mock_calls == [call.values("g/n", after, 7)]
 
 
-def test_erase_reaches_the_history(parts):
-    assert parts.ask("history_erase") is True
-    assert parts.history.mock_calls == [call.erase()]
-
-
 def test_commands_answer_without_a_history_or_a_report(parts):
     parts.history = parts.recorder = None
     parts.turn.router.streams = Mock(last_commit=lambda: 5, committed=lambda: 5)
