@@ -3,7 +3,7 @@
 import asyncio
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, create_autospec
 
 import pytest
 
@@ -137,7 +137,11 @@ async def test_response_to_a_cancelled_request_is_not_reused(tmp_path: Path) -> 
 
 async def test_broker_that_ends_again_during_the_retry_counts_as_absent(tmp_path, monkeypatch):
     reader = Mock(read=AsyncMock(side_effect=[b'{"ok": true, "result": 1}\n', b"", b""]))
-    monkeypatch.setattr(asyncio, "open_unix_connection", AsyncMock(return_value=(reader, Mock(drain=AsyncMock()))))
+    monkeypatch.setattr(
+        asyncio,
+        "open_unix_connection",
+        create_autospec(asyncio.open_unix_connection, return_value=(reader, Mock(drain=AsyncMock()))),
+    )
     control = Control(tmp_path / "s")
     assert await control.ask({"cmd": "x"}) == 1
     with pytest.raises(NoBrokerError, match="closed the connection"):

@@ -3,6 +3,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.common.util.log import Log
 from gateway.web import fallback
 
 
@@ -31,7 +32,7 @@ async def test_earlier_address_is_served_only_while_no_configured_one_can_be(
     monkeypatch.setattr(fallback, "start_check", Mock(unavailable=lambda *_: [Mock(text="absent")] * unavailable))
     monkeypatch.setattr(fallback, "listener_trial", Mock(pending=lambda _: trial))
     monkeypatch.setattr(fallback, "served_https", Mock(fallback=lambda _: [("127.0.0.1", 8443)]))
-    task = asyncio.create_task(fallback.Fallback(settings, serving, Mock(), pytest.fail).run())
+    task = asyncio.create_task(fallback.Fallback(settings, serving, Mock(spec=Log), pytest.fail).run())
     await asyncio.sleep(0.1)
     assert served == [], "DHCP may still bring the address"
     await asyncio.sleep(0.7)

@@ -1,4 +1,4 @@
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, create_autospec
 
 from gateway.common.settings.table import Settings
 from gateway.web import plant
@@ -22,7 +22,11 @@ async def test_rate_of_a_queue_is_that_of_its_acknowledgements(tmp_path, monkeyp
 
 
 async def test_backlog_log_is_read_once_after_each_change(tmp_path, monkeypatch):
-    monkeypatch.setattr(plant.backlog_log, "read", read := Mock(return_value=plant.BacklogLog({}, [])))
+    monkeypatch.setattr(
+        plant.backlog_log,
+        "read",
+        read := create_autospec(plant.backlog_log.read, return_value=plant.BacklogLog({}, [])),
+    )
     site = plant_with(tmp_path, by_role())
     for changes in (1, 2):
         (tmp_path / plant.backlog_log.FILE).write_bytes(bytes(changes))

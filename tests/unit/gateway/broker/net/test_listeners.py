@@ -6,7 +6,7 @@ import socket
 import stat
 from collections.abc import AsyncIterator
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
@@ -276,7 +276,7 @@ async def test_each_shortage_of_descriptors_pauses_accepting_and_is_logged_once(
 
 async def test_socket_file_of_systemd_outlives_the_listener(tmp_path):
     path = tmp_path / "socket"
-    Listener(bind_unix(path, "600"), Mock(), Mock(), UNIX, path, is_inherited=True).close()
+    Listener(bind_unix(path, "600"), Mock(), Mock(spec=Log), UNIX, path, is_inherited=True).close()
     assert path.is_socket()
 
 
@@ -292,7 +292,7 @@ def test_ipv6_socket_leaves_ipv4_alone_and_is_closed_if_that_cannot_be_bound(mon
     second.bind.side_effect = OSError(errno.EADDRINUSE, "in use")
     addresses = [(family, socket.SOCK_STREAM, 0, "", ("", 7)) for family in (socket.AF_INET6, socket.AF_INET)]
     with monkeypatch.context() as patch:
-        patch.setattr(socket, "getaddrinfo", Mock(return_value=addresses))
+        patch.setattr(socket, "getaddrinfo", create_autospec(socket.getaddrinfo, return_value=addresses))
         patch.setattr(socket, "socket", Mock(side_effect=[first, second]))
         with pytest.raises(ListenError, match=r"\*:7: in use"):
             bind("", 7)

@@ -9,12 +9,13 @@ from gateway.common.base.destinations import OUTPUT_PREFIX
 from gateway.common.base.identity import CERTIFICATE, PASSWORD
 from gateway.common.settings.groups.input import USER_PREFIX
 from gateway.common.settings.table import Settings
+from gateway.common.util.log import Log
 
 
 @pytest.fixture
 async def rig(tmp_path):
     access, turn, settings = (
-        AccessControl(Mock()),
+        AccessControl(Mock(spec=Log)),
         Mock(now=lambda: 7),
         Settings(
             data_dir=tmp_path, flapping_detect_enable=True, flapping_detect_max_count=1, auth_failures_per_minute=1

@@ -1,6 +1,6 @@
 """What the broker process decides. Its parts are mocks here. The system tests run the real ones."""
 
-from unittest.mock import AsyncMock, Mock, call
+from unittest.mock import AsyncMock, Mock, call, create_autospec
 
 import pytest
 
@@ -82,7 +82,7 @@ def test_lost_store_stops_the_broker(rig):
 
 
 def test_read_only_broker_restarts_once_its_disk_is_writable_and_lasting(rig, monkeypatch):
-    monkeypatch.setattr(broker, "volatile_reason", Mock(side_effect=["in RAM", ""]))
+    monkeypatch.setattr(broker, "volatile_reason", create_autospec(broker.volatile_reason, side_effect=["in RAM", ""]))
     rig.broker._read_only = "in RAM"
     for now in (0, DISK_CHECK_MS - 1, DISK_CHECK_MS):
         rig.broker._chores(now)

@@ -126,7 +126,7 @@ def test_client_certificate_is_listed_around_its_end_or_while_it_is_refused(monk
         ],
     )
     port.publishers.certificates = {"ann": Presented(T0 // 1000 + left_days * 86_400, "plc")}
-    rows = CertificateWatch(lambda: Settings(tls_client_ca=Path("ca")), Mock()).of_clients(port, 5)
+    rows = CertificateWatch(lambda: Settings(tls_client_ca=Path("ca")), Mock(spec=Log)).of_clients(port, 5)
     assert [(row["user"], row["expires_in_s"]) for row in rows] == [("ann", left_days * 86_400)] * is_listed
 
 
@@ -136,7 +136,7 @@ async def test_failed_renewal_is_retried_hourly_and_reported_until_it_is_not_due
     renew, clock = AsyncMock(return_value="failed"), Mock(wraps=time)
     monkeypatch.setattr(certificate_watch, "_renew", renew)
     monkeypatch.setattr(certificate_watch, "time", clock)
-    watch = CertificateWatch(lambda: settings, Mock(), lambda: names)
+    watch = CertificateWatch(lambda: settings, Mock(spec=Log), lambda: names)
     for now, attempts in ((1, 1), (3600, 1), (3601, 2)):
         clock.monotonic.return_value = now
         await watch.check()

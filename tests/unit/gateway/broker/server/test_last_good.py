@@ -1,7 +1,7 @@
 """Which changes a fallback undoes, and with which settings management runs."""
 
 import tomllib
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
@@ -13,13 +13,14 @@ from gateway.common.auth.ca import Authority
 from gateway.common.installation.slots import TRIAL
 from gateway.common.settings.ports import Port
 from gateway.common.settings.table import Sources, load
+from gateway.common.util.log import Log
 from tests.support.history_files import T0
 
 
 @pytest.fixture
 def file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(start_check, "problems", Mock(return_value=[]))
+    monkeypatch.setattr(start_check, "problems", create_autospec(start_check.problems, return_value=[]))
     return tmp_path / "forebay.toml"
 
 
@@ -103,7 +104,7 @@ def test_data_folder_without_the_admin_is_undone_alone_and_reported(file, monkey
     assert for_management(Sources(file)).data_dir.name == "old"
     found = fallen_back(file, file.read_text())
     assert (found["data_dir"], found["durability"]) == ("old", "os")
-    faults = SettingsFaults(Mock(), supervised=False)
+    faults = SettingsFaults(Mock(spec=Log), supervised=False)
     faults.update(load(Sources(file), {}), [])
     assert {"source": "settings", "text": reverted(file)} in faults.report()["settings_faults"]
 

@@ -1,6 +1,6 @@
 """Faults of the settings are reported while they last."""
 
-from unittest.mock import ANY, Mock, call
+from unittest.mock import ANY, Mock, call, create_autospec
 
 import pytest
 
@@ -8,6 +8,7 @@ from gateway.broker.net.tls_files import TlsError
 from gateway.broker.server import last_good
 from gateway.broker.server.settings_faults import SettingsFaults, note_management
 from gateway.common.settings.table import Settings
+from gateway.common.util.log import Log
 
 
 @pytest.fixture(autouse=True)
@@ -35,8 +36,8 @@ def test_fault_is_logged_once_and_ends_with_its_cause(tmp_path):
     ("supervised", "is_proven", "is_kept"), [(True, True, True), (True, False, False), (False, True, False)]
 )
 def test_only_settings_that_a_service_runs_with_are_good(tmp_path, monkeypatch, supervised, is_proven, is_kept):
-    monkeypatch.setattr(last_good, "keep", Mock())
-    SettingsFaults(Mock(), supervised).update(Settings(data_dir=tmp_path), ["durability"], is_proven)
+    monkeypatch.setattr(last_good, "keep", create_autospec(last_good.keep))
+    SettingsFaults(Mock(spec=Log), supervised).update(Settings(data_dir=tmp_path), ["durability"], is_proven)
     assert last_good.keep.mock_calls == [call(ANY, ["durability"])] * is_kept
 
 
@@ -49,7 +50,7 @@ def test_repaired_certificate_ends_its_fault_unless_another_is_served(tmp_path, 
             raise TlsError("junk")
 
     monkeypatch.setattr(last_good, "server_context", load)
-    faults = SettingsFaults(Mock(), supervised=False)
+    faults = SettingsFaults(Mock(spec=Log), supervised=False)
     faults.started(Settings(data_dir=tmp_path, http_listen_tls=[("::1", 8443)], tls_cert=cert, tls_key=cert), True)
     [fault] = faults.report()["settings_faults"]
     usable.add(cert.name)

@@ -9,6 +9,7 @@ from gateway.broker.net.control import CommandError
 from gateway.broker.server import standby
 from gateway.broker.server.standby import LOOK_S, Standby
 from gateway.common.settings.table import Settings, Sources, load
+from gateway.common.util.log import Log
 
 
 @pytest.mark.parametrize(
@@ -30,14 +31,14 @@ async def test_retries_slow_down_unless_something_changes(tmp_path, monkeypatch,
     monkeypatch.setattr(Standby, "_state", lambda _: ([], after))
     for wait in waits:
         began = clock.now
-        await Standby(Settings(data_dir=tmp_path), "why", [], Mock(), Mock())._watch(([], before))
+        await Standby(Settings(data_dir=tmp_path), "why", [], Mock(spec=Log), Mock())._watch(([], before))
         assert wait < clock.now - began <= wait + 2 * LOOK_S
 
 
 def test_commands_get_the_cause_but_readable_settings_are_served(tmp_path):
     config = tmp_path / "forebay.toml"
     config.touch()
-    waiting = Standby(load(Sources(config, (f"data_dir={tmp_path}",)), {}), "why", [], Mock(), Mock())
+    waiting = Standby(load(Sources(config, (f"data_dir={tmp_path}",)), {}), "why", [], Mock(spec=Log), Mock())
     config.write_text("mqtt.max_inflight = 7")
     assert waiting._answer({"cmd": "settings"}, None)["mqtt.max_inflight"] == "7"
     config.write_text("nonsense = 1")

@@ -1,6 +1,6 @@
 """A defect in the interpreter blocks no queue."""
 
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 from gateway.broker.server.value_decoding import install_decoder
 from gateway.broker.services.nodes import interpreter
@@ -8,7 +8,7 @@ from gateway.broker.services.nodes import interpreter
 
 def test_defect_is_logged_and_its_message_refused_without_waiting(monkeypatch):
     monkeypatch.setattr(interpreter, "Interpreter", Mock(side_effect=KeyError))
-    monkeypatch.setattr(interpreter, "awaits_birth", Mock(side_effect=KeyError))
+    monkeypatch.setattr(interpreter, "awaits_birth", create_autospec(interpreter.awaits_birth, side_effect=KeyError))
     context, message = Mock(), object()
     install_decoder(context)
     decode, excerpt, awaits_birth = context.turn.router.bridge.set_decoder.call_args.args

@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock, call
+from unittest.mock import AsyncMock, Mock, call, create_autospec
 
 import pytest
 
@@ -128,7 +128,7 @@ async def test_each_change_of_access_restarts_the_web_process(tmp_path, monkeypa
     child = Mock(stop=AsyncMock())
     monkeypatch.setattr(web_process, "ChildProcess", lambda *_: child)
     monkeypatch.setattr(web_process, "ANSWERS_S", 0)
-    page = StatusPage(Mock(), Mock())
+    page = StatusPage(Mock(spec=Log), Mock())
     for value in "abbc":
         page.configure(Settings(data_dir=tmp_path, http_listen_tls=[("localhost", 1)], **{name: value}))
         for _ in range(3):
@@ -142,10 +142,12 @@ async def test_unconfirmed_listener_is_reverted_also_after_a_restart(
     tmp_path, monkeypatch, is_confirmed, port, reloads
 ):
     monkeypatch.setattr(web_process, "ChildProcess", lambda *_: Mock(stop=AsyncMock()))
-    monkeypatch.setattr(web_process, "in_thread", AsyncMock(side_effect=lambda work: work()))
+    monkeypatch.setattr(
+        web_process, "in_thread", create_autospec(web_process.in_thread, side_effect=lambda work: work())
+    )
     file, reload = tmp_path / "forebay.toml", Mock()
     file.write_text('http.listen = ["localhost:2"]')
-    settings, page = load(Sources(file, (f"data_dir={tmp_path}",)), {}), StatusPage(Mock(), reload)
+    settings, page = load(Sources(file, (f"data_dir={tmp_path}",)), {}), StatusPage(Mock(spec=Log), reload)
     settings.http_confirm_within = 0
     listener_trial.begin(tmp_path, 'http.listen = ["localhost:1"]', Settings(), settings)
     page.configure(settings)

@@ -2,7 +2,7 @@
 
 import json
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, MagicMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock, create_autospec
 
 import pytest
 
@@ -15,6 +15,7 @@ from gateway.broker.services.resend.copies import as_historical
 from gateway.broker.services.resend.job import MARGIN_MS, PERIODS_MAX, ROW_KEY, Job, periods
 from gateway.broker.services.resend.waiting import SLICE
 from gateway.common.status.history import CRASH, DAMAGE
+from gateway.common.util.log import Log
 from tests.support.core.core_rig import connect, core_of, session_of
 from tests.support.core.report_rig import ReportRig
 
@@ -264,7 +265,7 @@ async def test_a_repair_selects_by_offset_and_counts_its_copies_by_source():
         site.put(topic, b"0001")
     received(site)
     turn = SimpleNamespace(router=site.b.router, now=lambda: site.b.now, touch=lambda: site.b.advance(1000))
-    job = Job(Context(turn, Mock()), 1, ["historian"], 5, 9, 1)
+    job = Job(Context(turn, Mock(spec=Log)), 1, ["historian"], 5, 9, 1)
     job.state["first_offset"] = first_offset
     await job.run()
     assert job.copies == {("historian", "a"): 2, ("historian", "b"): 1}
@@ -289,7 +290,7 @@ def reading(monkeypatch):
     ]
     reading = MagicMock(warnings=[], missing=lambda: holes, last_active=lambda: 5 * HOUR)
     monkeypatch.setattr(module, "Reading", lambda *_, **__: reading)
-    monkeypatch.setattr(module, "require_other_folder", AsyncMock())
+    monkeypatch.setattr(module, "require_other_folder", create_autospec(module.require_other_folder))
     monkeypatch.setattr("gateway.broker.services.resend.history_source.in_thread", AsyncMock(return_value=[]))
     return reading
 

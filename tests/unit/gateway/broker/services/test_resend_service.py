@@ -14,6 +14,7 @@ from gateway.broker.services.resend.job import ROW_KEY
 from gateway.broker.services.resend.service import RESUME_MS, Resends
 from gateway.common.base.destinations import dead_queue_of, output_id, replay_id, uplink_id
 from gateway.common.settings.table import Settings
+from gateway.common.util.log import Log
 
 NOW = 1_760_000_000_000
 QUEUES = ["historian", output_id("db"), uplink_id("cloud")]
@@ -46,7 +47,7 @@ def started(held=False, row=None, **answers):
     turn.router.resends.has_queue = lambda name: name in QUEUES
     for name, answer in (ANSWERS | answers).items():
         getattr(turn.router.resends, name).return_value = answer
-    resends = Resends(Context(turn, Mock(), rows={ROW_KEY: row} if row else {}, held=held), Settings())
+    resends = Resends(Context(turn, Mock(spec=Log), rows={ROW_KEY: row} if row else {}, held=held), Settings())
     resends.configure(Settings())
     return resends
 

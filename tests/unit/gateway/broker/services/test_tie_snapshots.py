@@ -1,7 +1,7 @@
 """The memory of readings comes back whole, or not at all."""
 
 import asyncio
-from unittest.mock import AsyncMock, Mock, call
+from unittest.mock import Mock, call, create_autospec
 
 import pytest
 
@@ -13,7 +13,7 @@ from gateway.common.settings.table import Settings
 @pytest.fixture
 def start(monkeypatch, tmp_path):
     """Return a function that starts the service at a UTC time, on a mock of the memory."""
-    monkeypatch.setattr(module, "in_thread", AsyncMock(side_effect=lambda work: work()))
+    monkeypatch.setattr(module, "in_thread", create_autospec(module.in_thread, side_effect=lambda work: work()))
     monkeypatch.setattr(module, "pack_series", lambda series: series)
     monkeypatch.setattr(module, "restore_series", lambda memory, data: memory.restore(data))
     monkeypatch.setattr(module, "assume_readings", lambda memory, *times: memory.assume(*times))

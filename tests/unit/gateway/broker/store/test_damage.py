@@ -1,6 +1,6 @@
 """A restart is requested only if it can repair the database."""
 
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 from gateway.broker.store import damage
 from gateway.broker.store.damage import Damage
@@ -9,7 +9,7 @@ from gateway.broker.store.startup import Startup
 
 
 def test_salvage_waits_for_room_with_one_warning(tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(damage, "can_salvage", Mock(side_effect=[False, False, True]))
+    monkeypatch.setattr(damage, "can_salvage", create_autospec(damage.can_salvage, side_effect=[False, False, True]))
     report = Damage(tmp_path / DATABASE)
     for reason in ("", "", "broken"):
         report.found(OSError("broken"))

@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -140,7 +140,7 @@ def test_replaced_history_counts_as_room_for_the_database_and_its_log(tmp_path, 
     database = sparse(tmp_path / DATABASE, 10)
     sparse(beside(database, "-wal"), 4)
     sparse(tmp_path / f"{DATABASE}.before-restore-history-1/file", 6)
-    monkeypatch.setattr(space, "free_bytes", Mock(side_effect=[9 * MIB, 9 * MIB - 1]))
+    monkeypatch.setattr(space, "free_bytes", create_autospec(space.free_bytes, side_effect=[9 * MIB, 9 * MIB - 1]))
     assert [space.can_salvage(database) for _ in range(2)] == [True, False]
 
 

@@ -3,7 +3,7 @@
 import errno
 import sqlite3
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
@@ -24,7 +24,7 @@ def clock(monkeypatch):
 
     clock = SimpleNamespace(now=1000, monotonic=lambda: clock.now, sleep=sleep)
     monkeypatch.setattr(startup, "time", clock)
-    monkeypatch.setattr(rebuild, "salvage", Mock(side_effect=StoreError("salvage")))
+    monkeypatch.setattr(rebuild, "salvage", create_autospec(rebuild.salvage, side_effect=StoreError("salvage")))
     return clock
 
 

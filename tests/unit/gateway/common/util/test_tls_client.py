@@ -4,7 +4,7 @@ import contextlib
 import socket
 import ssl
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 import trustme
@@ -38,7 +38,7 @@ def contexts(monkeypatch):
     monkeypatch.setattr(ssl, "_create_default_https_context", strict)
     monkeypatch.setattr("urllib3.util.ssl_.sys", SimpleNamespace(version_info=(3, 13)))
     monkeypatch.setattr(ssl.SSLContext, "wrap_socket", handshake)
-    monkeypatch.setattr(socket, "create_connection", Mock())
+    monkeypatch.setattr(socket, "create_connection", create_autospec(socket.create_connection))
     monkeypatch.setattr("urllib3.util.connection.create_connection", Mock())
     return used
 

@@ -1,7 +1,7 @@
 """An input splits its messages so that the payload reader takes them."""
 
 import json
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, create_autospec
 
 from gateway.broker.net.control_stream import ControlStream
 from gateway.broker.net.small_client import RejectedError
@@ -30,7 +30,7 @@ async def test_the_elements_of_arrays_count_as_values(monkeypatch):
 async def opened(monkeypatch, clock_unset_until=0):
     mqtt, control = AsyncMock(), AsyncMock()
     mqtt.connect.return_value = Mock(properties=Mock(maximum_packet_size=1024 + 150, server_keep_alive=20))
-    monkeypatch.setattr(broker_link, "open_mqtt", AsyncMock(return_value=mqtt))
+    monkeypatch.setattr(broker_link, "open_mqtt", create_autospec(broker_link.open_mqtt, return_value=mqtt))
     monkeypatch.setattr(ControlStream, "open", AsyncMock(return_value=control))
     monkeypatch.setattr(broker_link, "boottime_ms", elapsed_ms)
     link = BrokerLink(row_of("plc", "opc.tcp://127.0.0.1", ""), clock_unset_until)

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from unittest.mock import AsyncMock, Mock, call
+from unittest.mock import AsyncMock, Mock, call, create_autospec
 
 import pytest
 
@@ -14,7 +14,9 @@ from tests.unit.gateway.connectors.inputs.virtual_time import in_virtual_time
 
 @pytest.fixture
 def database(monkeypatch):
-    monkeypatch.setattr(asyncio, "to_thread", AsyncMock(side_effect=lambda work, *given: work(*given)))
+    monkeypatch.setattr(
+        asyncio, "to_thread", create_autospec(asyncio.to_thread, side_effect=lambda work, *given: work(*given))
+    )
     return Mock()
 
 

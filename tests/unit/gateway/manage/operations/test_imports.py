@@ -1,7 +1,7 @@
 """What an import from mosquitto keeps of the gateway."""
 
 import io
-from unittest.mock import Mock
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -68,7 +68,9 @@ def upload(monkeypatch):
     values = {"password_file": "1-users", "import.mosquitto_db": "2-db"}
     files = {"1-users": f"plc:{hashed('x')}\n".encode(), "2-db": bytes(writer.data)}
     monkeypatch.setattr(imports.archive, "read", lambda _: (dict(values), files))
-    monkeypatch.setattr(privileged, "restart", Mock(side_effect=privileged.PrivilegedError("none")))
+    monkeypatch.setattr(
+        privileged, "restart", create_autospec(privileged.restart, side_effect=privileged.PrivilegedError("none"))
+    )
     return io.BytesIO()
 
 

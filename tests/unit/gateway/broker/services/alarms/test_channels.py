@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
@@ -14,6 +14,7 @@ from gateway.broker.services.alarms.notices import News
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Key
 from gateway.common.settings.table import Settings
+from gateway.common.util.log import Log
 
 
 class Chat:
@@ -22,7 +23,7 @@ class Chat:
     def __init__(self):
         self.sent, self.pauses, self.error, self.on_change = [], [], "", Mock()
         self._pause_ends = asyncio.Event()
-        self.channels = Channels(Mock(), list, self.on_change)
+        self.channels = Channels(Mock(spec=Log), list, self.on_change)
         self.while_sending = Mock()
 
     async def pause(self, seconds):
@@ -49,7 +50,7 @@ class Chat:
 async def chat(monkeypatch):
     chat = Chat()
     monkeypatch.setattr(module._Channel, "pause", chat.pause)
-    monkeypatch.setattr(module, "in_thread", AsyncMock(side_effect=lambda work: work()))
+    monkeypatch.setattr(module, "in_thread", create_autospec(module.in_thread, side_effect=lambda work: work()))
     monkeypatch.setattr("gateway.broker.services.alarms.webhook.call", chat.post)
     chat.channels.configure(Settings(alarms_slack_url="http://127.0.0.1/hook"))
     await asyncio.sleep(0)
@@ -88,7 +89,7 @@ async def test_news_that_comes_during_a_delivery_stays_and_is_saved(chat, count,
     chat.while_sending = lambda: chat.tell("later")
     await chat.proceed(*["first"] * count)
     await chat.proceed()
-    restarted = Channels(Mock(), list, Mock())
+    restarted = Channels(Mock(spec=Log), list, Mock())
     restarted.restore(json.loads(json.dumps(chat.channels.to_save())))
     [entry], left_out = restarted.to_save()["slack"]
     assert (entry.text, left_out) == (text, omitted)
@@ -103,7 +104,7 @@ async def test_a_removed_channel_sends_nothing_more(chat):
 
 async def test_only_a_deferred_recipient_gets_a_mail_again(chat, monkeypatch):
     refusal = mail.PartlyRefusedError({"late@x.example": (451, b"later"), "gone@x.example": (500, b"unknown")})
-    monkeypatch.setattr(mail, "send", Mock(side_effect=[refusal, "busy", ""]))
+    monkeypatch.setattr(mail, "send", create_autospec(mail.send, side_effect=[refusal, "busy", ""]))
     chat.channels.configure(Settings(alarms_email_to=["ok@x.example", "late@x.example", "gone@x.example"]))
     await chat.proceed("news")
     for _ in range(6):
@@ -147,10 +148,10 @@ async def test_a_chat_that_fails_keeps_its_news_and_delays_no_other(chat, monkey
 
 
 async def test_a_test_message_names_the_newest_active_alarms_that_it_does_not_have_already(chat, monkeypatch):
-    monkeypatch.setattr(mail, "send", Mock(return_value=""))
+    monkeypatch.setattr(mail, "send", create_autospec(mail.send, return_value=""))
     active = [catalogue.COLLECTOR_OFFLINE.found(f"c{number}") for number in range(STILL_ACTIVE_MAX + 2)]
     chat.channels.stop()
-    chat.channels, last = Channels(Mock(), lambda: active, Mock()), active[-1]
+    chat.channels, last = Channels(Mock(spec=Log), lambda: active, Mock()), active[-1]
     chat.channels.configure(Settings(alarms_email_to=["lead@x.example"]))
     chat.channels.tell([News(last.key, "alarm", last.text, last)])
     chat.tell("hello", state="test")

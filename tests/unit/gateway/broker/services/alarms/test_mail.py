@@ -4,7 +4,7 @@ import dataclasses
 import json
 import smtplib
 import socket
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
@@ -85,7 +85,7 @@ def smtp(monkeypatch):
     smtp.send_message.return_value = {}
     monkeypatch.setattr(smtplib, "SMTP", smtp.plain)
     monkeypatch.setattr(smtplib, "SMTP_SSL", smtp.implicit)
-    monkeypatch.setattr(mail, "trusting", Mock())
+    monkeypatch.setattr(mail, "trusting", create_autospec(mail.trusting))
     return smtp
 
 

@@ -1,7 +1,7 @@
 """The backlog's file across a run of the broker."""
 
 import asyncio
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import Mock, create_autospec
 
 from gateway.broker.services.backlog import backlog_log
 from gateway.broker.services.backlog import service as module
@@ -12,9 +12,9 @@ from tests.support.core.memory import MemoryBroker
 
 
 async def test_a_run_is_dated_in_utc_closes_the_last_backlog_and_compacts_only_after_growth(monkeypatch, tmp_path):
-    monkeypatch.setattr(module, "in_thread", AsyncMock(side_effect=lambda work: work()))
+    monkeypatch.setattr(module, "in_thread", create_autospec(module.in_thread, side_effect=lambda work: work()))
     monkeypatch.setattr(module, "GROWTH_BYTES", 10)
-    monkeypatch.setattr(backlog_log, "compact", Mock(return_value=1000))
+    monkeypatch.setattr(backlog_log, "compact", create_autospec(backlog_log.compact, return_value=1000))
     path, settings = tmp_path / backlog_log.FILE, Settings(data_dir=tmp_path)
     backlog_log.append(path, BacklogLog({"db": [Point(1, 0, 0), Point(2, 5, 50)]}, []))
     service = BacklogRecorder(Mock(utc=lambda: 900, turn=Mock(now=int, router=MemoryBroker().router)), settings)

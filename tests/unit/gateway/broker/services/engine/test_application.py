@@ -11,6 +11,7 @@ import pytest
 from gateway.broker.core.model.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
 from gateway.broker.services.engine import application, driver
 from gateway.broker.services.engine.base.protocol import CursorTaken, EngineDown, EngineRefused, Entry, Record
+from gateway.common.util.log import Log
 from tests.conformance.client import Client
 from tests.support.core.core_rig import connect, session_of
 from tests.unit.gateway.broker.services.engine.engine_gateway import EngineGateway
@@ -251,7 +252,7 @@ class Mocked:
         self.cursor.configure_mock(
             before=(), ack=Mock(), at_end=Mock(), read=Mock(side_effect=lambda *_: self.batches.get())
         )
-        self.client = application.Application("a", self.engine, turn, Mock(), asyncio.Event())
+        self.client = application.Application("a", self.engine, turn, Mock(spec=Log), asyncio.Event())
 
     def event(self, kind, fresh=False):
         self.client.on_event(EngineEvent(kind, "a", ["x"], fresh))

@@ -86,7 +86,7 @@ async def test_state_message_published_at_startup_is_queued_only_for_the_engine(
 
 
 def test_each_new_loss_and_each_replaced_log_is_one_gap(monkeypatch):
-    running, context = Mock(), Context(Mock(), Mock(), rows={CREATED_KEY: b"old"}, recorder=Mock())
+    running, context = Mock(), Context(Mock(), Mock(spec=Log), rows={CREATED_KEY: b"old"}, recorder=Mock())
     monkeypatch.setattr(service, "Driver", lambda *_: running)
     settings = Settings(application_log_engine="nats")
     engine = EngineService(context, settings)
@@ -100,7 +100,7 @@ def test_each_new_loss_and_each_replaced_log_is_one_gap(monkeypatch):
 
 
 def test_return_to_the_local_log_forgets_the_engines_log():
-    context = Context(Mock(), Mock(), rows={CREATED_KEY: b"old"})
+    context = Context(Mock(), Mock(spec=Log), rows={CREATED_KEY: b"old"})
     engine = EngineService(context, Settings())
     assert engine.status() == {"name": "sqlite"}
     context.turn.router.bridge.keep.assert_called_once_with(CREATED_KEY, None, ANY)

@@ -14,6 +14,7 @@ from gateway.broker.services.mapping.service import Mappings
 from gateway.common.base.destinations import MAPPING_ID
 from gateway.common.settings.groups.mapping import mapping_of
 from gateway.common.settings.table import Settings
+from gateway.common.util.log import Log
 from sparkplug._metrics.metric_table import REBIRTH
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import NodeId
@@ -74,7 +75,7 @@ class Rig:
     def start(self):
         broker = self.broker
         turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
-        self.context = Context(turn, Mock(), rows=dict(broker.store.bridge), held=True)
+        self.context = Context(turn, Mock(spec=Log), rows=dict(broker.store.bridge), held=True)
         self.service = Mappings(self.context, Settings())
         self.service.configure(Settings(mapping=ROWS))
         self.reader, self.peer = self.service._reader, Peer(broker, "peer", "spBv1.0/g/#")

@@ -11,6 +11,7 @@ from gateway.broker.services.mapping import service
 from gateway.broker.services.mapping.service import Mappings
 from gateway.common.settings.table import Settings
 from gateway.common.status.inputs import DISCONNECTED
+from gateway.common.util.log import Log
 
 
 def test_device_is_kept_alive_only_by_its_own_input(monkeypatch):
@@ -18,7 +19,7 @@ def test_device_is_kept_alive_only_by_its_own_input(monkeypatch):
     monkeypatch.setattr(service, "Reader", lambda *_: made)
     states = [{"name": "a", "state": "connected"}, {"name": "b", "state": DISCONNECTED}]
     settings = Mock(input=[SimpleNamespace(name=name, topic=f"plc/{name}", tags="xyz") for name in "ab"])
-    Mappings(Context(Mock(), Mock(), service_status=lambda _: states), settings).configure(settings)
+    Mappings(Context(Mock(), Mock(spec=Log), service_status=lambda _: states), settings).configure(settings)
     assert [made.mapper.is_input_up(f"plc/{name}") for name in "abc"] == [True, False, False]
     assert made.mapper.input_tags == {"plc/a": 3, "plc/b": 3}
     assert made.mapper.source_options is settings.source_options
@@ -27,4 +28,4 @@ def test_device_is_kept_alive_only_by_its_own_input(monkeypatch):
 @pytest.mark.parametrize("age", [None, -1, "1h"])
 def test_invalid_age_forgets_nothing(age):
     with pytest.raises(CommandError, match="older_than_ms"):
-        Mappings(Context(Mock(), Mock()), Settings()).command("forget_metrics", {"older_than_ms": age})
+        Mappings(Context(Mock(), Mock(spec=Log)), Settings()).command("forget_metrics", {"older_than_ms": age})

@@ -12,6 +12,7 @@ from gateway.broker.services.replay.direct import GAP_MS, NO_WILL, RETRY_MS, Dir
 from gateway.broker.services.replay.pump import Options, Pump
 from gateway.common.base.ingest_properties import EARLIER
 from gateway.common.status.report import UNSUBSCRIBED
+from gateway.common.util.log import Log
 from gateway.mqtt.packets import Will
 from sparkplug._replay.outbound_session import node_death
 from sparkplug.payload import PayloadError
@@ -29,7 +30,7 @@ WILL = Will(STATE.encode(), OFFLINE, 1, True)
 def rig():
     b = MemoryBroker({"primary_host.id": "h"})
     turn = SimpleNamespace(router=b.router, now=lambda: b.now, time=lambda: b.now, touch=b.pump)
-    pump = Pump(Context(turn, Mock(), lambda _: None), "host", Options(True, 0), {})
+    pump = Pump(Context(turn, Mock(spec=Log), lambda _: None), "host", Options(True, 0), {})
     direct = Direct(pump, "h", False)
     direct.paused = False
     return SimpleNamespace(broker=b, pump=pump, direct=direct)

@@ -14,6 +14,7 @@ from gateway.broker.services.uplink.state_machine import PAUSED
 from gateway.common.settings.groups.replay import AUTO
 from gateway.common.settings.groups.uplink import parsed
 from gateway.common.settings.table import Settings
+from gateway.common.util.log import Log
 from sparkplug.topic import NodeId
 from tests.property.sparkplug.model.peer import Peer
 from tests.support.core.memory import MemoryBroker
@@ -32,7 +33,7 @@ class Rig:
         monkeypatch.setattr(upstream, "HostWatch", self.new_watch)
         monkeypatch.setattr(Pump, "start", Mock())
         turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
-        self.context = Context(turn, Mock())
+        self.context = Context(turn, Mock(spec=Log))
         self.context.service_status = lambda _: [
             {"name": name, "state": state, "remote_client_id": name} for name, state in self.states.items()
         ]

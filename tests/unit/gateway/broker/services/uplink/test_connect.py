@@ -6,7 +6,7 @@ import ssl
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock, Mock, call
+from unittest.mock import Mock, call, create_autospec
 
 import pytest
 import trustme
@@ -185,8 +185,12 @@ def test_connection_errors_are_described_in_one_line() -> None:
 @pytest.mark.parametrize(("second", "refused"), [(DialError("TCP", "no"), True), (DialError("TLS", "reset"), False)])
 async def test_furthest_attempt_is_reported_and_is_lasting_only_if_no_other_may_succeed(monkeypatch, second, refused):
     candidates = [Mock(ip="127.0.0.1"), Mock(ip="127.0.0.2")]
-    monkeypatch.setattr(connect, "resolve", AsyncMock(return_value=candidates))
-    monkeypatch.setattr(connect, "_connected", AsyncMock(side_effect=[DialError("TLS", "expired", True), second]))
+    monkeypatch.setattr(connect, "resolve", create_autospec(connect.resolve, return_value=candidates))
+    monkeypatch.setattr(
+        connect,
+        "_connected",
+        create_autospec(connect._connected, side_effect=[DialError("TLS", "expired", True), second]),
+    )
     error = await failure("mqtt://127.0.0.1:1")
     assert (error.why, error.refused) == ("expired", refused)
     assert all(candidate.failed.called for candidate in candidates)

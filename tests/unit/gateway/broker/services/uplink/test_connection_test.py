@@ -3,7 +3,7 @@
 import asyncio
 import base64
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, create_autospec
 
 import pytest
 
@@ -125,7 +125,7 @@ class MockBroker:
         self.sent, self.steps, self.refuses, self.properties = [], {}, refuses, None
         self.client = AsyncMock(send=self.sent.append, write=Mock(), expect=self.expect, closed=asyncio.Event())
         monkeypatch.setattr(connection_test, "SmallClient", lambda *_: self.client)
-        monkeypatch.setattr(connection_test, "dial", AsyncMock(return_value=Mock()))
+        monkeypatch.setattr(connection_test, "dial", create_autospec(connection_test.dial, return_value=Mock()))
 
     async def expect(self, step, kind):
         if kind is Connack:

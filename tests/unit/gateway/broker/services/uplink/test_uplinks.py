@@ -13,6 +13,7 @@ from gateway.broker.services.uplink.saved_state import SavedState
 from gateway.broker.services.uplink.uplinks import Uplinks, orphan_rows
 from gateway.common.settings.groups.uplink import UplinkRow, parsed
 from gateway.common.settings.table import Settings
+from gateway.common.util.log import Log
 from gateway.mqtt.packets import Unsubscribe
 from tests.support.uplink.mock_remote import FakeRemote
 from tests.unit.gateway.broker.services.uplink.uplink_gateway import Gateway
@@ -145,7 +146,7 @@ async def test_end_of_safe_mode_resumes_only_the_uplinks_that_nobody_paused(tmp_
         uplinks, "Supervisor", lambda row, site, paused, held: made.setdefault(row.name, Mock(row=row, held=held))
     )
     (tmp_path / "uplinks.json").write_text('{"id": "gw", "paused": ["b"]}')
-    context, rows = Context(Mock(), Mock(), held=True), [row(Mock(port=1), name) for name in "abc"]
+    context, rows = Context(Mock(), Mock(spec=Log), held=True), [row(Mock(port=1), name) for name in "abc"]
     service = Uplinks(context, Settings(data_dir=tmp_path))
     for context.held, wanted in [(True, rows[:2]), (True, rows[:2]), (False, rows[:2]), (False, rows[1:])]:
         service.configure(Settings(uplink=wanted))
@@ -160,7 +161,7 @@ async def test_end_of_safe_mode_resumes_only_the_uplinks_that_nobody_paused(tmp_
 def test_rename_applies_only_if_the_next_settings_replace_the_name(tmp_path, monkeypatch, versions, is_renamed):
     monkeypatch.setattr(uplinks, "Site", Mock())
     monkeypatch.setattr(uplinks, "Supervisor", lambda row, *_: Mock(row=row))
-    service = Uplinks(Context(Mock(), Mock()), Settings(data_dir=tmp_path))
+    service = Uplinks(Context(Mock(), Mock(spec=Log)), Settings(data_dir=tmp_path))
     service.apply([row(Mock(port=1), "a")], 0)
     service.command("uplink_rename", {"name": "a", "to": "b"})
     for names in versions:

@@ -1,6 +1,6 @@
 """A row is corrupt only if two reads agree."""
 
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
@@ -11,7 +11,11 @@ from gateway.broker.store.db.records import Stored, read_records
 
 def test_row_that_reads_differently_each_time_is_kept(monkeypatch):
     monkeypatch.setattr(
-        records, "_read", Mock(side_effect=[Stored(b"", b"a"), Stored(b"", b"b"), Stored(b"", b"a"), Stored(b"good")])
+        records,
+        "_read",
+        create_autospec(
+            records._read, side_effect=[Stored(b"", b"a"), Stored(b"", b"b"), Stored(b"", b"a"), Stored(b"good")]
+        ),
     )
     with pytest.raises(ReadError):
         read_records(Mock(), 1)

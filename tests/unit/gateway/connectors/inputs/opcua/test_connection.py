@@ -3,7 +3,7 @@
 import contextlib
 import hashlib
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, create_autospec
 from urllib.parse import urlparse
 
 import pytest
@@ -34,7 +34,11 @@ def client(monkeypatch):
     made.server_policy = lambda _: made._policy_ids[0]
     monkeypatch.setattr(connection, "Client", lambda *_: made)
     monkeypatch.setattr(connection, "_first_cert_from_chain", bytes)
-    monkeypatch.setattr(connection.identity, "load", Mock(side_effect=OSError("got past the trust")))
+    monkeypatch.setattr(
+        connection.identity,
+        "load",
+        create_autospec(connection.identity.load, side_effect=OSError("got past the trust")),
+    )
     return made
 
 

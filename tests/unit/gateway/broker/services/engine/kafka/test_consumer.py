@@ -1,7 +1,7 @@
 """Tracking of uncommitted records. The system tests cover the cursor against a real Kafka."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, create_autospec
 
 import pytest
 from aiokafka import TopicPartition
@@ -109,7 +109,7 @@ class Reading:
 @pytest.fixture
 async def reading(monkeypatch):
     reading = Reading()
-    monkeypatch.setattr(consumer, "consumer_of", AsyncMock(return_value=reading.kafka))
+    monkeypatch.setattr(consumer, "consumer_of", create_autospec(consumer.consumer_of, return_value=reading.kafka))
     await reading.cursor.open()
     return reading
 

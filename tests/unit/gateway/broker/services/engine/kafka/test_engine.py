@@ -1,7 +1,7 @@
 """One application's topic neither blocks nor loses the records of another. Kafka is a mock."""
 
 import asyncio
-from unittest.mock import ANY, AsyncMock, Mock
+from unittest.mock import ANY, AsyncMock, Mock, create_autospec
 
 import pytest
 
@@ -163,7 +163,9 @@ async def test_each_chunk_is_confirmed_even_if_nobody_reads_it(rig):
 
 @pytest.mark.parametrize("fresh", [False, True])
 async def test_only_a_clean_start_moves_the_offset_of_a_reader_and_its_new_filters_apply(rig, monkeypatch, fresh):
-    monkeypatch.setattr(consumer, "consumer_of", AsyncMock(side_effect=EngineDown("the reader retries")))
+    monkeypatch.setattr(
+        consumer, "consumer_of", create_autospec(consumer.consumer_of, side_effect=EngineDown("the reader retries"))
+    )
     await rig.engine.forget("b", False)
     cursor = await rig.engine.open("a", ["both"], False, fresh)
     await rig.append(1)

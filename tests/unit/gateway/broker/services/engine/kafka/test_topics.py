@@ -1,7 +1,7 @@
 """The settings and offsets of Kafka topics. Kafka is a mock."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, call
+from unittest.mock import AsyncMock, call, create_autospec
 
 import pytest
 from aiokafka import TopicPartition
@@ -40,7 +40,7 @@ def test_batch_must_fit_both_size_limits():
 def kafka(monkeypatch):
     kafka = AsyncMock()
     monkeypatch.setattr(topics, "AIOKafkaAdminClient", lambda **_: kafka)
-    monkeypatch.setattr(topics, "consumer_of", AsyncMock(return_value=kafka))
+    monkeypatch.setattr(topics, "consumer_of", create_autospec(topics.consumer_of, return_value=kafka))
     return kafka
 
 
