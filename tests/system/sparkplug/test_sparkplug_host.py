@@ -28,7 +28,8 @@ from tests.support.sparkplug.replay_rig import control
 from tests.support.uplink.wan import Wan
 
 NODES = ("Plant/free", "Plant/bound")  # the second has a primary host
-KEEP_ALIVE_S = 3
+KEEP_ALIVE_S = 60  # so that a busy machine ends no connection
+SHORT_KEEP_ALIVE_S = 3  # where only the keep alive can reveal the fault
 MODES = pytest.mark.parametrize("history", ["in_order", "live_first"])
 # Tahu's edge node sends datatypes in data, and the gateway forwards them.
 OF_THE_SOURCE = {"tck-id-payloads-metric-datatype-not-req"}
@@ -132,7 +133,7 @@ class TahuPlant:
         """Wait, up to the documented limit, until the host marks both nodes offline."""
         await until(
             lambda: {event.source for event in self.host.of("offline", since=since)} == set(NODES),
-            timeout_s=1.5 * KEEP_ALIVE_S + 10,
+            timeout_s=1.5 * SHORT_KEEP_ALIVE_S + 10,
         )
 
     async def restart_host(self) -> None:
@@ -214,7 +215,7 @@ async def test_host_gets_all_values_after_a_wan_cut(tmp_path: Path, history: str
 @pytest.mark.sample("in_order")
 @MODES
 async def test_host_gets_all_values_after_a_silent_wan_loss(tmp_path: Path, history: str) -> None:
-    async with central(tmp_path, history, version="3.1.1") as plant:
+    async with central(tmp_path, history, version="3.1.1", keep_alive=SHORT_KEEP_ALIVE_S) as plant:
         since = len(plant.host.events)
         plant.wan.fail(silently=True)
         offline = asyncio.create_task(plant.marked_offline(since))
@@ -250,8 +251,8 @@ async def test_replay_window_is_resent_to_a_host_that_hung_and_restarted(tmp_pat
         plant.host.signal(signal.SIGSTOP)
         await until(plant.host.is_stopped)
         await plant.count_unseen()
+        await until(lambda: plant.replay()["sent_live"] > sent)
         await asyncio.sleep(1.5)  # the broker confirms what the host never reads
-        assert plant.replay()["sent_live"] > sent
         await plant.host.kill()
         await plant.restart_host()
         await plant.recovers()
