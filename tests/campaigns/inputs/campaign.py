@@ -16,11 +16,16 @@ DATING_MS = 10_000  # how far from its step a value may be dated, if its source 
 class Campaign:
     """``time_error`` is the expected time of a value minus that of its step, or None if the source time is unusable."""
 
-    def __init__(self, plant, server, options, tags="--folder Line", time_error=0):
+    def __init__(self, plant, server, options, tags="--folder Line", time_error=0, timeout_s=2):
         self.plant, self.server, self.time_error = plant, server, time_error
         self.relay = plant.enter_context(Relay("127.0.0.1", server.port))
         self.strikes, self.server_down = [], []  # periods
-        plant.add_input_with_retries(f"plc opc.tcp://127.0.0.1:{self.relay.port} {tags} --timeout 2 {options}")
+        # The faults need a short timeout, which browsing the folder could miss on a busy machine.
+        plant.run(f"input add plc opc.tcp://127.0.0.1:{self.relay.port} {tags} --timeout 30 {options}")
+        plant.reaches("connected")
+        first_pid = plant.status()["pid"]
+        plant.run(f"input set plc --timeout {timeout_s} --json")
+        plant.until(lambda: plant.status()["pid"] != first_pid, "the input restarts with the short timeout")
         plant.reaches("connected")
         self.begin = utc_ms()
         self.await_new_value()

@@ -27,11 +27,10 @@ def start_campaign(plant, world):
     print(world)
     server = plant.enter_context(world.make_server(plant.folder / "opcua"))
     options = encrypted(server) if hasattr(server, "fingerprint") else "--security none --sampling 0"
-    if world.server is Milo:
-        options += " --timeout 10"  # a JVM's first handshake takes seconds
     if world.server is Gopcua:
         options = "--security none --interval 100ms"
-    return Campaign(plant, server, options, world.tags(plant.folder), world.time_error)
+    timeout_s = 10 if world.server is Milo else 2  # a JVM's first handshake takes seconds
+    return Campaign(plant, server, options, world.tags(plant.folder), world.time_error, timeout_s)
 
 
 def check_gaps(campaign, world):

@@ -18,15 +18,6 @@ class InputGateway(ConfiguredGateway):
         self._file, self._unread, self.values = self.enter_context(self._received.open()), "", []
         self.until(lambda: "inputs/#" in self.run("sessions show historian", None).out, "the historian subscribes")
 
-    def add_input_with_retries(self, arguments):
-        """Add an input with a short ``--timeout``, which the command's trial read can miss on a busy machine."""
-        for _ in range(3):
-            result = self.run(f"input add {arguments}", None)
-            if result.code == 0 or "no answer" not in result.err:
-                break
-        assert result.code == 0, result
-        return result
-
     def status(self, name="plc"):
         return next(row for row in self.ask("status")["inputs"] if row["name"] == name)
 

@@ -53,7 +53,7 @@ def test_each_table_type_and_word_order_reaches_the_historian_and_only_reads_are
 
 def test_a_silent_unit_and_an_unreachable_one_cost_only_their_own_tags(plant, modbus):
     tags = "--tag a=40050 --tag b=40050,unit_id=2 --tag c=40050,unit_id=3"
-    out = plant.add_input_with_retries(f"plc {modbus.address} --timeout 2 {tags}").out
+    out = plant.run(f"input add plc {modbus.address} --timeout 2 {tags}").out
     assert "no answer" in out and "does not answer the gateway" in out
     plant.until(plant.received, "values arrive")
     assert latest(plant) == {"a": 49, "b": "bad", "c": "bad"}
@@ -68,7 +68,7 @@ def test_a_slow_device_a_restart_and_a_hung_input_are_interruptions(plant, modbu
     def causes():
         return {one["cause"] for one in plant.json("report --source input:plc")["interruptions"]}
 
-    plant.add_input_with_retries(f"plc {modbus.address} --interval 200ms --timeout 2 --tag polls=40100")
+    plant.run(f"input add plc {modbus.address} --interval 200ms --timeout 2 --tag polls=40100")
     plant.run(f"input add other {modbus.address} --tag a=40050")
     modbus.delay(700)
     plant.until(lambda: "missed_polls" in causes(), "the report has the missed polls")

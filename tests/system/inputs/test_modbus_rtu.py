@@ -59,7 +59,7 @@ async def test_stray_bytes_and_damaged_answers_cost_no_value_and_no_timeout(rtu,
     receive, flipped_bits = Channel.data_received, itertools.cycle([1, 0, 0])
     monkeypatch.setattr(Channel, "data_received", with_noise)
     tags = {line: value for line, value in TAGS.items() if value != "no answer"}
-    device = device_of(row_of("line", rtu.address, "\n".join(["name,address,type", *tags])), None, False)
+    device = device_of(row_of("line", rtu.address, "\n".join(["name,address,type", *tags]), timeout="30s"), None, False)
     await device.connect()
     try:
         samples, poll = await device.test()
@@ -73,7 +73,7 @@ def test_a_slow_device_mixes_up_no_values_and_a_replugged_adapter_resumes(plant,
     def latest():
         return {value["name"]: value["value"] for value in plant.received()}
 
-    plant.add_input_with_retries(f"line {rtu.address} --interval 200ms --timeout 1 --tag a=40002 --tag b=40050")
+    plant.run(f"input add line {rtu.address} --interval 200ms --timeout 1 --tag a=40002 --tag b=40050")
     assert "a port that no other input has" in plant.run(f"input add other {rtu.address} --tag c=40001", 2).err
     plant.until(plant.received, "values arrive")
     rtu.delay(1300)

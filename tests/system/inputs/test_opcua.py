@@ -17,6 +17,7 @@ from tests.support.mqtt.wire import Wire
 from tests.support.peers.plc import SINCE, Gopcua
 from tests.support.peers.required import require
 
+PATIENT = "--timeout 30"  # no test here needs a timeout, and a busy machine can exceed the default
 TYPES = {
     "Float": (21.3, 192),
     "Bool": (True, 192),
@@ -46,7 +47,7 @@ READING = {
 def test_from_the_first_connection_to_removal(plant, node_opcua):
     server = node_opcua(distrusts=True)
     (plant.folder / "password").write_text("s3cret-word")
-    add = f"input add plc {server.address} --folder Types --user lab --password-file password"
+    add = f"input add plc {server.address} --folder Types --user lab --password-file password {PATIENT}"
     trust = f"--trust {server.fingerprint()}"
     assert trust in plant.run(add, 1).err
     assert "has changed" in plant.run(f"{add} --trust {'0' * 64}", 1).err
@@ -54,8 +55,11 @@ def test_from_the_first_connection_to_removal(plant, node_opcua):
     (rejected,) = (server.data_dir / "pki/rejected").iterdir()
     assert plant.json("input certificate")["pem"].split() == rejected.read_text().split()
     server.trust_rejected()
-    assert "check the user and the password" in plant.run(f"input browse {server.address} {trust} --user eve", 1).err
-    assert "Types" in plant.run(f"input browse {server.address} {trust}").out
+    assert (
+        "check the user and the password"
+        in plant.run(f"input browse {server.address} {trust} {PATIENT} --user eve", 1).err
+    )
+    assert "Types" in plant.run(f"input browse {server.address} {trust} {PATIENT}").out
     assert "s3cret" not in plant.config.read_text()
 
     plant.run(f"{add} {trust}")
@@ -101,7 +105,7 @@ def test_a_new_program_a_night_and_a_new_gateway(plant, node_opcua):
         return report["verdict"], {gap["cause"] for gap in report["gaps"]}, plant.reasons()
 
     server = node_opcua()
-    plant.run(f"input add plc {server.address} --folder Line --trust {server.fingerprint()}")
+    plant.run(f"input add plc {server.address} --folder Line --trust {server.fingerprint()} {PATIENT}")
     plant.gets_newer_than(utc_ms())
     os.kill(server.pid, signal.SIGUSR2)
     plant.until(lambda: any(not one["quality"] for one in plant.received()), "the nodes are deleted")
@@ -126,7 +130,7 @@ def test_logins_by_certificate_and_without_encryption(plant, node_opcua):
     (plant.folder / "password").write_text("s3cret-word")
     make = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=lab -keyout user.key -out user.crt"
     subprocess.run(make.split(), cwd=plant.folder, check=True, capture_output=True)
-    test, trust = f"input test {server.address} --tag 'a=ns=1;s=Float'", f"--trust {server.fingerprint()}"
+    test, trust = f"input test {server.address} --tag 'a=ns=1;s=Float' {PATIENT}", f"--trust {server.fingerprint()}"
     login = "--user lab --password-file password"
     for options in (
         "--user-certificate user.crt --user-key user.key",
@@ -142,7 +146,7 @@ def test_logins_by_certificate_and_without_encryption(plant, node_opcua):
 def test_a_server_without_encryption_needs_security_none(plant):
     require(missing=Gopcua.missing())
     server = plant.enter_context(Gopcua(plant.folder / "opcua"))
-    test = f"input test {server.address} --tag 'a=ns=1;s=v0' --trust {'0' * 64}"
+    test = f"input test {server.address} --tag 'a=ns=1;s=v0' --trust {'0' * 64} {PATIENT}"
     assert "use --security none" in plant.run(test, 1).err
 
 

@@ -129,9 +129,7 @@ def test_values_reach_the_historian_through_a_stall_and_a_restart(plant, snap7):
         return [(value["value"], value.get("repeat", False)) for value in plant.received()]
 
     tag = "--tag Speed=%DB2.DBW200,type=Int,scale=0.5,unit=rpm"
-    added = plant.add_input_with_retries(
-        f"plc {snap7.address} --interval 200ms --timeout 2 --changes-only --repeat 1s {tag}"
-    )
+    added = plant.run(f"input add plc {snap7.address} --interval 200ms --timeout 2 --changes-only --repeat 1s {tag}")
     assert "DB2 byte 200, Int" in added.out
     plant.until(lambda: readings()[-1:] == [(50, True)], "the unchanged value is repeated")
     assert "repeat" not in plant.received()[0]
