@@ -25,6 +25,7 @@ class Action(NamedTuple):
 
     operation: Operation[Any, Any]
     done: str = ""  # the notice after success
+    argument: str = ""  # the operation's parameter that gets the button's name
 
 
 ACTIONS: Final = {
@@ -33,6 +34,7 @@ ACTIONS: Final = {
     "restart": Action(machine.restart, "The gateway service restarts now."),
     "reboot": Action(machine.reboot, "The gateway reboots now."),
     "rollback": Action(updates.rollback, "The previous version starts at the next boot."),
+    "distrust": Action(updates.distrust, "The gateway no longer installs updates of that CA.", "fingerprint"),
 }
 
 
@@ -50,8 +52,9 @@ class ManagePages:
             action = ACTIONS.get(form.get("action", ""))
             if action is None:
                 return PlainTextResponse("no such action\n", 400)
+            arguments = {action.argument: form.get("name", "")} if action.argument else {}
             try:
-                outcome = await self._state.runner.run(action.operation, with_host(caller, request), {})
+                outcome = await self._state.runner.run(action.operation, with_host(caller, request), arguments)
             except HttpError as error:
                 values["fault"], status = str(error), error.status
             else:
@@ -135,6 +138,7 @@ class ManagePages:
         return {
             "ca": await self._read(certificates.ca, caller),
             "update": await self._read(updates.status, caller),
+            "authorities": await self._read(updates.trusted, caller) or [],
             "files": await self._read(certificates.uploads, caller) or [],
             "changes": [row | {"time": clock_of(row["time_ms"] or 0)} for row in reversed(changes)],
         }

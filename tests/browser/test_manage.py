@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
+from gateway.appliance.image.keys import create_signing, fingerprint
 from gateway.appliance.updates.update_history import Version
 from gateway.broker.store.db.migrations import MIGRATIONS, SCHEMA
 from tests.browser import chromium
 from tests.browser.conftest import visit
 from tests.browser.pages import see, serious
-from tests.support.appliance.signed_bundles import authority, bundle, needs_rauc
+from tests.support.appliance.signed_bundles import bundle, needs_rauc
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
 from tests.support.process.managed_gateway import PASSWORD, managed
@@ -96,11 +97,18 @@ def test_new_gateway_is_set_up_and_updated_in_the_browser(browser: Any, tmp_path
         page.get_by_label("PEM file").set_input_files(gateway.ca)
         submit("Upload the file", {}, "certs/ca.crt")
         new = Version("1.3.0", SCHEMA, MIGRATIONS[-1][1])
-        for keys, expected in ((authority(tmp_path / "theirs"), "signature"), (gateway.keys, "1.3.0 is installed")):
-            file = bundle(tmp_path / f"{keys.name}.raucb", keys, new, root=b"new root")
-            page.get_by_label("Signed bundle").set_input_files(file)
-            submit("Install the update", {}, expected)
+        theirs = create_signing(tmp_path / "theirs")
+        file = bundle(tmp_path / "theirs.raucb", theirs.folder, new, root=b"new root")
+        page.get_by_label("Signed bundle").set_input_files(file)
+        submit("Install the update", {}, "does not trust the CA")
+        for certificate, expected in ((theirs.certificate, "root CA"), (theirs.authority, "now trusts")):
+            page.get_by_label("Another publisher's CA").set_input_files(certificate)
+            submit("Trust this CA", {}, expected)
+        submit("Install the update", {}, "1.3.0 is installed")
         assert (gateway.system.root / "dev/sdx3").read_bytes().startswith(b"new root")
+        leave_for("/system")
+        submit(f"Stop trusting {fingerprint(theirs.authority)}", {}, "no longer installs updates")
+        assert page.get_by_role("button", name="Stop trusting").count() == 0
 
         leave_for("/users/remove?name=plc")
         submit("Remove the account", {}, "plc is removed")

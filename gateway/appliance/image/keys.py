@@ -4,11 +4,9 @@ A gateway takes updates only from the CA of its image, so a build never replaces
 The keys are in ``lasting_folder()``. Up to 0.6.0 they were beside the images, in a folder that the system cleans up.
 """
 
-import hashlib
 import os
 import secrets
 import shutil
-import ssl
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -18,6 +16,7 @@ from typing import Final
 from gateway.appliance.image.build_tools import environment, run
 from gateway.appliance.image.plan import BuildError
 from gateway.appliance.image.signing import Signing, open_signing
+from gateway.common.util.fingerprint import fingerprint as fingerprint_of_der
 
 FOLDER_VARIABLE: Final = "FOREBAY_SIGNING"
 _DAYS: Final = "7305"  # 20 years
@@ -127,21 +126,20 @@ def _issue_signer(signing: Signing, authority_key: Path) -> None:
 
 @contextmanager
 def _new_folder(folder: Path) -> Iterator[Signing]:
-    """Yield a private temporary folder, which becomes ``folder`` once it is complete. Raises BuildError."""
-    try:
-        if folder.exists() and any(folder.iterdir()):
-            raise BuildError(f"{folder}: is not empty, and keys are never replaced")
-        folder.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=folder.parent) as parent:
-            unfinished = Path(parent, folder.name)
-            unfinished.mkdir(mode=0o700)
-            yield Signing(unfinished)
-            unfinished.rename(folder)
-    except OSError as error:
-        raise BuildError(f"{folder}: cannot be created: {error}") from None
+    """Yield a private temporary folder, which becomes ``folder`` once it is complete.
+
+    Raises BuildError and OSError.
+    """
+    if folder.exists() and any(folder.iterdir()):
+        raise BuildError(f"{folder}: is not empty, and keys are never replaced")
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder.parent) as parent:
+        unfinished = Path(parent, folder.name)
+        unfinished.mkdir(mode=0o700)
+        yield Signing(unfinished)
+        unfinished.rename(folder)
 
 
 def fingerprint(certificate: Path) -> str:
     """Return the SHA-256 fingerprint of a file's first certificate, as openssl prints it. Raises BuildError."""
-    text = run(["openssl", "x509", "-in", certificate], environment(0)).decode()
-    return hashlib.sha256(ssl.PEM_cert_to_DER_cert(text)).digest().hex(":").upper()
+    return fingerprint_of_der(run(["openssl", "x509", "-in", certificate, "-outform", "DER"], environment(0)))

@@ -3,15 +3,18 @@
 from typing import final
 
 from gateway.appliance.pair import trial, updating
+from gateway.appliance.updates import authorities
 from gateway.appliance.updates.bundle import Bundle
 from gateway.appliance.updates.update_steps import Updates
 from gateway.appliance.updates.updater import Progress, Updater
-from gateway.common.installation.slots import SWITCHING
+from gateway.common.installation.slots import SWITCHING, Appliance
 
 
 @final
 class PairUpdater(Updater):
     def _install(self, updates: Updates, bundle: Bundle, no_rollback: bool, progress: Progress) -> None:
+        if stored := authorities.stored_pem(updates.where):  # the standby may have been away when a CA was added
+            updating.store_authorities_on_standby(stored)
         if updating.install_on_standby(bundle, no_rollback, progress):
             super()._install(updates, bundle, no_rollback, progress)
         else:
@@ -22,6 +25,10 @@ class PairUpdater(Updater):
             return super()._roll_back(updates, data_min_reader, progress)
         self._stay(updates)
         return updates.where.version
+
+    def _store_authorities(self, where: Appliance, text: str) -> None:
+        updating.store_authorities_on_standby(text)
+        super()._store_authorities(where, text)
 
     def gateway_problem(self, wait_s: float) -> str:
         return trial.trial_problem(super().gateway_problem, wait_s)

@@ -12,6 +12,7 @@ from gateway.appliance.pair.channel import Channel, Handler
 from gateway.appliance.pair.link import Ends, ends_of
 from gateway.appliance.provisioning import pair_section
 from gateway.appliance.provisioning.boot_steps import PLACES
+from gateway.appliance.updates import authorities
 from gateway.appliance.updates.bundle import Bundle
 from gateway.appliance.updates.update_history import CONFIRMED, release_numbers
 from gateway.appliance.updates.update_steps import download_path, forget_download
@@ -22,6 +23,7 @@ from gateway.common.status.pair import ABSENT, ACTIVE, PairStatus
 from gateway.common.util.files import make_folder
 
 FIRST_RELEASE: Final = "0.6.0"  # an earlier one would grow the data partition over the volume
+FIRST_WITH_AUTHORITIES: Final = "0.7.0"  # an earlier one trusts only the CA of its image
 TRIAL_S: Final = 2400.0  # an unconfirmed version reboots after 30 minutes
 POLL_S: Final = 5.0
 
@@ -62,6 +64,17 @@ def roll_back_standby(data_min_reader: int, can_roll_back: bool, progress: Progr
             raise OSError(f"standby: {error}") from error
         _wait_for_standby(progress)
     return own >= other
+
+
+def store_authorities_on_standby(text: str) -> None:
+    """Give the standby, if there is one, the CAs whose updates this box installs."""
+    pair = _with_standby()
+    if pair is None or release_numbers(pair["other"]["version"]) < release_numbers(FIRST_WITH_AUTHORITIES):
+        return
+    try:
+        channel.ask(own_ends(), "store_authorities", text=text)
+    except OSError as error:
+        raise OSError(f"standby: {error}") from error
 
 
 def _with_standby() -> PairStatus | None:
@@ -125,6 +138,11 @@ def _roll_back(active: Channel, request: dict[str, Any]) -> None:
     _reboot(active)
 
 
+def _store_authorities(active: Channel, request: dict[str, Any]) -> None:
+    authorities.store(appliance(ROOT), request["text"])
+    active.send()
+
+
 def _reboot(active: Channel) -> None:
     with contextlib.suppress(OSError):  # the caller may have given up
         active.send()
@@ -135,5 +153,6 @@ def _reboot(active: Channel) -> None:
 STANDBY_HANDLERS: Final[dict[str, Handler]] = {
     "install": _install,
     "rollback": _roll_back,
+    "store_authorities": _store_authorities,
     "update_status": lambda active, _: active.send(**Updater().status()),
 }

@@ -89,7 +89,13 @@ def _reason(output: str) -> str:
     """Extract rauc's error from the last line of its output."""
     lines = [line for line in output.splitlines() if line.strip()]
     last = re.sub(r"^.*?\d\d:\d\d:\d\d\.\d+:\s*", "", lines[-1]) if lines else "rauc failed"
-    return " ".join(last.split())
+    reason = " ".join(last.split())
+    if "unable to get local issuer certificate" in reason:
+        return (
+            "signature verification failed: this gateway does not trust the CA that signed the bundle. If you trust "
+            "its publisher, add the publisher's CA under System, or with forebay update trust FILE"
+        )
+    return reason
 
 
 def root_hash(path: Path, count: int, salt: bytes) -> bytes:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from gateway.appliance.updates import authorities
 from gateway.appliance.updates.bundle import BundleError
 from gateway.common.installation.slots import SLOTS, Appliance
 from gateway.common.util.files import locked, replace
@@ -14,7 +15,7 @@ MOUNTS: Final = "run/rauc"
 BUNDLE: Final = f"{MOUNTS}/bundle"  # where a bundle is mounted while it is installed
 CONF: Final = "etc/rauc/system.conf"
 BACKEND: Final = "/usr/lib/forebay/rauc-backend"
-KEYRING: Final = "etc/rauc/keyring.pem"
+KEYRING: Final = "etc/rauc/trusted.pem"  # written at each use, like the configuration
 _PROGRESS: Final = re.compile(r"^\s*(\d+)%\s*(.*)$")
 
 
@@ -42,10 +43,14 @@ bootloader-custom-backend={BACKEND}
 
 
 def write_conf(where: Appliance) -> Path:
-    """Write the configuration, which RAUC's service reads once at its start. Raises OSError."""
+    """Write the configuration and the keyring. Raises OSError.
+
+    RAUC's service reads the configuration once at its start, and the keyring for each bundle.
+    """
     path = where.root / CONF
     where.state_dir.mkdir(parents=True, exist_ok=True)
     with locked(path):
+        replace(where.root / KEYRING, authorities.trusted_pem(where).encode(), 0o644)
         replace(path, system_conf(where).encode(), 0o644)
     return path
 

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from gateway.appliance import systemd
-from gateway.appliance.updates import network_check, rauc, update_sources
+from gateway.appliance.updates import authorities, network_check, rauc, update_sources
+from gateway.appliance.updates.authorities import AuthorityError
 from gateway.appliance.updates.bundle import Bundle, BundleError, read_bundle
 from gateway.appliance.updates.health import wait_for_health
 from gateway.appliance.updates.systemd_boot import LoaderError
@@ -19,9 +20,9 @@ from gateway.appliance.updates.update_steps import LEAVE, Updates, Verdict, down
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.broker.store.db.migrations import MIN_READER, SCHEMA, min_reader_of
 from gateway.broker.store.space import Room, room_of
-from gateway.common.installation.slots import SWITCHING, TRIAL, NoApplianceError, appliance
+from gateway.common.installation.slots import SWITCHING, TRIAL, Appliance, NoApplianceError, appliance, require_data
 from gateway.common.settings.table import Settings, SettingsError, Sources, load
-from gateway.common.status.appliance import NextBoot, UpdateCheck, UpdateStatus
+from gateway.common.status.appliance import NextBoot, UpdateAuthority, UpdateCheck, UpdateStatus
 from gateway.common.system.clock import utc_now
 from gateway.common.system.impersonate import as_owner_of
 
@@ -42,7 +43,7 @@ class UpdateError(Exception):
 def _translated() -> Iterator[None]:
     try:
         yield
-    except (BundleError, LoaderError, NoApplianceError, SourceError) as error:
+    except (AuthorityError, BundleError, LoaderError, NoApplianceError, SourceError) as error:
         raise UpdateError(str(error)) from None
     except OSError as error:
         raise UpdateError(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from None
@@ -92,6 +93,23 @@ class Updater:
         """A standby has no store, and is told the ``data_min_reader``."""
         with self._exclusive() as updates, self._switching():
             return {"boots_next": self._roll_back(updates, data_min_reader or self._data_min_reader(), progress)}
+
+    def trusted(self) -> list[UpdateAuthority]:
+        """List the CAs whose updates are installed."""
+        with _translated():
+            return authorities.listing(appliance(self._root))
+
+    def trust(self, certificate_file: bytes) -> UpdateAuthority:
+        """Also install the updates of the CA in this file."""
+        with self._exclusive() as updates:
+            certificate = authorities.parse(certificate_file)
+            self._store_authorities(updates.where, authorities.with_added(updates.where, certificate))
+        added = authorities.describe(certificate)["fingerprint"]
+        return next(authority for authority in self.trusted() if authority["fingerprint"] == added)
+
+    def distrust(self, fingerprint: str) -> None:
+        with self._exclusive() as updates:
+            self._store_authorities(updates.where, authorities.without(updates.where, fingerprint))
 
     def gateway_problem(self, wait_s: float) -> str:
         """Return "" as soon as this machine's gateway is healthy, or else why it is not."""
@@ -147,12 +165,17 @@ class Updater:
             systemd.reboot()
 
     def _install(self, updates: Updates, bundle: Bundle, no_rollback: bool, progress: Progress) -> None:
-        """The updater of a pair extends this step, ``_roll_back`` and ``gateway_problem``."""
+        """The updater of a pair extends this step, ``_roll_back``, ``_store_authorities`` and ``gateway_problem``."""
         network_check.remember(self._root, updates.where.state_dir, updates.where.boot_id)
         updates.install(bundle, no_rollback, progress)
 
     def _roll_back(self, updates: Updates, data_min_reader: int, progress: Progress) -> str:
         return updates.roll_back(data_min_reader)
+
+    def _store_authorities(self, where: Appliance, text: str) -> None:
+        require_data(where)
+        authorities.store(where, text)
+        rauc.write_conf(where)
 
     def _updates(self) -> Updates:
         where = appliance(self._root)

@@ -1,5 +1,6 @@
 """``forebay update``: A/B updates with automatic rollback."""
 
+import io
 import json
 import sys
 import time
@@ -17,7 +18,8 @@ from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import ConfigOption, DataDirOption
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.target import chosen_remote
-from gateway.cli.common.terminal import JsonOption, bar, shown
+from gateway.cli.common.terminal import JsonOption, YesOption, bar, shown
+from gateway.cli.common.terminal import confirm as ask
 from gateway.cli.common.transfer import open_upload
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.manage.operation import Operation
@@ -124,6 +126,67 @@ def rollback(cli: Invocation, reboot: RebootOption = False, *, root: RootOption 
     cli.say(f"version {version} boots next", boots_next=version)
     if reboot:
         _reboot(root)
+
+
+@command(app)
+def trusted(cli: Invocation, *, root: RootOption = ROOT) -> None:
+    """List the CAs whose updates the gateway installs."""
+    if (remote := chosen_remote()) is not None:
+        found = remote.call(updates.trusted)
+    else:
+        with _local(root) as updater:
+            found = updater.trusted()
+    if cli.as_json:
+        typer.echo(json.dumps(found, indent=2))
+        return
+    for authority in found:
+        typer.echo(shown(authority["name"] + (" (built in)" if authority["built_in"] else "")))
+        typer.echo(shown(f"  {authority['fingerprint']}"))
+
+
+@command(app)
+def trust(
+    cli: Invocation,
+    file: Annotated[Path, typer.Argument(help="The CA's certificate, such as a release's signing-ca.crt.")],
+    yes: YesOption = False,
+    *,
+    root: RootOption = ROOT,
+) -> None:
+    """Also install the updates of another CA, such as published releases on a gateway that you built yourself."""
+    from gateway.appliance.updates import authorities
+
+    with open_upload(file) as opened:
+        content = opened.read(updates.CERTIFICATE_BYTES_MAX)
+    try:
+        offered = authorities.describe(authorities.parse(content))
+    except authorities.AuthorityError as error:
+        raise UsageError(f"{file}: {error}") from None
+    if not yes:
+        typer.echo(shown(f"{offered['name']} has the SHA-256 fingerprint"), err=True)
+        typer.echo(f"  {offered['fingerprint']}", err=True)
+        ask("Its owner can replace the gateway's whole system. Is this the fingerprint that the publisher gave you?")
+    if (remote := chosen_remote()) is not None:
+        added = remote.call(updates.trust, io.BytesIO(content))
+    else:
+        with _local(root) as updater:
+            added = updater.trust(content)
+    cli.say(f"the gateway now installs updates that are signed by {added['name']}", **added)
+
+
+@command(app)
+def distrust(
+    cli: Invocation,
+    fingerprint: Annotated[str, typer.Argument(help="The CA's fingerprint, from forebay update trusted.")],
+    *,
+    root: RootOption = ROOT,
+) -> None:
+    """Stop installing the updates of a CA. The installed versions stay."""
+    if (remote := chosen_remote()) is not None:
+        remote.call(updates.distrust, fingerprint)
+    else:
+        with _local(root) as updater:
+            updater.distrust(fingerprint)
+    cli.say("the gateway no longer installs updates of that CA", removed=fingerprint)
 
 
 @app.command()

@@ -100,6 +100,19 @@ def update_rollback() -> appliance.NextBoot:
     return cast(appliance.NextBoot, _call("update_rollback"))
 
 
+def update_trusted() -> list[appliance.UpdateAuthority]:
+    return cast(list[appliance.UpdateAuthority], _call("update_trusted")["authorities"])
+
+
+def update_trust(certificate: str) -> appliance.UpdateAuthority:
+    """Also install the updates of the CA with this PEM certificate."""
+    return cast(appliance.UpdateAuthority, _call("update_trust", certificate=certificate))
+
+
+def update_distrust(fingerprint: str) -> None:
+    _call("update_distrust", fingerprint=fingerprint)
+
+
 def machine_backup() -> appliance.HostTables | None:
     """Return the host name, network and Wi-Fi (with its password); None if this is not a flashed gateway."""
     try:

@@ -40,6 +40,14 @@ class UpdateStatus(StoredHistory):
     other: OtherSlot
 
 
+class UpdateAuthority(TypedDict):
+    """A CA whose updates the gateway installs."""
+
+    name: str
+    fingerprint: str  # SHA-256
+    built_in: bool  # part of the running image, so it cannot be removed
+
+
 class RestoreStatus(TypedDict):
     id: str
     state: str  # "none", "running", "done" or "failed"

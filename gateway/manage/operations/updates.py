@@ -3,12 +3,15 @@
 from typing import BinaryIO, Final
 
 from gateway.common.auth.tokens import ADMIN, READ_ONLY
+from gateway.common.errors import UsageError
 from gateway.common.installation import privileged
-from gateway.common.status.appliance import NextBoot, UpdateCheck, UpdateStatus
+from gateway.common.status.appliance import NextBoot, UpdateAuthority, UpdateCheck, UpdateStatus
+from gateway.common.util import pem
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 
 BUNDLE_BYTES_MAX: Final = 1 << 30
+CERTIFICATE_BYTES_MAX: Final = 32 << 10
 
 
 @operation("GET", "/update", READ_ONLY)
@@ -45,3 +48,26 @@ def check(gateway: Gateway, url: str = "") -> UpdateCheck:
 def rollback(gateway: Gateway) -> NextBoot:
     """Boot the version in the other slot next."""
     return privileged.update_rollback()
+
+
+@operation("GET", "/update/trust", READ_ONLY)
+def trusted(gateway: Gateway) -> list[UpdateAuthority]:
+    """List the CAs whose updates the gateway installs."""
+    return privileged.update_trusted()
+
+
+@operation("PUT", "/update/trust", ADMIN, upload_bytes_max=CERTIFICATE_BYTES_MAX)
+def trust(gateway: Gateway, upload: BinaryIO) -> UpdateAuthority:
+    """Also install the updates of the CA with this certificate. The CA's owner can then replace the whole system."""
+    try:
+        certificate = pem.normalized(upload.read(CERTIFICATE_BYTES_MAX))
+    except pem.PemError:
+        raise UsageError("the file is not a certificate: expected a CA's, such as a release's signing-ca.crt") from None
+    return privileged.update_trust(certificate)
+
+
+@operation("DELETE", "/update/trust", ADMIN)
+def distrust(gateway: Gateway, fingerprint: str) -> dict[str, str]:
+    """Stop installing the updates of the CA with this SHA-256 fingerprint."""
+    privileged.update_distrust(fingerprint)
+    return {"removed": fingerprint}

@@ -16,7 +16,7 @@ from gateway.broker.store.db.migrations import MIGRATIONS, SCHEMA
 from gateway.cli.local_only import LOCAL
 from gateway.cli.main import app
 from tests.support.appliance.root_service import commands as system_commands
-from tests.support.appliance.signed_bundles import bundle, needs_rauc
+from tests.support.appliance.signed_bundles import authority, bundle, needs_rauc
 from tests.support.mqtt.wire import Wire
 from tests.support.process.command import Forebay, commands
 from tests.support.process.harness import REPO, beside_env, free_port
@@ -196,6 +196,9 @@ WALK = [
     ("pair status", "1", "gw: this is a single gateway"),
     ("pair switch", "1", "gw: this is a single gateway"),
     ("update check new.raucb", "0", "version 1.3.0"),
+    ("update trust publisher/ca.crt --yes", "0", "now installs updates"),
+    ("update trusted", "0", "(built in)"),
+    ("update distrust 00:11", "1", "gw: no trusted CA has the fingerprint 00:11"),
     ("update rollback", "1", "gw: "),
     ("update install new.raucb", "0", "version 1.3.0 boots next"),
     ("update status", "0", "pending   1.3.0"),
@@ -232,6 +235,7 @@ def test_all_commands_work_remotely(gateway: Managed, forebay: Forebay, tmp_path
         (tmp_path / folder).mkdir()
     profile = (files("firmware_profiles") / "devices/wago-pfc.toml").read_text()
     (tmp_path / "mine.toml").write_text(profile.replace('name = "wago-pfc"', 'name = "mine"'))
+    authority(tmp_path / "publisher")
     bundle(tmp_path / "new.raucb", gateway.keys, Version("1.3.0", SCHEMA, MIGRATIONS[-1][1]))
     entry = {"__REALTIME_TIMESTAMP": "1", "__CURSOR": "c", "MESSAGE": "a line of the journal", "PRIORITY": "6"}
     (gateway.system.root / "fakes/journalctl.out").write_text(json.dumps(entry) + "\n")

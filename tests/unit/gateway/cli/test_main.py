@@ -14,7 +14,6 @@ from gateway import __version__
 from gateway.broker.server.status import compiled
 from gateway.cli.main import app
 from tests.support.process.command import Forebay, commands
-from tests.support.process.harness import REPO
 
 WITHOUT_JSON = {
     "forebay run": "serves",
@@ -77,9 +76,8 @@ def test_bad_usage_gives_a_one_line_error_and_exit_code_2(
 
 
 def test_operating_system_errors_give_a_one_line_error(forebay: Forebay, tmp_path: Path) -> None:
-    (tmp_path / "images").symlink_to(REPO / "images")
     (tmp_path / "x.deb").touch()
-    said = forebay("image", "build", "--board", "x86-64", "--deb", "x.deb", "--signing", "x.deb")
+    said = forebay("image", "keys", "create", "--signing", "x.deb")
     assert said == (1, "", "forebay: x.deb: Not a directory\n")
 
 

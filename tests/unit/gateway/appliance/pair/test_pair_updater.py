@@ -3,12 +3,14 @@ from unittest import mock
 import pytest
 
 from gateway.appliance.pair import status, trial, updating
+from gateway.appliance.pair.channel import Channel
 from gateway.appliance.pair.rules import Disk, Link, Mirror
 from gateway.appliance.updates import updater
 from gateway.appliance.updates.choice import updater_for
 from gateway.common.installation.pair import RUNTIME
 from gateway.common.installation.slots import SWITCHING, appliance
 from tests.support.appliance.machine_root import machine_root
+from tests.support.appliance.signed_bundles import authority
 from tests.unit.gateway.appliance.pair.samples import ACTIVE, EQUAL, SECTION, STANDBY
 
 
@@ -66,3 +68,22 @@ def test_trial_on_a_standby(box, scratch, mirror, active_version, problem):
         channel=mock.Mock(ask=mock.Mock(return_value={"problem": "no answer"})),
     ):
         assert box.gateway_problem(0) == problem
+
+
+def test_standby_trusts_the_same_cas(tmp_path, monkeypatch):
+    active, standby = machine_root(tmp_path / "active"), machine_root(tmp_path / "standby")
+    (active / RUNTIME).mkdir()
+    pair = status.describe(SECTION, EQUAL, ACTIVE, STANDBY._replace(version="0.7.0"), "", 0)
+
+    def ask(_ends, verb, **arguments):
+        updating.STANDBY_HANDLERS[verb](mock.Mock(spec=Channel), arguments)
+
+    monkeypatch.setattr(updating.channel, "ask", ask)
+    with mock.patch.multiple(updating, ROOT=standby, own_ends=object, _with_standby=lambda: pair):
+        added = updater_for(active).trust((authority(tmp_path / "keys") / "ca.crt").read_bytes())
+        assert updater_for(standby).trusted() == [added]
+        updater_for(active).distrust(added["fingerprint"])
+        assert updater_for(standby).trusted() == []
+        pair["other"]["version"] = "0.6.0"  # it does not know the request
+        updater_for(active).trust((tmp_path / "keys/ca.crt").read_bytes())
+        assert updater_for(standby).trusted() == []
