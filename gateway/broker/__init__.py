@@ -1,5 +1,6 @@
 """The MQTT broker: the process that accepts, stores and delivers messages.
 
 ``server`` starts it and connects its parts: ``net`` has the sockets, ``core`` the protocol logic, and ``store`` the
-disk. ``services`` are its optional features. docs/design/architecture.md follows one message through them.
+disk. ``features`` extend the core with uplinks, values and ports, and ``services`` do the I/O of optional features.
+docs/design/architecture.md follows one message through them.
 """

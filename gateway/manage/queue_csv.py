@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from gateway.broker.core.model.metric_naming import unnamed_of
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
+from gateway.broker.core.model.unnamed import unnamed_of
 from gateway.broker.history.logged_births import LoggedBirths
 from gateway.broker.store.admin.log_reader import open_log
 from gateway.broker.store.admin.queue_reader import Waiting

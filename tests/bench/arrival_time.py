@@ -4,6 +4,8 @@ import random
 from time import perf_counter_ns
 from typing import Final
 
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.store.db.compression import Compressor
 from gateway.broker.store.db.segment_row import segment_row
 from gateway.common.base.limits import Collector
@@ -20,8 +22,8 @@ MESSAGES: Final = 5000
 
 def offline_rig(timed: bool) -> Rig:
     r = rig()
-    r.router.bridge.set_utc(UTC_MS, True, r.now)
-    r.router.arrivals.set_stored(timed)
+    r.router.port(BridgePort).set_utc(UTC_MS, True, r.now)
+    r.router.port(ArrivalPort).set_stored(timed)
     r.subscriber("taker", "plant/#", 1, True)
     r.leave("taker")
     r.commit()

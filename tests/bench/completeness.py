@@ -19,6 +19,8 @@ from typing import Final
 from zlib import crc32
 
 from gateway.broker.core.model.outcomes import HOUR_MS, LOST
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.report.archive import Archive
 from gateway.broker.services.report.ledger_writer import BYTES_MAX
 from gateway.broker.services.report.recorder import Recorder
@@ -141,9 +143,11 @@ def core_ns() -> tuple[float, float]:
     runs = []
     for recording in (False, True):
         r = rig()
-        r.router.outcomes.state.on = recording
-        r.router.bridge.set_utc(1_767_225_600_000, True, r.now)
-        recorder = Recorder(r.router.outcomes, lambda r=r: r.now, [], Previous({}, []), "") if recording else None
+        r.router.port(OutcomePort).state.on = recording
+        r.router.port(BridgePort).set_utc(1_767_225_600_000, True, r.now)
+        recorder = (
+            Recorder(r.router.port(OutcomePort), lambda r=r: r.now, [], Previous({}, []), "") if recording else None
+        )
         for number in range(DESTINATIONS):
             r.subscriber(f"collector-{number}", "plant/#", 1, True)
         r.connect("devices", False)

@@ -4,6 +4,7 @@ from typing import final
 
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 from gateway.common.base.store_batch import Batch
 from gateway.mqtt.encode import encode, encode_publish
@@ -16,7 +17,7 @@ class Rig:
 
     def __init__(self, limits: Limits) -> None:
         self.now = 1_000_000
-        self.router = Router(limits, None, self.now, 1)
+        self.router = Router(limits, None, self.now, 1, FEATURES)
         self.clients: dict[str, Connection] = {}
 
     def connect(self, name: str, persistent: bool) -> Connection:

@@ -5,6 +5,7 @@ from time import perf_counter_ns
 from typing import Final
 
 from gateway.broker.core.model.sparkplug_nodes import BORN
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.common.base.limits import Limits
 from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.packets import V311
@@ -98,7 +99,7 @@ def ingest_ns(qos: int, bridge: bool) -> float:
         best = min(best, perf_counter_ns() - start)
         assert batch is not None
         assert len(batch.records) + sum(len(records) for *_, records in batch.more_rows) > 256 * len(body)
-        assert not bridge or [event.kind for event in r.router.bridge.take_events()] == [BORN][turn:]
+        assert not bridge or [event.kind for event in r.router.port(BridgePort).take_events()] == [BORN][turn:]
         r.router.on_committed(batch.number, r.now)
         r.take()
     return best / 256

@@ -7,6 +7,7 @@ from gateway.broker.core.log.readahead import target_of
 from gateway.broker.core.model.backlog import RELEASING, STAGED, Backlog, Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.record_format import Entry
+from gateway.broker.features.uplink.state import uplinks_of
 from tests.support.core.memory import DictStore, entries
 
 Place = tuple[int, int, int]  # position, segment, size
@@ -119,7 +120,7 @@ def audit_sessions(core: Core) -> None:
         assert s.queue.bytes == sum(int(d.message.size) for d in waiting), s.client_id
         here = len(s.inflight) + len(waiting)
         dying = [one for one in [*core.dead_letters.new, *core.dead_letters.copying] if one.session is s]
-        progress = core.uplinks.progress.get(s.client_id)
+        progress = uplinks_of(core).progress.get(s.client_id)
         suspects = [x.delivery for x in progress.suspects.values()] if progress else []
         here += len([d for d in suspects if d.is_inflight and s.inflight.by_id.get(d.packet_id) is not d])
         for b in s.backlogs():

@@ -5,6 +5,7 @@ import random
 from gateway.broker.core.model.record_format import Reader, read_message
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 from gateway.common.base.store_batch import Batch
 from gateway.mqtt.errors import PacketError
@@ -33,7 +34,7 @@ class Loop:
         self.order: dict[int, int] = {}  # copy -> place in the order of the broker
         self.paused: dict[Connection, list[Publish]] = {}  # the backpressure buffers, as last seen
         self.stored: set[int] = set()  # copies that were ever on disk
-        self.router = Router(limits, None, self.now, seed)
+        self.router = Router(limits, None, self.now, seed, FEATURES)
 
     def received(self, link: Link, p: mqtt.Packet) -> None:
         raise NotImplementedError

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from gateway.broker.core.import_port import ImportPort
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.import_port import ImportPort
 from gateway.broker.imports import mosquitto_db
 from gateway.broker.imports.mosquitto_state import StateCopy
 from gateway.broker.imports.table import ImportFileError
@@ -91,8 +92,8 @@ def test_a_mosquitto_database_that_parses_can_also_be_imported(version: int) -> 
     settings = Settings()
 
     def load(data: bytes) -> None:
-        database, router = mosquitto_db.parse(data), Router(Limits(), None, 1, 1)
-        StateCopy(database, ImportPort(router.core, 1), settings, router.core.limits, 1, 1 << 30, lambda: None).run()
+        database, router = mosquitto_db.parse(data), Router(Limits(), None, 1, 1, FEATURES)
+        StateCopy(database, router.port(ImportPort).at(1), settings, router.core.limits, 1, 1 << 30, lambda: None).run()
         router.take_batch(1)
 
     survives(sample(version), load)

@@ -9,6 +9,9 @@ from collections.abc import Callable
 from typing import final
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.uplink.port import UplinkPort
+from gateway.broker.features.uplink.state import uplinks_of
 from gateway.common.base.limits import ClientRule, Limits
 from gateway.common.base.topics import matches, split_share
 from gateway.common.base.uplink_config import OUT, Login, Rule, Uplink
@@ -159,7 +162,7 @@ class Walk(Witness):
         return made
 
     def _configure(self) -> None:
-        self.router.uplinks.configure(self.uplinks, "walk", 8, self.now)
+        self.router.port(UplinkPort).configure(self.uplinks, "walk", 8, self.now)
 
     def step(self) -> None:
         weights = [weight for weight, _ in self.table]
@@ -325,7 +328,7 @@ class Walk(Witness):
             login = Login(peer.name.removeprefix("$uplink/"), "there", "gateway")
             login.version = peer.version
             login.keep_alive_s = 0
-            client = self.router.uplinks.dial(peer, address, login, self.now)
+            client = self.router.port(UplinkPort).dial(peer, address, login, self.now)
         else:
             client = self.router.open(peer, address, self.now)
         link = Link(client, peer)
@@ -444,7 +447,7 @@ class Walk(Witness):
             if r.persistent and not r.dialled and r.version == 5 and self.now - r.offline_at >= PERSISTENT_S * 1000:
                 r.present = False  # it came back, but that was not on disk either
                 self.life_over(r)
-        self.router = Router(self.limits, self.store.snapshot(), self.now, 1)
+        self.router = Router(self.limits, self.store.snapshot(), self.now, 1, FEATURES)
         ids = self.router.needed_segments()
         self.router.finish_load(self.store.read_now(ids), self.now)
         self.router.on_tick(self.now)
@@ -476,7 +479,7 @@ class Walk(Witness):
                     self.release_all(link)
                     busy = True
             self.pump()
-            retrying = any(one.isolating or one.suspects for one in self.router.core.uplinks.progress.values())
+            retrying = any(one.isolating or one.suspects for one in uplinks_of(self.router.core).progress.values())
             self._pass(1200)
             if not busy and not retrying:
                 break

@@ -17,16 +17,14 @@ from gateway.broker.core.log import drops, outcomes
 from gateway.broker.core.log.arrival import inherit_arrival
 from gateway.broker.core.log.durable_queue import settle
 from gateway.broker.core.log.write_stall import disk_behind
-from gateway.broker.core.model.backlog import SENT
 from gateway.broker.core.model.broker_state import Core, DeadLetter, Kind
 from gateway.broker.core.model.connection import BaseConnection
-from gateway.broker.core.model.message import NO_TIME, Message
+from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.outcomes import DEAD, LOST
 from gateway.broker.core.model.policy import Policy
 from gateway.broker.core.model.session import Session, Target
-from gateway.broker.core.outbound.rejection import dead_letter, remove_inflight
 from gateway.broker.core.outbound.scheduler import send_queued
-from gateway.broker.core.queue_edit import QueueEditor, append_exact_copy
+from gateway.broker.core.queue_edit import append_exact_copy
 from gateway.broker.core.routing.authorize import plain_filters
 from gateway.broker.core.routing.fanout import deliver_all
 from gateway.broker.core.routing.route_cache import route_of
@@ -37,7 +35,6 @@ from gateway.common.base.acl import Permissions
 from gateway.common.base.destinations import COLLECTOR_PREFIX, DEAD_PREFIX, dead_queue_of, source_of
 from gateway.common.base.identity import quoted
 from gateway.common.base.limits import NEVER
-from gateway.common.status.drop_reasons import REFUSED
 from gateway.mqtt.packets import V5, Filter
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
 from gateway.mqtt.user_properties import encode_pair
@@ -153,51 +150,6 @@ def may_read(core: Core, dead_queue: str, permissions: Permissions | None) -> bo
     if topic := dead_topic_of(core, dead_queue):
         filters.append(topic + "/#")
     return permissions is None or all(permissions.may_read_all(filter) for filter in filters or ["#"])
-
-
-@final
-class DeadLetterPort:
-    """The interface for drivers outside the core. ``client_id`` names an internal session, such as ``$engine``."""
-
-    def __init__(self, core: Core, editor: QueueEditor) -> None:
-        self._core = core
-        self._editor = editor
-
-    def reject(self, client_id: str, packet_id: int, why: str, reason: str = REFUSED) -> bool:
-        """Dead-letter an inflight message and count it as dropped for ``reason``; False if it is not inflight."""
-        core = self._core
-        session = core.sessions.get(client_id)
-        delivery = session.inflight.by_id.get(packet_id) if session is not None else None
-        if session is None or delivery is None or delivery.state != SENT or delivery.backlog is None:
-            return False
-        remove_inflight(core, session, delivery)
-        dead_letter(core, session, delivery, reason, why)
-        return True
-
-    def add(self, client_id: str, message: Message, why: str, now: int) -> Message:
-        """Dead-letter a message that is in no queue. Keep the original until is_durable() is true for the returned
-        copy.
-        """
-        if message.clock_state == NO_TIME:
-            self._core.arrivals.date(message, now)
-        return copy_privately(self._core, client_id, message, message.retain, why, now, message.is_foreign())
-
-    def requeue(self, client_id: str, positions: list[int] | None, now: int) -> str:
-        """Start moving dead letters to the end of the queue that they came from; return why not, or ""."""
-        core = self._core
-        if not isinstance(core.kind_of(client_id), DeadLetterKind):
-            return f"{client_id} is not a dead-letter queue: expected {DEAD_PREFIX}NAME"
-        source = source_session(core, client_id)
-        if source is None or source.backlog is None:
-            return f"the queue {source_of(client_id)} no longer exists"
-        dead = core.sessions.get(client_id)
-        if dead is not None and dead.connection is not None:
-            return f"{client_id} is connected: stop its reader first"
-        return self._editor.move(client_id, positions, source, now)
-
-    def count(self, client_id: str) -> int:
-        session = self._core.sessions.get(dead_queue_of(client_id))
-        return session.backlog_length() if session is not None else 0
 
 
 def publish(core: Core, now: i64) -> None:

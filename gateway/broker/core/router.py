@@ -21,19 +21,14 @@ from mypy_extensions import i64
 
 from gateway.broker.core import dead_letters, startup, store_events, timers
 from gateway.broker.core.client import declared, line_gateways
-from gateway.broker.core.engine_port import EnginePort
-from gateway.broker.core.host_port import HostPort
-from gateway.broker.core.import_port import ImportPort
 from gateway.broker.core.inbound import backpressure, publisher_acks
 from gateway.broker.core.inbound.publisher_acks import release_acks, send_pingresp
-from gateway.broker.core.inbound.ties import configure_exact_times
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.log import arrival, history_scope, priority_queues
 from gateway.broker.core.log.deferred_write import commit_all
 from gateway.broker.core.log.drops import reject_incoming
 from gateway.broker.core.log.outcomes import note_stop
 from gateway.broker.core.log.write_stall import take_batch
-from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.broker_state import Core, Features
 from gateway.broker.core.model.connection import OUTPUT_UNREAD
 from gateway.broker.core.model.probe_capture import Watch
 from gateway.broker.core.model.session import Connection, Session, full_connection
@@ -44,21 +39,14 @@ from gateway.broker.core.outbound.send import update_congestion
 from gateway.broker.core.outbound.shared_subscriptions import redistribute, send_from_groups
 from gateway.broker.core.pressure import full_store, memory_limit, reclaim, write_errors
 from gateway.broker.core.queue_edit import NO_QUEUE, PRESENT, QueueEditor, discard
-from gateway.broker.core.resend_port import ResendPort
 from gateway.broker.core.routing import fanout
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.session import lifecycle, owners, probe, stored_state, subscribe
-from gateway.broker.core.source_port import SourcePort
 from gateway.broker.core.sparkplug import births
-from gateway.broker.core.sparkplug.mapped_port import MappedNodePort
-from gateway.broker.core.sparkplug.port import BridgePort
 from gateway.broker.core.sparkplug.primary_host import identify_host
 from gateway.broker.core.status import report
 from gateway.broker.core.status.diagnostics import facts
-from gateway.broker.core.status.outcome_port import OutcomePort
 from gateway.broker.core.status.sys_topics import SysTopics
-from gateway.broker.core.stream_port import StreamPort
-from gateway.broker.core.uplink.port import UplinkPort
 from gateway.common.base.limits import Limits
 from gateway.common.base.store_batch import Batch, ReadRow, Snapshot
 from gateway.common.status.broker import CoreStatus
@@ -114,6 +102,7 @@ class Router:
         snapshot: Snapshot | None,
         now: int,
         seed: int,
+        features: Features,
         version: str = "",
         utc_ms: int = 0,
         utc_exact: bool = False,
@@ -125,23 +114,10 @@ class Router:
         ``utc_ms`` is the wall clock, and ``utc_exact`` says that it is synchronised. ``era`` identifies the system boot
         and the database file. With ``outcomes``, deliveries and drops are noted for the completeness report.
         """
-        self.core = Core(limits, now, seed, KINDS)
-        self.bridge = BridgePort(self.core)
-        self.value_samples = self.core.value_samples
-        self.arrivals = arrival.ArrivalPort(self.core)
+        self.core = Core(limits, now, seed, features)
         self.core.outcomes.on = outcomes
-        self.exact_times = self.core.exact_times
-        self.outcomes = OutcomePort(self.core)
-        self.queue_editor = QueueEditor(self.core)
-        self.uplinks = UplinkPort(self.core, self.queue_editor)
-        self.engine = EnginePort(self.core)
-        self.streams = StreamPort(self.core)
-        self.mapped_nodes = MappedNodePort(self.core)
-        self.host = HostPort(self.core)
-        self.resends = ResendPort(self.core)
-        self.sources = SourcePort(self.core)
-        self.dead_letters = dead_letters.DeadLetterPort(self.core, self.queue_editor)
-        self.bridge.set_utc(utc_ms, utc_exact, now)
+        self.queue_editor = self.core.port(QueueEditor)
+        arrival.set_utc(self.core, utc_ms, utc_exact, now)
         self.core.flush = flush_policy.flush_cache(limits)
         self.core.admission.rate_limit = backpressure.shared_meter(self.core, now)
         self._sys_topics = SysTopics(self.core, version)
@@ -149,8 +125,8 @@ class Router:
             startup.load(self.core, snapshot, now, era)
 
     def port(self, make: Callable[[Core], Port]) -> Port:
-        """Create the interface through which a service uses a kind of session that has no attribute here."""
-        return make(self.core)
+        """Return a port of ``gateway.broker.features``, such as ``UplinkPort``. Each is created once, when needed."""
+        return self.core.port(make)
 
     # start-up
 
@@ -161,7 +137,7 @@ class Router:
     def finish_load(self, rows: list[ReadRow], now: int) -> None:
         """Complete the start-up, and create the sessions of the declared collectors that have none."""
         startup.finish(self.core, rows, now)
-        configure_exact_times(self.core, self.core.nodes.utc_exact, now)
+        self.core.converter.configure(now)
         declared.ensure(self.core, now)
 
     # in: connections
@@ -434,7 +410,7 @@ class Router:
             births.forget_births(self.core, now)
         history_scope.update(self.core)  # first, or an earlier change of the history's topics gets this time
         self.core.limits = limits
-        configure_exact_times(self.core, self.core.nodes.utc_exact, now)
+        self.core.converter.configure(now)
         flush_policy.reload(self.core)
         backpressure.reload_meters(self.core, now)
         permissions.apply_all(self.core)
@@ -577,8 +553,11 @@ class Router:
         core = self.core
         if core.admission.pending or core.reads or core.wake_at or core.log_lines or core.alarms or core.nodes.events:
             return True
-        if core.uplinks.events or core.must_wake_services or (core.engine.on and core.engine.busy()):
+        if core.must_wake_services:
             return True
+        for kind in core.kinds:
+            if kind.has_events(core):
+                return True
         committing = core.committing
         if committing is not None:
             return not committing.submitted
@@ -660,9 +639,6 @@ class Router:
         if keeps_queue:
             declared.ensure(core, now)
         return True
-
-    def importer(self, now: int) -> ImportPort:
-        return ImportPort(self.core, now)
 
     def publish_own(self, topic: str, payload: bytes, now: int) -> None:
         """Publish a retained QoS 1 message of the gateway itself."""

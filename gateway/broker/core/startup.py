@@ -29,9 +29,8 @@ from gateway.broker.core.log.durable_queue import (
 from gateway.broker.core.log.priority_queues import enable_priorities, find, restored
 from gateway.broker.core.log.readahead import target_of
 from gateway.broker.core.log.segments import RECORD_BYTES, absorb, can_merge, retire, row_of
-from gateway.broker.core.model import exact_times
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP, QOS0_QUEUE, RELEASED, SENT, Backlog, Gap, placeholder
-from gateway.broker.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core
+from gateway.broker.core.model.broker_state import SEGMENT_EXPIRED, SESSION_END, WILL, Core, StoredInflight
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Segment
 from gateway.broker.core.model.record_format import (
@@ -47,7 +46,6 @@ from gateway.broker.core.model.record_format import (
 from gateway.broker.core.model.session import Session, session_of
 from gateway.broker.core.outbound import retained_delivery
 from gateway.broker.core.outbound.permissions import apply_all
-from gateway.broker.core.outbound.plain_values import save_numbered_readings
 from gateway.broker.core.pressure import full_store
 from gateway.broker.core.session import stored_state
 from gateway.broker.core.session.lifecycle import end_session
@@ -56,7 +54,7 @@ from gateway.broker.core.session.wills import publish_will
 from gateway.broker.core.sparkplug.births import load_births
 from gateway.broker.core.sparkplug.ingest import IDS_KEY
 from gateway.common.base.limits import NEVER
-from gateway.common.base.store_batch import FROM_BACKUP, ReadRow, Snapshot
+from gateway.common.base.store_batch import ReadRow, Snapshot
 from gateway.common.base.topics import Subscription, split_share
 from gateway.common.status.drop_reasons import DAMAGED
 
@@ -82,24 +80,11 @@ def load(core: Core, snapshot: Snapshot, now: int, era: str = "") -> None:
     for session in core.by_sid.values():
         load_deadline(core, session, now)
     load_births(core, snapshot.bridge, now)
-    core.exact_times.load(str(snapshot.meta.get(exact_times.META_KEY, "")))
-    last_run_end = snapshot.meta.get("clock.wall_ms")
-    core.exact_times.last_run_end = last_run_end if isinstance(last_run_end, int) else 0
-    load_ties(core, snapshot, now)
-    core.checksum_ties.restore(snapshot.bridge)
-    core.checksum_ties.has_seen_all = core.log.next_offset <= 1
+    core.converter.restore(snapshot, now)
     retained_delivery.resume(core, snapshot.subscriptions)
     full_store.load(core, snapshot.meta, now)
     load_wills(core, snapshot, now)
     load_delayed(core, snapshot.delayed, now)
-
-
-def load_ties(core: Core, snapshot: Snapshot, now: int) -> None:
-    core.exact_times.saved_rows.load(snapshot.bridge)
-    if snapshot.meta.get(FROM_BACKUP):
-        core.exact_times.saved_rows.skip_ahead()
-        if core.exact_times.memory.unsaved:
-            save_numbered_readings(core, now)
 
 
 def load_sessions(core: Core, snapshot: Snapshot) -> None:
@@ -159,7 +144,7 @@ def load_state(core: Core, session: Session, state: SessionState) -> None:
     for packet_id in state.awaiting_pubrel:
         session.awaiting_pubrel.add(packet_id, 0)
     for packet_id, queue_sid, offset in state.sent:
-        core.inflight_to_restore.append((session, packet_id, queue_sid, offset))
+        core.inflight_to_restore.append(StoredInflight(session, packet_id, queue_sid, offset, qos=2))
         core.log.skip_to(offset + 1)
     for packet_id in state.released:
         restore_released(session, packet_id)
@@ -192,7 +177,7 @@ def load_subscriptions(core: Core, snapshot: Snapshot) -> None:
 
 def load_segments(core: Core, snapshot: Snapshot) -> None:
     """Index the log, and count each queue's messages in it."""
-    inflight_offsets = sorted([offset for _, _, _, offset in core.inflight_to_restore])
+    inflight_offsets = sorted([stored.offset for stored in core.inflight_to_restore])
     stored_gaps = gaps.stored(core, snapshot.meta)
     sizes = iter(snapshot.stored)
     merged: dict[int, Segment] = {}
@@ -360,10 +345,11 @@ def finish(core: Core, rows: list[ReadRow], now: int) -> None:
         count_partial_row(core, backlog, row_id, rows_by_id[row_id], total)
     if core.read_errors.backlogs_with_gaps:
         gaps.save(core, now)
-    for owner_session, packet_id, queue_sid, offset in core.inflight_to_restore:
-        restore_sent(core, owner_session, packet_id, queue_sid, offset, rows_by_id)
-        if packet_id > 0 and packet_id not in owner_session.inflight.by_id:  # QoS 2 whose record is lost
-            restore_released(owner_session, packet_id)
+    for stored in core.inflight_to_restore:
+        restore_sent(core, stored, rows_by_id)
+        is_record_lost = stored.packet_id not in stored.session.inflight.by_id
+        if stored.qos == 2 and is_record_lost:
+            restore_released(stored.session, stored.packet_id)
     for backlog in all_backlogs(core):
         open_restored(backlog)
     for session in core.by_sid.values():
@@ -406,10 +392,9 @@ def count_partial_row(core: Core, backlog: Backlog, row_id: int, row: LogRow, to
         drops.drop_unread(core, backlog, DAMAGED, [segment], missing)
 
 
-def restore_sent(
-    core: Core, session: Session, packet_id: int, queue_sid: int, offset: int, rows_by_id: dict[int, LogRow]
-) -> None:
-    """Make the message at ``offset`` of a queue inflight again. A negative ``packet_id`` means QoS 1."""
+def restore_sent(core: Core, stored: StoredInflight, rows_by_id: dict[int, LogRow]) -> None:
+    """Make a message inflight again, if one of the rows has its record."""
+    session, queue_sid, offset = stored.session, stored.queue_sid, stored.offset
     backlog = by_sid(core, queue_sid)
     if backlog is None:
         return
@@ -431,10 +416,10 @@ def restore_sent(
         delivery = new_delivery(
             core, entry.message, target.qos, target.retain_as_published, target.identifiers, backlog
         )
-        delivery.qos = 2 if packet_id > 0 else 1  # see stored_state.restore_inflight
-        delivery.packet_id = abs(packet_id)
-        # an uplink keeps the message until PUBCOMP
-        delivery.state = RELEASED if packet_id in session.inflight.by_id else SENT
+        delivery.qos = stored.qos
+        delivery.packet_id = stored.packet_id
+        awaits_pubcomp = stored.qos == 2 and stored.packet_id in session.inflight.by_id  # an uplink keeps it until then
+        delivery.state = RELEASED if awaits_pubcomp else SENT
         session.inflight.add(delivery)
         if backlog.owner is session and delivery.state == SENT:
             await_reload(backlog, delivery)

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
-from gateway.broker.core.history_port import HistoryPort, MoveStep
+from gateway.broker.features.history_port import HistoryPort, MoveStep
 from gateway.broker.history import room
 from gateway.broker.history.blocks import Blocks
 from gateway.broker.history.file_reader import FAULTS, FileReader

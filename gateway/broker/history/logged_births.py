@@ -14,10 +14,10 @@ from typing import Final, final
 from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.core.model.history_coverage import Coverage
 from gateway.broker.core.model.message import ROW_TIME, Message
-from gateway.broker.core.model.metric_naming import unnamed_of
 from gateway.broker.core.model.record_format import Entry
 from gateway.broker.core.model.sparkplug_nodes import DBIRTH, Birth, KnownBirth, Nodes, Source, birth_offset
-from gateway.broker.core.outbound.sparkplug_births import candidates
+from gateway.broker.core.model.unnamed import unnamed_of
+from gateway.broker.features.conversion.sparkplug_births import candidates
 from gateway.broker.history.file_reader import FileReader
 from gateway.broker.history.index import Span, period_of, touches
 from gateway.broker.history.manifest import Manifest, files_in, path_of

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, final
 
-from gateway.broker.core.history_port import MoveStep
 from gateway.broker.core.model.history_coverage import UNWRITTEN_MS, Coverage
 from gateway.broker.core.model.history_record import Record, birth_records, has_original, pack_sids
+from gateway.broker.features.history_port import MoveStep
 from gateway.broker.history.index import Span
 from gateway.broker.history.logged_births import LoggedBirths, births_before
 from gateway.broker.history.manifest import Manifest

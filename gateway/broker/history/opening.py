@@ -4,11 +4,11 @@ import os
 from pathlib import Path
 from typing import Final, final
 
-from gateway.broker.core.history_port import HistoryPort
 from gateway.broker.core.log import history_scope
 from gateway.broker.core.model.history_coverage import UNWRITTEN_MS, Coverage
 from gateway.broker.core.model.offset_ranges import with_range, without_range
 from gateway.broker.core.sparkplug.ingest import IDS_KEY
+from gateway.broker.features.history_port import HistoryPort
 from gateway.broker.history import legacy
 from gateway.broker.history.folder import Folder
 from gateway.broker.history.index import latest_until

@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from gateway.broker.core.model.arrival_clock import CLOCK_NAMES, ArrivalClock
 from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.metric_naming import Unnamed, unnamed_of
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
+from gateway.broker.core.model.unnamed import Unnamed, unnamed_of
 
 
 class StoredMessage(NamedTuple):

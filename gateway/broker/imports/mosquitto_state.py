@@ -5,10 +5,10 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final, final
 
-from gateway.broker.core.import_port import ImportPort, Recipient
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Session
+from gateway.broker.features.import_port import ImportPort, Recipient
+from gateway.broker.features.kinds import KINDS
 from gateway.broker.imports import mosquitto_db
 from gateway.broker.imports.table import ImportFileError
 from gateway.common.base.acl import DEFAULT_REALM, UNKNOWN_REALM, reads_at_least

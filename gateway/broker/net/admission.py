@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.publishers import Presented
 from gateway.broker.core.model.session import Connection
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.flapping import Flapping
 from gateway.broker.net.throttle import Failures, host_of
@@ -119,7 +120,7 @@ class Admission:
 
     def _note_certificate(self, user: str, peer: str, certificate: object) -> None:
         """Remember when it expires. One that is short-lived is renewed by a program, and would warn all the time."""
-        publishers = self._turn.router.sources.publishers
+        publishers = self._turn.router.port(SourcePort).publishers
         not_before, not_after = validity_of(certificate)
         if not_after - not_before > 2 * WARN_S:
             publishers.note_certificate(user, Presented(not_after, peer.rpartition(":")[0]))

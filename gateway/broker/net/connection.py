@@ -18,6 +18,7 @@ from gateway.broker.core.model.connection import AWAITED, BUFFERED
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.router import Router
 from gateway.broker.core.session import probe
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.batched_reads import BatchedReads
 from gateway.broker.net.ticker import Ticker
 from gateway.broker.net.unread import unread_input
@@ -223,7 +224,7 @@ class MqttProtocol:
         if login is None:
             self._client = turn.router.open(self, self.peer, turn.now())
         else:
-            self._client = turn.router.uplinks.dial(self, self.peer, login, turn.now())
+            self._client = turn.router.port(UplinkPort).dial(self, self.peer, login, turn.now())
         turn.touch()
 
     def data_received(self, data: bytes) -> None:

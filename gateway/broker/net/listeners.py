@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, cast, final
 
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control_path import ShortPath
 from gateway.broker.net.pending import Pending
@@ -260,7 +261,7 @@ class Listener:
             sock.close()
 
     def _note_refusal(self, peer: str, why: str) -> None:
-        self._turn.router.sources.refusals.add(peer, "", "", why, self._turn.now())
+        self._turn.router.port(SourcePort).refusals.add(peer, "", "", why, self._turn.now())
 
     def _over_websocket(self, mqtt: MqttProtocol, peer: str) -> asyncio.Protocol:
         from gateway.broker.net.websocket import ServerWebSocket

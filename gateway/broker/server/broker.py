@@ -16,9 +16,14 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from gateway import __version__
-from gateway.broker.core.history_port import HistoryPort
 from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.broker.core.router import Router
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.history_port import HistoryPort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.history.keeper import Keeper
 from gateway.broker.history.opening import Opening
 from gateway.broker.net.batched_reads import BatchedReads
@@ -310,6 +315,7 @@ class Broker:
             snapshot,
             now,
             process.random_seed(),
+            FEATURES,
             __version__,
             clocks.wall_ms,
             clocks.synced,
@@ -322,7 +328,7 @@ class Broker:
         opening.attach(history_port, now)
         self._driver.history_rows = functools.partial(opening.stamp_rows, history_port)
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
-        self._router.bridge.begin_era(snapshot.meta, era, now)
+        self._router.port(BridgePort).begin_era(snapshot.meta, era, now)
         alive = snapshot.meta.get(ALIVE_KEY)
         damaged = bool(snapshot.damage or snapshot.meta.get(DAMAGE_FOUND))
         previous = Previous(
@@ -334,7 +340,7 @@ class Broker:
             written=written,
         )
         self._recorder = Recorder(
-            self._router.outcomes,
+            self._router.port(OutcomePort),
             self.now,
             snapshot.bridge,
             previous,
@@ -344,7 +350,7 @@ class Broker:
         )
         self._driver.before_stamp = self._recorder.save
         self._bridge = Bridge(
-            self._router.bridge, snapshot.bridge, alive if isinstance(alive, int) else 0, self._recorder
+            self._router.port(BridgePort), snapshot.bridge, alive if isinstance(alive, int) else 0, self._recorder
         )
         self._turn = Turn(self._router, self.now, self._loop.call_soon, self._after_turn, self._on_fault)
         self._turn.batched = BatchedReads(self._router, self.now)
@@ -381,7 +387,7 @@ class Broker:
         """Store the provenance of messages only when no earlier release can open the store any more."""
         expects_rollback = self._format_gate.expects_rollback(settings.store_format)
         # Every release that can run a pair knows it, and a rescue needs it for the keys of rows.
-        self._router.arrivals.set_provenance_stored(not expects_rollback or pair.is_member())
+        self._router.port(ArrivalPort).set_provenance_stored(not expects_rollback or pair.is_member())
 
     def _stamp_rows(self, now: int) -> dict[str, int | str]:
         """Return the metadata to save with the periodic clock stamp: the wear, and a due switch of the format."""
@@ -404,7 +410,7 @@ class Broker:
         pacer.shared = settings.shares_commits(is_new_store)
         if pacer.allowance is not None:
             pacer.allowance.forecast.accepted_years = settings.store_accepted_life_years
-            pacer.allowance.forecast.behind_ms = self._turn.router.sources.behind_ms
+            pacer.allowance.forecast.behind_ms = self._turn.router.port(SourcePort).behind_ms
         self._log.level, self._log.form = settings.log_level, settings.log_format
         self._turn.high_water_bytes = min(WATERMARK_BYTES_MAX, max(settings.limits().out_high_bytes // 2, 4096))
         self._services.configure(settings)
@@ -417,7 +423,7 @@ class Broker:
             "wear": self._wear.report(now),
             "safe_mode": self._safe_mode.report(),
             "certificates": self._certificates.report()
-            + self._certificates.of_clients(self._router.sources, self._turn.now()),
+            + self._certificates.of_clients(self._router.port(SourcePort), self._turn.now()),
             "read_only": self._read_only or None,
             "listeners": [str(listener) for listener in self._access.listeners.all],
         }
@@ -455,7 +461,7 @@ class Broker:
         if self.now() - before > CLOCK_READING_MS:
             return now
         self._recorder.collect()
-        self._router.bridge.set_utc(utc_ms + now - before, synchronised, now)
+        self._router.port(BridgePort).set_utc(utc_ms + now - before, synchronised, now)
         if self._recorder.tick():
             self._driver.stamp_now()
         return now + 1000

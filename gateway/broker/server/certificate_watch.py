@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, cast, final
 
-from gateway.broker.core.source_port import SourcePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.common.auth import renewal, token_expiry, trust
 from gateway.common.auth.ca import Issued
 from gateway.common.auth.certificates import WARN_S, read_chain

@@ -6,7 +6,10 @@ import itertools
 from collections.abc import Callable, Iterable
 from typing import Any, Final, cast, final
 
-from gateway.broker.core.history_port import HistoryPort
+from gateway.broker.features.conversion.port import ConversionPort
+from gateway.broker.features.history_port import HistoryPort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.connection import MqttProtocol
 from gateway.broker.net.control import CommandError, ControlProtocol
 from gateway.broker.net.probes import Probes
@@ -67,7 +70,7 @@ class Commands:
             "ignore": functools.partial(report_commands.ignore, context),
             "is_saved": functools.partial(report_commands.is_saved, context),
             "doctor": self._doctor,
-            "value_samples": lambda _: value_samples(turn.router.value_samples, turn.now()),
+            "value_samples": lambda _: value_samples(turn.router.port(ConversionPort).value_samples, turn.now()),
             "uplinks": lambda _: reporter.uplinks(),
             "settings": lambda _: dict(line.split(" = ", 1) for line in as_toml(self.settings)),
             "sources": lambda _: sources_of(self.settings),
@@ -155,12 +158,14 @@ class Commands:
         router = self._turn.router
         if history := self._services.context.history:
             history.flush()
-        self._flush_commit = router.streams.last_commit()
+        self._flush_commit = router.port(StreamPort).last_commit()
         return self._flush_commit
 
     def _is_history_flushed(self) -> bool:
         history, router = self._services.context.history, self._turn.router
-        is_committed = router.streams.committed() >= self._flush_commit or router.outcomes.store_fails()
+        is_committed = (
+            router.port(StreamPort).committed() >= self._flush_commit or router.port(OutcomePort).store_fails()
+        )
         return is_committed and (history is None or history.is_flushed())
 
     def _erase_history(self) -> None:
@@ -183,8 +188,10 @@ class Commands:
         of_core = with_stream_rates(router.facts(now, collector_ids), router.all_sessions(), now)
         facts = collect(of_core, status, self.settings, known, alarms, ignored)
         if not request.get("errors_only"):
-            facts["sampled_topics_at_limit"] = topics_at_limit(self._turn.router.value_samples, now)
-            facts["ties_guessed_topic"] = router.exact_times.last_guessed_topic
+            facts["sampled_topics_at_limit"] = topics_at_limit(
+                self._turn.router.port(ConversionPort).value_samples, now
+            )
+            facts["ties_guessed_topic"] = router.port(ConversionPort).exact_times.last_guessed_topic
         return facts
 
 

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.core.log.retention import backlog_bytes
 from gateway.broker.core.model.session import Session
-from gateway.broker.core.status.outcome_port import OutcomePort
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.common.status.broker import FirstLimit
 
 QUEUES_MAX: Final = 500  # that are measured

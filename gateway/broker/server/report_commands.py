@@ -3,6 +3,7 @@
 Each change returns the number of its commit, about which the caller asks ``is_saved``.
 """
 
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.server.session_commands import client_id_of
 from gateway.broker.services.base import Context, Request
@@ -40,7 +41,7 @@ def _is_entry(gap: object) -> bool:
 
 
 def _writable(context: Context) -> Recorder:
-    if context.recorder is None or context.turn.router.outcomes.store_fails():
+    if context.recorder is None or context.turn.router.port(OutcomePort).store_fails():
         raise CommandError("the store cannot be written: forebay status shows why")
     return context.recorder
 

@@ -4,6 +4,8 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from gateway.broker.core.queue_edit import NO_QUEUE, PRESENT
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request
 from gateway.common.base.commands import is_from_host
@@ -72,7 +74,7 @@ def abandoned(context: Context, request: Request) -> Iterator[AbandonedRow]:
 
     def rows() -> Iterator[AbandonedRow]:
         for session in turn.router.all_sessions():
-            if matches(session.client_id, pattern) and turn.router.sources.is_abandoned(
+            if matches(session.client_id, pattern) and turn.router.port(SourcePort).is_abandoned(
                 session, offline_ms, turn.now()
             ):
                 queued = session.backlog_length()
@@ -112,7 +114,7 @@ def start_edit(context: Context, request: Request) -> EditProgress:
     """Start ``queue_drop`` or ``queue_requeue`` for the messages at ``positions``, which are log offsets."""
     turn, client_id = context.turn, client_id_of(request)
     name = request["cmd"]
-    start = turn.router.queue_editor.drop if name == "queue_drop" else turn.router.dead_letters.requeue
+    start = turn.router.queue_editor.drop if name == "queue_drop" else turn.router.port(DeadLetterPort).requeue
     positions: Any = request.get("positions")
     valid = isinstance(positions, list) and all(
         type(position) is int and 0 < position < 2**62 for position in positions

@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.import_port import ImportPort
 from gateway.broker.imports import mosquitto_db
 from gateway.broker.imports.mosquitto_state import StateCopy
 from gateway.broker.imports.table import ImportFileError
@@ -82,9 +84,9 @@ class _Import:
         clocks = read_clocks()
         self._offset_ms = offset_at_start(snapshot.meta, clocks)
         self._now = now = boottime_ms() + self._offset_ms
-        self._router = Router(limits, snapshot, now, process.random_seed(), "", clocks.wall_ms, clocks.synced)
+        self._router = Router(limits, snapshot, now, process.random_seed(), FEATURES, "", clocks.wall_ms, clocks.synced)
         self._router.finish_load(self._store.read_now(self._router.needed_segments()), now)
-        self._port = self._router.importer(now)
+        self._port = self._router.port(ImportPort).at(now)
         copy = StateCopy(database, self._port, self._settings, limits, now, clocks.wall_ms // 1000, self._commit)
         first_sid = int(snapshot.meta.get(BEGUN_KEY, self._port.next_sid()))
         copy.check(first_sid)

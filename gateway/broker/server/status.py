@@ -6,6 +6,7 @@ from typing import Final, cast, final
 
 import gateway.broker.core.router
 from gateway import __version__
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.server.first_limit import LimitForecast
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.broker.services.registry import Services
@@ -42,7 +43,7 @@ class Reporter:
         self._router, self._log = router, services.context.log
         self._services, self._bridge, self._store, self._driver, self._own = services, bridge, store, driver, own
         self._started_ms = now
-        self._forecast = LimitForecast(router.outcomes)
+        self._forecast = LimitForecast(router.port(OutcomePort))
         loaded = router.status(now)
         self._before: StartCounters = {
             "counters": loaded["counters"],

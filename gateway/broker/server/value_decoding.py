@@ -3,7 +3,8 @@
 from functools import cached_property
 from typing import TYPE_CHECKING, final
 
-from gateway.broker.core.model.metric_naming import Named, Unnamed
+from gateway.broker.core.model.unnamed import Named, Unnamed
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.base import Context
 
 if TYPE_CHECKING:
@@ -12,7 +13,7 @@ if TYPE_CHECKING:
 
 def install_decoder(context: Context) -> None:
     guard = _Guard(context)
-    context.turn.router.bridge.set_decoder(guard.decode, guard.excerpt, guard.awaits_birth)
+    context.turn.router.port(BridgePort).set_decoder(guard.decode, guard.excerpt, guard.awaits_birth)
 
 
 @final

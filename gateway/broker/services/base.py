@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Required, TypedDict, final
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.history.keeper import Keeper
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.report.recorder import Recorder
@@ -79,7 +80,7 @@ class Context:
     drops_of_backup: dict[str, int] | None = None  # by reason, at the first start after a restore
 
     def utc(self) -> int:
-        return self.turn.router.bridge.utc_ms(self.turn.now())
+        return self.turn.router.port(BridgePort).utc_ms(self.turn.now())
 
     def take_rows(self, prefix: str) -> dict[str, bytes]:
         return {key: self.rows.pop(key) for key in list(self.rows) if key.startswith(prefix)}

@@ -5,6 +5,7 @@ import importlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, cast, final
 
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context, Request, Service
 from gateway.common.base.destinations import (
     DECODED_ID,
@@ -175,7 +176,7 @@ class Services:
         self.configure(self._settings)
 
     def run(self) -> None:
-        news = self.context.turn.router.streams.take_news()
+        news = self.context.turn.router.port(StreamPort).take_news()
         for service in self._loaded.values():
             service.run()
             if news:

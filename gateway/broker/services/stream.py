@@ -3,10 +3,14 @@
 import asyncio
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.live_stream_port import LiveStreamPort
 from gateway.broker.core.log.arrival import adopt_time, set_time
 from gateway.broker.core.model.message import ROW_TIME, Message, Segment
 from gateway.broker.core.model.provenance import Provenance
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.live_stream_port import LiveStreamPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.connection import Turn
 from gateway.common.base.carried_decisions import definitions_in
 from gateway.common.base.destinations import stream_id
@@ -57,7 +61,7 @@ class Stream:
         self._with_arrivals = with_arrivals
         self.client_id = stream_id(name)
         self._turn = turn
-        self._port = turn.router.streams
+        self._port = turn.router.port(StreamPort)
         self.live = turn.router.port(LiveStreamPort)
         self._news = asyncio.Event()
         self._rows: dict[int, int] = {}  # where recent reads ended: offset -> stored row
@@ -132,11 +136,13 @@ class Stream:
         requeued = message.is_copy and message.qos > 0  # a QoS 0 message is a copy for one session too
         if requeued and message.clock_state == ROW_TIME:  # that would be the time of the requeue
             adopt_time(message)
-        arrived, clock = router.arrivals.time_of(message)
+        arrived, clock = router.port(ArrivalPort).time_of(message)
         if segment is None:
             queued = self._turn.now()
         else:
-            queued = min(max(arrived - router.bridge.utc_ms(0), segment.first_commit_at), segment.last_commit_at)
+            queued = min(
+                max(arrived - router.port(BridgePort).utc_ms(0), segment.first_commit_at), segment.last_commit_at
+            )
         origin = Origin.REQUEUED if requeued else Origin.UNKNOWN
         return Record(
             message.offset,
@@ -188,7 +194,7 @@ class Stream:
                 set_time(message, record.received, "estimated")
             if record.origin is Origin.FOREIGN:
                 message.provenance = Provenance(0, False, True, Origin.FOREIGN.value, 0)
-            copies.append(self._turn.router.dead_letters.add(self.client_id, message, why, self._turn.now()))
+            copies.append(self._turn.router.port(DeadLetterPort).add(self.client_id, message, why, self._turn.now()))
         self._turn.touch()
         return [Confirmation(copy) for copy in copies]
 

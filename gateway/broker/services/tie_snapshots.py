@@ -11,6 +11,7 @@ import zlib
 from functools import partial
 from typing import Final, final
 
+from gateway.broker.features.conversion.port import ConversionPort
 from gateway.broker.services.base import Context, Service
 from gateway.common.settings.table import Settings
 from gateway.common.util.files import replace
@@ -37,7 +38,7 @@ class TieSnapshots(Service):
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
         self._path = settings.data_dir / FILE
-        self._memory = context.turn.router.exact_times.memory
+        self._memory = context.turn.router.port(ConversionPort).exact_times.memory
         self._task: asyncio.Task[None] | None = None
         self._is_stopping = asyncio.Event()
         try:
@@ -46,7 +47,7 @@ class TieSnapshots(Service):
             pass
         except (OSError, ValueError, struct.error, zlib.error) as error:
             context.log.info(f"{self._path} is not used: {error}")
-        context.turn.router.exact_times.saved_rows.fill_memory()
+        context.turn.router.port(ConversionPort).exact_times.saved_rows.fill_memory()
 
     def _load(self) -> None:
         with self._path.open("rb") as file:

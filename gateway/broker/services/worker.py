@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.stream import Stream, StreamError
 
@@ -19,7 +20,7 @@ class Worker:
         self.context = context
         self.stream = Stream(context.turn, name, with_arrivals)
         self.error = ""
-        self._port = context.turn.router.streams
+        self._port = context.turn.router.port(StreamPort)
         self._task: asyncio.Task[None] | None = None
         self._waits_for = ""  # why the output is blocked, if it is
 

@@ -5,8 +5,8 @@ import json
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, final
 
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.recent_births import RecentBirths
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.services.nodes.interpreter import Interpreter
 from gateway.common.base.carried_decisions import DEFINITIONS_KEY
 from gateway.common.base.ingest_properties import FOREIGN, UNKNOWN

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Annotated, Any, Final, NotRequired, TypedDict, final
 
-from gateway.broker.core.model.metric_naming import Unnamed
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.net.control_client import open_tunnel, unreachable
 from gateway.broker.net.small_client import FAILURE, ClientError, SmallClient, describe
 from gateway.broker.services.nodes.metric_names import Names

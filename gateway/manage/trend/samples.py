@@ -3,9 +3,9 @@
 from functools import lru_cache
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.sparkplug_nodes import Birth
-from gateway.broker.core.outbound.sparkplug_births import follows_current_birth
+from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.features.conversion.sparkplug_births import follows_current_birth
 from gateway.broker.history.own_times import OwnTimes
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.nodes.interpreter import Interpreter

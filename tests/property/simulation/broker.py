@@ -5,6 +5,9 @@ from collections import deque
 from collections.abc import Callable
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import INLINE_RUNS_PER_MS, MqttProtocol, Turn
 from gateway.common.base.store_batch import Batch
 from gateway.common.base.uplink_config import Login
@@ -84,9 +87,9 @@ class Broker:
         self.callbacks: list[Callable[[], None]] = []
         self.disk.store.numbers.clear()
         snapshot = self.disk.snapshot()
-        self.router = Router(self.scenario.limits(), snapshot, self.now, 1, utc_ms=self.now + UTC_OFFSET_MS)
+        self.router = Router(self.scenario.limits(), snapshot, self.now, 1, FEATURES, utc_ms=self.now + UTC_OFFSET_MS)
         self.router.finish_load(self.disk.read(self.router.needed_segments()), self.now)
-        self.router.uplinks.configure(self.scenario.uplinks, "simulation", 8, self.now)
+        self.router.port(UplinkPort).configure(self.scenario.uplinks, "simulation", 8, self.now)
         self.turn = Turn(self.router, lambda: self.now, self.callbacks.append, self._after_turn, _reraise)
         self.turn.inline_runs_per_ms = INLINE_RUNS_PER_MS
         self._tick()
@@ -107,7 +110,7 @@ class Broker:
 
     def reload(self) -> None:
         self.router.reload(self.scenario.limits(), self.now)
-        self.router.uplinks.configure(self.scenario.uplinks, "simulation", 8, self.now)
+        self.router.port(UplinkPort).configure(self.scenario.uplinks, "simulation", 8, self.now)
 
     def open(self, on_data: Callable[[bytes], None], on_close: Callable[[], None], login: Login | None) -> Socket:
         socket = Socket(MqttProtocol(self.turn, "127.0.0.1:1", True, login), on_data, on_close)
@@ -196,8 +199,8 @@ class Broker:
         for client in router.take_auth():
             router.on_authenticated(client, True, now)
             self.turn.touch()
-        router.bridge.take_events()
-        router.uplinks.take_events()
+        router.port(BridgePort).take_events()
+        router.port(UplinkPort).take_events()
         if wake := router.wake_at():
             self.tick_at = min(self.tick_at, max(wake, now + 1))
         for line in router.take_alarms() + router.take_log():

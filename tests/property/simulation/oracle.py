@@ -6,6 +6,7 @@ Each failure starts with a word for its kind, such as "lost:" or "order:".
 from collections import defaultdict
 from itertools import combinations
 
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.common.base.topics import matches
 from tests.property.simulation.broker import Broker
 from tests.property.simulation.history import Account, History, Message
@@ -120,7 +121,7 @@ class Oracle:
         # An unanswered CONNECT puts an uplink's remote session in doubt. It must count each repeat.
         counted = 0
         if account.name == UPLINK and self.history.uplink_unanswered:
-            counted = self.broker.router.uplinks.row("up", self.broker.now)["possible_duplicates"]
+            counted = self.broker.router.port(UplinkPort).row("up", self.broker.now)["possible_duplicates"]
         for m in account.expected:
             if sees_retries and m.last_sent > m.first_sent:
                 continue

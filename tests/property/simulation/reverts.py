@@ -55,7 +55,7 @@ REVERTS = {
         "retention crashes", "stuck:|negative:", drop_oldest, "not backlog.restored and ", ""
     ),
     "qos_2_id_is_never_released": Revert(
-        "crashes failing_reads", "missing PUBRELs", finish, "restore_released(owner_session, packet_id)", "pass"
+        "crashes failing_reads", "missing PUBRELs", finish, "restore_released(stored.session, stored.packet_id)", "pass"
     ),
 }
 

@@ -4,7 +4,8 @@ import json
 import random
 from collections.abc import Callable
 
-from gateway.broker.core.uplink.remote_session import META_KEY
+from gateway.broker.features.uplink.port import UplinkPort
+from gateway.broker.features.uplink.remote_session import META_KEY
 from tests.property.simulation.broker import Broker
 from tests.property.simulation.clients import INFLIGHT_MAX, Client, RemoteBroker
 from tests.property.simulation.disk import Disk
@@ -339,7 +340,7 @@ class Simulation:
         """Make the remote broker stop refusing messages once only suspected poison messages are left. The uplink keeps
         those until another message is accepted.
         """
-        row = self.broker.router.uplinks.row("up", self.broker.now)
+        row = self.broker.router.port(UplinkPort).row("up", self.broker.now)
         if row is not None and 0 < self.broker.router.core.sessions[UPLINK].backlog_length() <= row["suspects"]:
             for client in self.clients:
                 if isinstance(client, RemoteBroker):

@@ -7,6 +7,8 @@ import os
 
 import pytest
 
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.state import Previous
 from gateway.broker.services.report.summary import Query
@@ -28,7 +30,7 @@ class LossyWorld(World):
     def broker_started(self, snapshot):
         broker = self.broker
         previous = Previous(snapshot.meta, snapshot.counters)
-        self.recorder = Recorder(broker.router.outcomes, lambda: broker.now, snapshot.bridge, previous, "")
+        self.recorder = Recorder(broker.router.port(OutcomePort), lambda: broker.now, snapshot.bridge, previous, "")
 
     def step(self):
         super().step()
@@ -70,7 +72,7 @@ def test_dropped_messages_that_were_sent_are_a_gap_only_if_the_host_may_have_mis
             world.edges[0].data()
             world.step()
         world.wait(1000)
-    assert world.broker.router.streams.lost("host") > 0
+    assert world.broker.router.port(StreamPort).lost("host") > 0
     query = Query(0, destination="$sparkplug/host")
     assert live_report(world.recorder, query)["verdict"] == "sent"
     if host_leaves:

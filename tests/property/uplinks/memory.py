@@ -10,6 +10,7 @@ from pathlib import Path
 from unittest import mock
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.services.alarms.checks import Observed
 from gateway.broker.services.alarms.conditions import Conditions
@@ -115,7 +116,7 @@ class Process:
         self._loop, self._committing = asyncio.get_running_loop(), False
         store.numbers.clear()
         start = self.now()
-        self.router = Router(SETTINGS.limits(), store.snapshot(), start, 1, utc_ms=start + UTC_OFFSET_MS)
+        self.router = Router(SETTINGS.limits(), store.snapshot(), start, 1, FEATURES, utc_ms=start + UTC_OFFSET_MS)
         self.router.finish_load(store.read_now(self.router.needed_segments()), start)
         self.turn = Turn(self.router, self.now, self._loop.call_soon, self._after, self._fault)
         self.uplinks = Uplinks(Context(self.turn, log), Settings(data_dir=folder))

@@ -12,9 +12,9 @@ import textwrap
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gateway.broker.core.model.uplink.state import RemoteSessions
 from gateway.broker.core.outbound.subscriber_acks import on_pubrec
-from gateway.broker.core.uplink import handover, handshake, remote_session
+from gateway.broker.features.uplink import handover, handshake, remote_session
+from gateway.broker.features.uplink.state import RemoteSessions
 from gateway.broker.services.uplink.health import Health
 from tests.property.uplinks.run import in_memory
 from tests.property.uplinks.scenario import Scenario

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from gateway.broker.core.engine_port import EnginePort
-from gateway.broker.core.model.engine_state import Arrived
+from gateway.broker.core.client.engine_state import Arrived
+from gateway.broker.features.engine_port import EnginePort
 from gateway.mqtt.packets import Publish
 from tests.conformance.client import Client
 from tests.support.core.core_rig import connect
@@ -25,7 +25,7 @@ def come_up(broker: MemoryBroker, window: int = 1000) -> None:
 
 
 def port_of(broker: MemoryBroker) -> EnginePort:
-    return broker.router.engine
+    return broker.router.port(EnginePort)
 
 
 def taken(broker: MemoryBroker) -> list[Publish]:

@@ -15,6 +15,9 @@ from gateway.broker.core.model.record_format import Entry
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.router import Router
 from gateway.broker.core.session import probe
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.common.base.store_batch import Batch, SessionRow, Snapshot
 from gateway.common.base.uplink_config import Login
 from gateway.common.settings.table import Settings, Sources, load
@@ -130,7 +133,9 @@ class MemoryLink:
         peer = f"127.0.0.1:{number}"
         router = broker.router
         self.client: Connection = (
-            router.open(self, peer, broker.now) if login is None else router.uplinks.dial(self, peer, login, broker.now)
+            router.open(self, peer, broker.now)
+            if login is None
+            else router.port(UplinkPort).dial(self, peer, login, broker.now)
         )
         self.inbox = bytearray()
         self.unsent = bytearray()
@@ -210,9 +215,16 @@ class MemoryBroker:
         self.seed += 1
         utc_ms = self.now + self.utc_offset_ms
         self.router = Router(
-            self.limits, snapshot, self.now, self.seed, utc_ms=utc_ms, era=self.era, outcomes=self.started is not None
+            self.limits,
+            snapshot,
+            self.now,
+            self.seed,
+            FEATURES,
+            utc_ms=utc_ms,
+            era=self.era,
+            outcomes=self.started is not None,
         )
-        self.router.arrivals.set_stored(self.stores_times)
+        self.router.port(ArrivalPort).set_stored(self.stores_times)
         self.router.finish_load(self.store.read_now(self.router.needed_segments()), self.now)
         if self.started is not None:
             self.started(snapshot)

@@ -5,6 +5,8 @@ import copy
 import json
 from collections.abc import Iterator
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.state import Previous, Queued
 from gateway.broker.services.report.summary import Query, Stored, summarize
@@ -42,7 +44,9 @@ class ReportRig:
         previous = Previous(
             snapshot.meta, snapshot.counters, bool(self.damage), unsynced=self.unsynced, witness=self.witness
         )
-        self.recorder = Recorder(b.router.outcomes, lambda: b.now, snapshot.bridge, previous, b.era, None, self._write)
+        self.recorder = Recorder(
+            b.router.port(OutcomePort), lambda: b.now, snapshot.bridge, previous, b.era, None, self._write
+        )
 
     def _write(self, witness):
         self.witness = witness
@@ -94,7 +98,7 @@ class ReportRig:
 
     def tick(self):
         self.recorder.collect()
-        self.b.router.bridge.set_utc(self.utc, self.synchronised, self.b.now)
+        self.b.router.port(BridgePort).set_utc(self.utc, self.synchronised, self.b.now)
         if self.recorder.tick() or self.b.now >= self._stamped + 60_000:
             self.stamp()
         self.b.pump()

@@ -3,6 +3,7 @@
 from typing import Any
 
 from gateway.broker.core.model.sparkplug_nodes import Node
+from gateway.broker.features.bridge_port import BridgePort
 from tests.conformance.client import Client, Got
 from tests.support.core.core_rig import broker, connect, core_of
 from tests.support.sparkplug.spb_bytes import nbirth, ndeath
@@ -50,7 +51,7 @@ class SparkplugRig:
         details = ("repeats_dead_bd_seq", "missing_messages", "is_clean_disconnect", "live_was_taken_for_late")
         return [
             (event.kind, {name: getattr(event, name) for name in details if getattr(event, name)})
-            for event in self.broker.router.bridge.take_events()
+            for event in self.broker.router.port(BridgePort).take_events()
         ]
 
 

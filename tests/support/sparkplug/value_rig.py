@@ -2,8 +2,8 @@
 
 from types import SimpleNamespace
 
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.recent_births import RecentBirths
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.server.value_decoding import install_decoder
 from gateway.broker.services.base import Context
 from gateway.broker.services.decoded.decoder import Decoder

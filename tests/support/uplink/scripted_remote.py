@@ -5,6 +5,7 @@ make.
 from collections.abc import Callable
 from typing import final
 
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.common.base.uplink_config import Login
 from gateway.mqtt.packets import (
     PUBACK,
@@ -64,7 +65,7 @@ class ScriptedRemote:
             self._unreleased.clear()
         self.peer.accept(self.present and self.connections > 0)
         self.connections += 1
-        self.b.router.uplinks.beat("up", b"beat", self.b.now)
+        self.b.router.port(UplinkPort).beat("up", b"beat", self.b.now)
         self.b.pump()
 
     def _answer(self, peer: Peer, p: Packet) -> None:

@@ -2,6 +2,7 @@
 
 from typing import TypeVar, final
 
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.common.base.uplink_config import Event, Login, Rule, Uplink
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, make_publish
@@ -118,7 +119,7 @@ def gateway(*uplinks: Uplink, origin: str = "g1", hops_max: int = 8, **limits: o
 
 
 def configure(b: MemoryBroker, *uplinks: Uplink, origin: str = "g1", hops_max: int = 8) -> None:
-    b.router.uplinks.configure(list(uplinks), origin, hops_max, b.now)
+    b.router.port(UplinkPort).configure(list(uplinks), origin, hops_max, b.now)
     b.pump()
 
 
@@ -127,7 +128,7 @@ def dial(b: MemoryBroker, name: str = "up", version: int = 5, remote: str = "the
 
 
 def events(b: MemoryBroker) -> list[Event]:
-    return b.router.uplinks.take_events()
+    return b.router.port(UplinkPort).take_events()
 
 
 def kinds(b: MemoryBroker) -> list[str]:

@@ -52,7 +52,7 @@ def ensure(core: Core, now: i64) -> None:
 def follow_client_id(core: Core, collector: Collector, now: i64) -> None:
     """Move a collector's session to its client id, if the settings have changed that. An engine's queue cannot move."""
     session = former_session(core, collector)
-    if session is None or core.engine.on or core.kind_of(collector.client_id).reserved:
+    if session is None or core.has_engine or core.kind_of(collector.client_id).reserved:
         return
     # A client that came with the new id too early has a session of its own, whose messages the queue has too.
     rivals = [

@@ -1,7 +1,7 @@
 """Deliver messages from an external log engine (NATS or Kafka) to a session of the APPLICATION type.
 
 The engine's port asks for ``room``, and passes that many messages to ``deliver``, which queues them in memory. Each
-must end up in ``core.engine.settled``, from which the driver acknowledges it to the engine. The exception is a
+must end up in ``EngineState.settled``, from which the driver acknowledges it to the engine. The exception is a
 disconnect: ``withdraw`` discards the pending messages, since the engine still has them. Here ``message.offset`` is a
 position in the engine's log, not in the gateway's.
 """
@@ -10,12 +10,12 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from gateway.broker.core.client.engine_state import Arrived, engine_of
 from gateway.broker.core.log.arrival import adopt_time
 from gateway.broker.core.log.durable_queue import new_delivery
 from gateway.broker.core.log.priority_queues import in_memory, put
 from gateway.broker.core.model.backlog import Backlog
 from gateway.broker.core.model.broker_state import Core
-from gateway.broker.core.model.engine_state import Arrived
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Session, Target
 from gateway.broker.core.outbound.memory_queue import offer_qos0
@@ -119,7 +119,7 @@ def count_if_denied(core: Core, session: Session, topic: bytes) -> None:
 def deliver(core: Core, session: Session, reader: EngineReader, arrived: list[Arrived], now: i64) -> None:
     """Queue messages from the engine in order; those without a target are acknowledged at once."""
     backlog = reader.backlog
-    settled = core.engine.settled
+    settled = engine_of(core).settled
     for position, topic, payload, qos, retain, props, expires_at in arrived:
         target = target_of(core, session, reader, topic)
         if target is None:

@@ -14,6 +14,7 @@ from mypy_extensions import i64
 from gateway.broker.core.client import declared_queue, engine_reader
 from gateway.broker.core.client.declared_queue import DeclaredQueue
 from gateway.broker.core.client.engine_reader import EngineReader
+from gateway.broker.core.client.engine_state import CLOSED, ENDED, FILTERS, KNOWN, OPENED, engine_of
 from gateway.broker.core.client.redelivery import Redelivery
 from gateway.broker.core.client.window import WINDOW_MAX, GrowingWindow
 from gateway.broker.core.inbound.admission import drops_loop
@@ -21,7 +22,6 @@ from gateway.broker.core.log import prior_messages, retention
 from gateway.broker.core.model.backlog import Backlog, Delivery, placeholder
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import BaseConnection
-from gateway.broker.core.model.engine_state import CLOSED, ENDED, FILTERS, KNOWN, OPENED
 from gateway.broker.core.model.policy import PASS, Policy
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.model.sparkplug_nodes import COMMAND, parse
@@ -233,7 +233,7 @@ class ClientPolicy(Policy):
         return any(subscription.sid == self.session.sid for subscription in subscriptions)
 
     def reads_elsewhere(self, topic: str) -> bool:
-        return self.reader is not None and self.core.engine.captures(topic)
+        return self.reader is not None and engine_of(self.core).captures(topic)
 
     def consumes(self, topic: bytes, packet: Publish, now: i64) -> bool:
         return len(packet.props) > 0 and drops_loop(self.core, self.session, packet)
@@ -249,7 +249,7 @@ class ClientPolicy(Policy):
         reader = self.reader
         if reader is not None and reader.backlog is backlog:
             reader.pending_count -= 1
-            self.core.engine.settled.append((self.session.client_id, int(delivery.message.offset)))
+            engine_of(self.core).settled.append((self.session.client_id, int(delivery.message.offset)))
 
     def on_connected(self, connect: Connect, present: bool) -> None:
         """Prepare the helpers and the source of messages. ``present``: the session existed before this CONNECT."""
@@ -266,7 +266,7 @@ class ClientPolicy(Policy):
         if reader is not None:
             reader.has_local_backlog = backlog is not None and backlog.count > 0
             reader.caught_up_at = 0
-            core.engine.add_event(
+            engine_of(core).add_event(
                 OPENED,
                 session.client_id,
                 engine_reader.filters_of(core, session),
@@ -275,10 +275,10 @@ class ClientPolicy(Policy):
         elif backlog is not None:
             if not present and application_rule_of(core, session) is not None and engine_reader.earliest(core, session):
                 prior_messages.prepare(core, backlog, 0, [], None)
-        elif core.engine.on and connect.clean_start:
+        elif core.has_engine and connect.clean_start:
             rule = rule_of(core.limits, session.client_id, session.user or None)
             if rule is not None and rule.application:
-                core.engine.add_event(ENDED, session.client_id, [], fresh=True)
+                engine_of(core).add_event(ENDED, session.client_id, [], fresh=True)
 
     def on_subscriptions_changed(self) -> None:
         if self._queue is not None:
@@ -319,7 +319,7 @@ class ClientPolicy(Policy):
 
     def _choose_source(self) -> None:
         """Let an APPLICATION-type session read from the engine if there is one, and any other from the store."""
-        wanted = self.core.engine.on and may_read_engine(self.core, self.session)
+        wanted = self.core.has_engine and may_read_engine(self.core, self.session)
         if wanted == (self.reader is not None):
             return
         if wanted:
@@ -330,7 +330,7 @@ class ClientPolicy(Policy):
         self.core.subscriptions.generation += 1  # invalidates the cached routes
 
     def _notify_engine(self, event: str, filters: list[str]) -> None:
-        self.core.engine.add_event(event, self.session.client_id, filters)
+        engine_of(self.core).add_event(event, self.session.client_id, filters)
 
 
 def may_read_engine(core: Core, session: Session) -> bool:

@@ -13,7 +13,6 @@ from gateway.broker.core.inbound import sparkplug_ingest
 from gateway.broker.core.inbound.admission import admit, admit_qos0
 from gateway.broker.core.inbound.delivery import deliver_acknowledged, deliver_qos0, forward_qos0, message_of
 from gateway.broker.core.inbound.publisher_acks import count_received, remember_qos2
-from gateway.broker.core.inbound.ties import decide_ties
 from gateway.broker.core.log.outcomes import arrived
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import names_per_client
@@ -59,7 +58,7 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         count_for_publisher(connection, session, route, now)
         message = message_of(core, connection, route, packet, now)
         if route.tie_options is not None and route.source is None:
-            decide_ties(core, connection, route, message, packet.dup, now)
+            core.converter.decide(connection, route, message, packet.dup, now)
         if route.needs_slow_path and sparkplug_ingest.ingest(core, connection, session, route, packet, message, now):
             pass  # the ingest has delivered and acknowledged it
         elif packet.qos:

@@ -15,7 +15,6 @@ from mypy_extensions import i64
 
 from gateway.broker.core.inbound.delivery import deliver_acknowledged, forward_qos0, forwards_frame, retain_qos0
 from gateway.broker.core.inbound.publisher_acks import acknowledge
-from gateway.broker.core.inbound.ties import decide_ties
 from gateway.broker.core.log.deferred_write import commit_all
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import BUFFERED, PROMPT
@@ -30,7 +29,6 @@ from gateway.broker.core.sparkplug.forwarded import Forwarded, forwarded_of
 from gateway.broker.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
 from gateway.broker.core.sparkplug.order import LATE, LIVE
 from gateway.broker.core.sparkplug.origin import with_origin
-from gateway.broker.core.sparkplug.undefined_metrics import check_live_data
 from gateway.common.base.ingest_properties import FOREIGN
 from gateway.mqtt.packets import Publish
 from sparkplug.aware import stamp_death
@@ -63,14 +61,14 @@ def ingest(
         route = with_origin(core, route)
     is_data = source.kind == NDATA or source.kind == DDATA
     if classification == LIVE and is_data and (len(route.durable_targets) > 0 or session.is_added_source):
-        check_live_data(core, source, message.payload, now)
+        core.converter.check_live_data(source, message.payload, now)
     offset = core.log.next_offset
     if classification == REPEATED:
         commit_all(core)  # the original's write may be deferred, and the acknowledgement promises durability
         acknowledge(core, connection, session, packet, after_commit=True, reason=0)
     elif packet.qos:
         to_queue = _for_queues(core, message, classification, forwarded, now) if route.durable_targets else message
-        decide_ties(core, connection, route, to_queue, packet.dup, now)
+        core.converter.decide(connection, route, to_queue, packet.dup, now)
         deliver_acknowledged(core, connection, session, route, packet, to_queue, to_retain=message, now=now)
     else:
         connection.urgency = BUFFERED if only_buffers(core, route) else PROMPT
@@ -150,7 +148,7 @@ def _log_upgraded(
     if not route.durable_targets or not fanout.has_room(core, route, message, session):
         return
     upgraded = _for_queues(core, message, classification, forwarded, now)
-    decide_ties(core, None if session is None else session.connection, route, upgraded, False, now)
+    core.converter.decide(None if session is None else session.connection, route, upgraded, False, now)
     upgraded.cannot_refuse = message.cannot_refuse
     may_precede_commit = not message.cannot_refuse and _may_precede_commit(core, route)
     if may_precede_commit:

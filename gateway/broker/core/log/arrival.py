@@ -8,14 +8,13 @@ senders must get the time from ``time_for_sending``, which records how far the q
 that was sending is assumed to have sent everything. ``now`` is monotonic ms.
 """
 
-from typing import Final, final
+from typing import Final
 
 from mypy_extensions import i64
 
 from gateway.broker.core.log import history_scope
 from gateway.broker.core.log.durable_queue import all_backlogs, by_sid, online
 from gateway.broker.core.model.arrival_clock import (
-    CLOCK_NAMES,
     CLOCK_STATES,
     CORRECTIONS_MAX,
     ENTRIES_MAX,
@@ -36,51 +35,6 @@ SENT_COUNTER: Final = "arrival.sent"  # a queue's counter row: the last offset t
 SENDING: Final = -1  # value of that row while the queue is sending: any offset may have been sent
 SINCE_COUNTER: Final = "arrival.waiting_since"  # a queue's counter row: ``Backlog.waiting_since``
 BEHIND_MS: Final = 60_000  # a clock that starts so far before the end of the last run is wrong
-
-
-@final
-class ArrivalPort:
-    """The interface for the driver and for services."""
-
-    def __init__(self, core: Core) -> None:
-        self._core = core
-
-    def set_stored(self, stored: bool) -> None:
-        """Set whether the store's format has room for arrival times."""
-        self._core.log.store_times(stored)
-
-    def set_provenance_stored(self, stored: bool) -> None:
-        """Set whether the provenance of late messages and copies may be stored."""
-        self._core.log.store_provenance(stored)
-
-    def waits_for_clock(self) -> bool:
-        """Tell whether undated values still wait for the clock to be set."""
-        return self._core.arrivals.unset.waits_until != 0
-
-    def clock_wait_ms(self, now: int) -> int:
-        """Return for how much longer they wait at most."""
-        until: int = self._core.arrivals.unset.waits_until
-        return max(until - now, 0) if until else 0
-
-    def note_dated_by(self, client_id: str, utc_ms: int) -> None:
-        """Note that a service has written an arrival time into a payload, where no correction reaches it."""
-        session = self._core.sessions.get(client_id)
-        if session is not None:
-            note_undated_sent(self._core, session.sid, utc_ms)
-
-    def correct_copies_for(self, queues: list[str]) -> None:
-        """Choose the sessions and groups whose resent copies get corrected times, in place of the ones sent before."""
-        core = self._core
-        sids = [core.sessions[name].sid for name in queues if name in core.sessions]
-        sids += [core.groups[name].sid for name in queues if name in core.groups]
-        if sids != core.arrivals.unset.correcting:
-            core.arrivals.unset.correcting = sids
-            save(core)
-
-    def time_of(self, message: Message) -> tuple[int, str]:
-        """Return the UTC time and the clock's name for a message that a service has read, or (0, "")."""
-        utc_ms, clock = self._core.arrivals.time_of(message, 0)
-        return int(utc_ms), CLOCK_NAMES.get(clock, "")
 
 
 def time_for_sending(core: Core, backlog: Backlog | None, message: Message) -> tuple[i64, i64]:
@@ -315,3 +269,9 @@ def load(core: Core, snapshot: Snapshot, era: str, now: i64) -> None:
             f"the clock is not set: values without a time of their own wait for it, at most {WAIT_MS // 1000} s"
         )
     save(core)
+
+
+def set_utc(core: Core, utc_ms: int, exact: bool, now: int) -> None:
+    """Take the wall-clock time, and whether it is synchronised."""
+    core.nodes.utc_exact = exact
+    observe(core, utc_ms, exact, now)

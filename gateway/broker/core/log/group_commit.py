@@ -395,7 +395,7 @@ def include_deferred(core: Core, open_commit: Commit) -> None:
     taken: list[Message] = []
     still_deferred: list[Message] = []
     deferred = list(core.log.deferred)
-    if core.engine.on:
+    if core.has_engine:
         deferred.sort(key=offset_of)  # writes deferred for an engine are out of order
     for message in reversed(deferred):
         must_precede = False
@@ -415,7 +415,7 @@ def include_deferred(core: Core, open_commit: Commit) -> None:
     if not taken:
         return
     still_deferred.reverse()
-    if core.engine.on:
+    if core.has_engine:
         still_deferred.sort(key=deadline_of)
     core.log.set_deferred(still_deferred)
     for message in taken:

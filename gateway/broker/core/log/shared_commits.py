@@ -28,7 +28,7 @@ STALLED_MS: Final = 120_000  # a receiver that acknowledges nothing for so long 
 
 def holds_acks(core: Core) -> bool:
     """An external log engine has its own rule for deferred writes."""
-    return core.limits.shares_commits and not core.engine.on
+    return core.limits.shares_commits and not core.has_engine
 
 
 def set_deadline(core: Core, connection: Connection, message: Message, now: i64) -> None:

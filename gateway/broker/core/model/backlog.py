@@ -256,3 +256,17 @@ def placeholder(reader: Owner | None = None) -> Backlog:
     backlog.ended = True
     backlog.external = reader is not None
     return backlog
+
+
+def with_content(delivery: Delivery, topic: bytes, payload: bytes) -> Delivery:
+    """Return a copy of a delivery with another topic and payload. It has the same packet id, but no queue."""
+    message = delivery.message
+    made = Delivery(
+        Message(topic, payload, message.qos, message.retain, message.props, message.expires_at),
+        delivery.qos,
+        delivery.retain,
+        delivery.identifiers,
+        None,
+    )
+    made.packet_id = delivery.packet_id
+    return made

@@ -14,7 +14,7 @@ Timers are never cancelled: their handlers check whether they still apply. A new
 
 from collections.abc import Callable
 from heapq import heappush
-from typing import Final, final
+from typing import Final, TypeVar, cast, final
 
 from mypy_extensions import i64
 
@@ -24,12 +24,10 @@ from gateway.broker.core.model.client_history import ClientHistory
 from gateway.broker.core.model.collector_clients import CollectorClients
 from gateway.broker.core.model.commit import SEND, Commit, Waiter
 from gateway.broker.core.model.connection import Paused
-from gateway.broker.core.model.engine_state import EngineState
-from gateway.broker.core.model.exact_times import ExactTimes
+from gateway.broker.core.model.converter import Converter
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import Message, Segment
 from gateway.broker.core.model.message_log import MessageLog
-from gateway.broker.core.model.metric_naming import MetricNaming
 from gateway.broker.core.model.outcomes import Outcomes
 from gateway.broker.core.model.policy import Policy
 from gateway.broker.core.model.probe_capture import Watch
@@ -43,7 +41,6 @@ from gateway.broker.core.model.session import Connection, Group, Route, Session,
 from gateway.broker.core.model.session_queue import Memory
 from gateway.broker.core.model.sparkplug_nodes import Nodes
 from gateway.broker.core.model.store_health import StoreHealth
-from gateway.broker.core.model.uplink.state import Uplinks
 from gateway.broker.core.model.write_coalescer import FlushCache
 from gateway.common.base.acl import Permissions
 from gateway.common.base.counters import Ledger
@@ -54,9 +51,8 @@ from gateway.common.base.token_bucket import Meter
 from gateway.common.base.topic_priority import Priorities
 from gateway.common.base.topics import Trie
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
-from gateway.values.checksum_ties import ChecksumTies
-from gateway.values.samples import Samples
-from gateway.values.shared_readings import SharedReadings
+
+Part = TypeVar("Part")
 
 # After a crash, an uplink or engine gets the messages since its last checkpoint again, so it has frequent ones.
 CHECKPOINT_ACKS: Final = 16
@@ -213,6 +209,18 @@ class DeadLetters:
         self.copying: list[DeadLetter] = []  # the copy awaits its commit
 
 
+@final
+class StoredInflight:
+    """A message that was sent, but not acknowledged, when the last run ended. ``offset`` is its log offset."""
+
+    def __init__(self, session: Session, packet_id: int, queue_sid: int, offset: int, qos: int) -> None:
+        self.session = session
+        self.packet_id = packet_id
+        self.queue_sid = queue_sid  # of one of the session's own queues, or of a shared group
+        self.offset = offset
+        self.qos = qos
+
+
 class Kind:
     """A kind of session. It owns one client id, or all with its prefix if ``name`` ends with a slash or is empty.
 
@@ -240,14 +248,35 @@ class Kind:
     def check(self, core: "Core", now: i64) -> None:
         """Do the periodic work, once a second."""
 
+    def has_events(self, core: "Core") -> bool:
+        """Tell whether the kind's service has something to collect. The driver asks in each iteration of its loop."""
+        return False
+
+    def dials_as(self, core: "Core", client_id: str) -> bool:
+        """Tell whether a connection that the gateway has opened awaits its CONNACK under this client id."""
+        return False
+
+
+@final
+class Features:
+    """What the core calls, but does not import. ``gateway.broker.features`` supplies it.
+
+    Several cores can share the kinds, so a kind keeps its state in ``Core.state``.
+    """
+
+    def __init__(self, kinds: list[Kind], make_converter: Callable[["Core"], Converter]) -> None:
+        self.kinds = kinds  # the first that owns a client id applies, and the last owns all ids
+        self.make_converter = make_converter
+
 
 @final
 class Core:
     """All state of the broker. A dict with bool values is an ordered set."""
 
-    def __init__(self, limits: Limits, now: int, seed: int, kinds: list[Kind]) -> None:
+    def __init__(self, limits: Limits, now: int, seed: int, features: Features) -> None:
         self.limits = limits
-        self.kinds = kinds  # the last one owns all remaining client ids
+        self.kinds = features.kinds
+        self._parts: dict[object, object] = {}  # what ``state`` and ``port`` have created, by class
         self.subscriptions = Trie()  # the subscriptions; raising its ``generation`` invalidates the cached routes
         self.collectors: dict[Session, bool] = {}  # the sessions of the declared collectors
         self.declared_filters = Trie()  # queued for collectors that keep their queue, with or without a subscription
@@ -295,24 +324,16 @@ class Core:
         self.rows_to_read_at_start: dict[int, Segment] = {}  # stored ids to be read at the start
         self.periodic = PeriodicWork()
         self.nodes = Nodes()
-        self.naming = MetricNaming()  # names Sparkplug metrics for destinations of values
         self.forwarded_births = RecentBirths(FORWARDED_BYTES_MAX, earlier_max=0)  # in force at other gateways
-        self.shared_readings = SharedReadings()  # of the last messages, for several destinations of values
-        self.checksum_ties = ChecksumTies()  # for receivers without exact times
-        self.exact_times = ExactTimes()
-        self.value_samples = Samples()  # a recent message of each topic, for doctor and the alarms
         self.origin = Origin()  # this gateway's identity, by which uplinks detect loops
-        self.uplinks = Uplinks()
         self.dead_letters = DeadLetters()
         self.delayed = Delayed()
-        self.engine = EngineState()
         self.awaiting_retained: dict[Session, bool] = {}  # sessions with retained messages to come
         self.quota = Quota()
         self.memory = Memory()
         self.alarmed: dict[str, int] = {}  # subject -> monotonic ms of its last alarm
         self.health = StoreHealth()
-        # At the start, the inflight messages: session, packet id (negative for QoS 1), sid of the queue, offset.
-        self.inflight_to_restore: list[tuple[Session, int, int, int]] = []
+        self.inflight_to_restore: list[StoredInflight] = []  # only during the start
         # at the start: (queue, stored id) where the cursor stands inside the row -> its messages for that queue
         self.partial_rows: dict[tuple[Backlog, int], int] = {}
         self.wake_at: i64 = 0  # a deadline earlier than the last tick returned; 0 = none
@@ -325,11 +346,27 @@ class Core:
         self.counters_at: i64 = now  # when the counters were last added to a commit
         self.seed = seed  # the random state from which client ids are assigned
         self.has_streams: bool = False  # a service reads the log, and must hear of each commit
+        self.has_engine: bool = False  # APPLICATION-type clients read from NATS or Kafka, not from the local store
         self.must_wake_services: bool = False  # the services must be woken
         self.stopping: bool = False
         self.may_resume_publishers: bool = False  # paused publishers may be able to continue
         self.watches: list[Watch] = []  # active device probes
         self.acks_to_send: list[Connection] = []  # connections with acknowledgements to send in this loop iteration
+        self.converter = features.make_converter(self)
+
+    def state(self, make: Callable[[], Part]) -> Part:
+        """Return the state of a feature, which is this core's only instance of the class ``make``."""
+        found = self._parts.get(make)
+        if found is None:
+            found = self._parts[make] = make()
+        return cast(Part, found)
+
+    def port(self, make: Callable[["Core"], Part]) -> Part:
+        """Return this core's only instance of the class ``make``, through which services use the core."""
+        found = self._parts.get(make)
+        if found is None:
+            found = self._parts[make] = make(self)
+        return cast(Part, found)
 
     def kind_of(self, client_id: str) -> Kind:
         for kind in self.kinds:
@@ -425,6 +462,12 @@ class Core:
             return
         if self.wake_at == 0 or at < self.wake_at:
             self.wake_at = at
+
+    def resume_soon(self, session: Session, now: i64) -> None:
+        """Let a session whose next message waits for its conversion go on in a millisecond."""
+        self.periodic.resume_at[session] = now + 1
+        self.periodic.converting_at = now + 1
+        self.wake(now + 1)
 
     def store_timed_out(self, now: i64) -> bool:
         """Tell whether the store has been failing for longer than publishers are made to wait."""

@@ -22,7 +22,6 @@ from gateway.common.base.token_bucket import Meter
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.outgoing import Outgoing
 from gateway.mqtt.packets import V5, Connect, Packet, Publish
-from gateway.values.conversion import Conversion
 
 # why a PUBLISH is paused
 WAIT_FOR_COMMIT: Final = 1  # until the next commit or loop iteration
@@ -132,8 +131,8 @@ class Stamping:
         self.sends_decisions: bool = False  # the peer is a gateway that trusts this one
         self.sends_definitions: bool = False  # it is that, or a collector that asks for the names of late data
         self.births_sent: dict[str, int] = {}  # by topic: the digest of the last birth that the peer has got
-        # for a receiver of values (outbound/plain_values.py)
-        self.conversions: dict[object, Conversion] = {}  # by message: those that are begun, and not sent yet
+        # for a receiver of values (conversion/plain_values.py)
+        self.conversions: dict[object, object] = {}  # by message: its Conversion, if begun and not sent yet
         self.work: int = 0  # conversion work done in the millisecond ``worked_at``
         self.worked_at: i64 = 0
 

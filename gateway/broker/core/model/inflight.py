@@ -19,7 +19,7 @@ ID_BLOCK_MAX: Final = 16_384  # nor may three crashes at this block size
 GROW_MS: Final = 3000  # a block costs a commit, so the size doubles when half a block lasts less than this
 RESET_MS: Final = 60_000  # the block returns to its first size when it has lasted longer than this
 UNLIMITED: Final = 0x7FFFFFFFFFFF
-# points of line protocol (outbound/point_limit.py)
+# points of line protocol (conversion/point_limit.py)
 POINTS_BUFFERED: Final = 10_000  # Telegraf's default metric_buffer_limit; a wider window says that it was raised
 POINTS_FULL: Final = 8000  # with so many inflight, no further message is sent
 POINTS_OVER: Final = 1000  # the last message may add these; the rest of the buffer is for Telegraf's other inputs

@@ -28,7 +28,7 @@ BY_TOPIC: Final = -1  # a result of priority(): use the priority that the settin
 
 
 class Policy:
-    """What distinguishes one kind of session. Each session gets its own instance when it is created (kinds.py).
+    """What distinguishes one kind of session. Each session gets its own instance when it is created by its ``Kind``.
 
     The defaults describe the simplest destination: a queue of the gateway itself, without limits or permissions.
     The hot path reads the flags; a subclass sets them when it is created or configured.
@@ -147,6 +147,10 @@ class Policy:
     def prerequisites(self, delivery: Delivery) -> list[Delivery]:
         """Return the QoS 0 messages that the receiver needs first to decode this Sparkplug message."""
         return []
+
+    def forwards(self, topic: bytes) -> bool:
+        """With ``maps_topics``, tell whether the rules of the present connection send a topic to the peer."""
+        return False
 
     def accepts(self, delivery: Delivery, now: i64) -> bool:
         """With ``maps_topics``, tell whether the peer can take a message."""

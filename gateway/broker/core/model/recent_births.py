@@ -6,8 +6,8 @@ never stands in for a later one.
 
 from typing import Final, final
 
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.sparkplug_nodes import DBIRTH, EARLIER_BIRTHS, NBIRTH, Birth, KnownBirth, parse
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.common.base.ingest_properties import FOREIGN
 
 FORWARDED_BYTES_MAX: Final = 16_777_216  # for the births that a broker gets from other gateways

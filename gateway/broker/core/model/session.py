@@ -25,7 +25,6 @@ from gateway.broker.core.model.session_parts import AckPace, Checkpoint, Pending
 from gateway.broker.core.model.session_queue import SessionQueue
 from gateway.broker.core.model.sparkplug_nodes import COMMAND, Node, Source
 from gateway.broker.core.model.traffic import UNRESOLVED, SourceTally
-from gateway.broker.core.model.uplink.peer import Remote
 from gateway.common.base.acl import Permissions
 from gateway.common.base.identity import UNRECORDED
 from gateway.common.base.topics import Subscription
@@ -234,15 +233,10 @@ class Connection(BaseConnection):
         self.policy = UNASSIGNED  # the session's; an outbound connection has it from the start
         self.client_record: ClientHistory | None = None  # set at admission
         self.routes: dict[bytes, Route] = {}
-        self.remote: Remote | None = None  # only the uplink package uses this
+        self.remote: object = None  # the Remote of an uplink's connection
         self.nodes: list[Node] = []  # Sparkplug nodes that were born on this connection
         self.births: dict[Source, int] = {}  # ingest ids of the Sparkplug births that were sent to the peer
         self.watch: object = None  # the Watch of a device probe
-
-    def forwards(self, topic: bytes) -> bool:
-        """Tell whether this is an uplink whose rules send a topic."""
-        remote = self.remote
-        return remote is not None and len(remote.remote_topic(topic)) > 0
 
 
 # Modules that this one imports cannot name its classes. These functions give their references the full types.

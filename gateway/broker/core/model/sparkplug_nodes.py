@@ -345,6 +345,9 @@ class Nodes:
         self.superseded: list[Source] = []  # birth topics that still have earlier births
         self.with_late_births: list[Source] = []
         self.superseded_bytes: int = 0  # upper bound of the superseded births' payloads in RAM
+        # Copies up to the log offset ``copies_until`` need the births from the offset ``copies_since``; 0 = none.
+        self.copies_since: int = 0
+        self.copies_until: int = 0
         self.events: list[Event] = []
         # By node and label: the last log offset of a metric that the births lack, until the node service collects it.
         self.undefined: dict[tuple[str, str], int] = {}
@@ -427,3 +430,10 @@ class Nodes:
             node.birth_sources[device] = source
         self.sources[topic] = source
         return source
+
+
+def birth_topic(topic: str) -> str:
+    """Return the topic of the births that define the messages on a node's or a device's topic."""
+    levels = topic.split("/")
+    levels[2] = "DBIRTH" if len(levels) > 4 else "NBIRTH"
+    return "/".join(levels)

@@ -13,7 +13,6 @@ from gateway.broker.core.log.priority_queues import queue_for
 from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Connection, Session
-from gateway.broker.core.outbound.plain_values import is_large, must_queue, resume_soon
 from gateway.broker.core.outbound.send import drop, send_qos0, start_inflight
 from gateway.common.base.fifo import Fifo
 from gateway.common.base.limits import DROP_NEWEST, PUSH_BACK
@@ -31,10 +30,10 @@ def offer_qos0(core: Core, session: Session, delivery: Delivery, now: i64) -> No
         connection.stamping.enabled
         and connection.connected
         and not connection.congested
-        and _follows_conversion(session, connection, delivery)
+        and _follows_conversion(core, session, connection, delivery)
     ):
         enqueue(core, session, delivery, now)
-        resume_soon(core, session, now)
+        core.resume_soon(session, now)
     elif connection.congested or connection.qos0_queued or not connection.connected:
         if session.backlog is None and core.limits.mqueue_store_qos0:
             enqueue(core, session, delivery, now)
@@ -44,12 +43,12 @@ def offer_qos0(core: Core, session: Session, delivery: Delivery, now: i64) -> No
         send_qos0(core, session, connection, delivery, now)
 
 
-def _follows_conversion(session: Session, connection: Connection, delivery: Delivery) -> bool:
+def _follows_conversion(core: Core, session: Session, connection: Connection, delivery: Delivery) -> bool:
     """Tell whether QoS 0 must queue because it is converted to values in steps, or an earlier message is."""
     if connection.stamping.stamp.values is None:
         return False
     return (
-        is_large(connection, delivery.message)
+        core.converter.is_large(connection, delivery.message)
         or bool(session.queue.qos0)
         or any(bool(priority_queue.qos0) for priority_queue in session.priority_queues or [])
     )
@@ -66,8 +65,8 @@ def offer_qos12(core: Core, session: Session, delivery: Delivery, now: i64) -> N
         and not session.inflight.is_full(connection.window)
         and not session.inflight.resend
     ):
-        if must_queue(core, connection, delivery.message, now):
-            resume_soon(core, session, now)
+        if core.converter.must_queue(connection, delivery.message, now):
+            core.resume_soon(session, now)
         elif session.queue.prioritized == 0 and start_inflight(core, session, connection, delivery, now):
             return
     enqueue(core, session, delivery, now)

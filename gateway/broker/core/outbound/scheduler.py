@@ -22,9 +22,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import APPLICATION, DEVICE
 from gateway.broker.core.model.policy import PASS, SET_ASIDE
 from gateway.broker.core.model.session import Connection, Session
-from gateway.broker.core.outbound.clock_wait import must_await_clock
 from gateway.broker.core.outbound.flush_policy import add_to_batch, device_drop_reason
-from gateway.broker.core.outbound.plain_values import is_converting
 from gateway.broker.core.outbound.send import (
     drop,
     expire_inflight,
@@ -35,7 +33,6 @@ from gateway.broker.core.outbound.send import (
     start_inflight,
     write,
 )
-from gateway.broker.core.outbound.sparkplug_values import must_await_birth
 from gateway.common.base.fifo import Fifo
 from gateway.common.status.drop_reasons import ACL, EXPIRED, TOO_LARGE
 from gateway.mqtt.encode import encode_ack
@@ -153,7 +150,7 @@ def send_memory_qos0(
     core: Core, session: Session, connection: Connection, qos0_queue: Fifo[Delivery], now: i64
 ) -> bool:
     """Send the head of a queue of QoS 0; return False if it must wait."""
-    if is_converting(core, session, connection, qos0_queue.head(), now):
+    if core.converter.is_converting(session, connection, qos0_queue.head(), now):
         return False
     delivery = session.queue.pop(core.memory, qos0_queue)
     if delivery.message.expires_at and delivery.message.expires_at < now:
@@ -165,7 +162,7 @@ def send_memory_qos0(
 
 def send_memory_qos12(core: Core, session: Session, connection: Connection, queue: Fifo[Delivery], now: i64) -> bool:
     """Send the head of an in-memory queue into a free slot; return False if it must wait."""
-    if is_converting(core, session, connection, queue.head(), now):
+    if core.converter.is_converting(session, connection, queue.head(), now):
         return False
     delivery = session.queue.pop(core.memory, queue)
     if delivery.message.expires_at and delivery.message.expires_at < now:
@@ -267,7 +264,7 @@ def send_backlog_head(core: Core, session: Session, connection: Connection, back
     elif (session.checks_acl_at_delivery or backlog is session.unsubscribed_backlog) and is_denied(session, delivery):
         drop(core, session, pop(backlog), ACL, now)  # it can no longer wait for a permission
         return True
-    if is_converting(core, session, connection, delivery, now):
+    if core.converter.is_converting(session, connection, delivery, now):
         return False
     return start_durable(core, session, connection, backlog, now)
 
@@ -278,7 +275,7 @@ def send_restored(core: Core, session: Session, connection: Connection, backlog:
     if delivery.state != SENT:
         pop(backlog)
         return True
-    if session.inflight.is_full(connection.window) or is_converting(core, session, connection, delivery, now):
+    if session.inflight.is_full(connection.window) or core.converter.is_converting(session, connection, delivery, now):
         return False
     pop(backlog)
     retransmit_restored(core, session, connection, delivery, now)
@@ -293,10 +290,10 @@ def is_held_back(core: Core, session: Session, connection: Connection, delivery:
         return True
     if delivery.qos == 1 and (session.inflight.staged or delivery.message.awaits_commit):
         return True
-    if throttled(core, session, now) or must_await_clock(core, connection, delivery.message):
+    if throttled(core, session, now) or core.converter.must_await_clock(connection, delivery.message):
         return True
     needs_names = session.policy.names_metrics or connection.stamping.sends_definitions
-    return needs_names and must_await_birth(core, session, delivery.message, now)
+    return needs_names and core.converter.must_await_birth(session, delivery.message, now)
 
 
 def start_durable(core: Core, session: Session, connection: Connection, backlog: Backlog, now: i64) -> bool:
@@ -343,7 +340,7 @@ def retransmit_inflight(core: Core, session: Session, connection: Connection, no
             if (
                 session.inflight.is_full(connection.window)
                 or connection.must_pause_sending()
-                or is_converting(core, session, connection, delivery, now)
+                or core.converter.is_converting(session, connection, delivery, now)
             ):
                 return False
             session.inflight.resent()

@@ -7,7 +7,7 @@ These rules must hold:
 - A QoS 2 delivery from a durable queue is written only after its packet id is on disk, or a crash could deliver it
   twice.
 - A delivery that is given up goes through ``drop``, which counts it and removes it from its durable queue.
-- Subscribers share the message, so other content is sent as a copy (``stamping.variants``).
+- Subscribers share the message, so other content is sent as a copy (``Converter.converted``).
 - ``send_directly`` bypasses the scheduler, so it must decline whenever the scheduler would make a message wait.
 
 Plain QoS 0 frames that are forwarded unchanged do not pass through this module, and an uplink's policy encodes its own.
@@ -22,15 +22,12 @@ from gateway.broker.core.log import drops, outcomes
 from gateway.broker.core.log.arrival import time_for_sending
 from gateway.broker.core.log.durable_queue import add_direct, forget_inflight, push, settle
 from gateway.broker.core.log.priority_queues import all_queues_empty, drop_sid
-from gateway.broker.core.model.backlog import SENT, Backlog, Delivery
+from gateway.broker.core.model.backlog import SENT, Backlog, Delivery, with_content
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.commit import PACKET_IDS_RESERVED, STAGED_SEND
 from gateway.broker.core.model.message import PROVISIONAL, Message
 from gateway.broker.core.model.session import Connection, Session, Target
-from gateway.broker.core.outbound import point_limit, stamping
-from gateway.broker.core.outbound.clock_wait import must_await_clock
 from gateway.broker.core.outbound.flush_policy import coalesce
-from gateway.broker.core.outbound.plain_values import must_queue
 from gateway.common.base.commands import is_command
 from gateway.common.base.loop_prevention import add_hop
 from gateway.common.base.stamp import LINE_VALUES
@@ -113,22 +110,22 @@ def write_with_time(core: Core, connection: Connection, delivery: Delivery, dup:
     message = delivery.message
     assumed = _assumed_limit(core, connection)
     preferred = True
-    for variant in stamping.variants(core, connection, delivery, now):
+    for variant in core.converter.converted(connection, delivery, now):
         if variant is not None:
             size = variant.message.size
             outgrows = assumed != 0 and size > message.size and size + OVERHEAD_BYTES_MAX > assumed
             if (
                 not outgrows
                 and fits(connection, variant, now)
-                and write_variant(connection, delivery, variant, dup, now)
+                and write_variant(core, connection, delivery, variant, dup, now)
             ):
                 if not preferred:
-                    stamping.note_omission(core, connection, delivery)
+                    core.converter.note_omission(connection, delivery)
                 return True
         preferred = False
     if not fits(connection, delivery, now) or not write_checked(connection, delivery, dup, now):
         return False
-    stamping.note_omission(core, connection, delivery)
+    core.converter.note_omission(connection, delivery)
     return True
 
 
@@ -143,15 +140,17 @@ def _assumed_limit(core: Core, connection: Connection) -> i64:
     return core.limits.max_packet_bytes
 
 
-def write_variant(connection: Connection, delivery: Delivery, variant: Delivery, dup: bool, now: i64) -> bool:
+def write_variant(
+    core: Core, connection: Connection, delivery: Delivery, variant: Delivery, dup: bool, now: i64
+) -> bool:
     """Write a delivery in one of its forms. Of line protocol, that may be the first part."""
     session = connection.session
     if session is not None and connection.stamping.stamp.place == LINE_VALUES:
         topic = session.policy.subscribed_topic(variant.message.topic)
         if topic != variant.message.topic:
-            variant = point_limit.with_content(variant, topic, variant.message.payload)
+            variant = with_content(variant, topic, variant.message.payload)
         if delivery.qos:
-            variant = point_limit.first_part(session, connection, delivery, variant)
+            variant = core.converter.first_part(session, connection, delivery, variant)
     return write_checked(connection, variant, dup, now)
 
 
@@ -162,7 +161,7 @@ def send_next_part(core: Core, session: Session, delivery: Delivery, now: i64) -
     if rest is None or connection is None:
         return False
     delivery.sent_at = now
-    write_checked(connection, point_limit.first_part(session, connection, delivery, rest), dup=False, now=now)
+    write_checked(connection, core.converter.first_part(session, connection, delivery, rest), dup=False, now=now)
     core.schedule_write(connection)
     return True
 
@@ -386,7 +385,7 @@ def send_directly(core: Core, session: Session, backlog: Backlog, message: Messa
         return False
     if message.provenance is not None and (session.policy.names_metrics or connection.stamping.sends_definitions):
         return False  # it may have to wait for a birth
-    if must_queue(core, connection, message, now) or must_await_clock(core, connection, message):
+    if core.converter.must_queue(connection, message, now) or core.converter.must_await_clock(connection, message):
         return False
     add_direct(backlog, message)
     delivery = Delivery(message, 1, message.retain and target.retain_as_published, target.identifiers, backlog)

@@ -29,7 +29,6 @@ from gateway.broker.core.model.backlog import SENT, WAITING, Backlog, Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Connection, Group, Session, Target
-from gateway.broker.core.outbound.clock_wait import must_await_clock
 from gateway.broker.core.outbound.memory_queue import offer_qos0, offer_qos12
 from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.outbound.send import drop, has_expired, send_qos0, start_inflight
@@ -97,7 +96,7 @@ def send_from_group(core: Core, group: Group, now: i64) -> None:
                     continue  # later messages may be for members that have room
                 return
             delivery, session = pair
-            if must_await_clock(core, connection, delivery.message):
+            if core.converter.must_await_clock(connection, delivery.message):
                 return
             assign_to_member(core, group, session, delivery)
             take_loaded(backlog, delivery)

@@ -17,7 +17,6 @@ from gateway.broker.core.model.history_record import Record, birth_records, pack
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.publishers import NO_LOGIN
 from gateway.broker.core.model.session import Session, Target, targets_of
-from gateway.broker.core.outbound.sparkplug_births import awaits_birth, births_of
 from gateway.common.base.commands import is_from_host
 from gateway.common.base.ingest_properties import UNSURE
 from gateway.common.base.limits import users_of
@@ -68,7 +67,7 @@ def note_unqueued(core: Core, message: Message) -> None:
 
 def _note(core: Core, message: Message, addressed: bytes) -> None:
     history = core.log.history
-    history.waiting.append(Arrival(message, addressed, birth_records(births_of(core, message))))
+    history.waiting.append(Arrival(message, addressed, birth_records(core.converter.births_of(message))))
     history.waiting_bytes += len(message.payload) + MESSAGE_BYTES
     history.last_offset = message.offset
 
@@ -97,7 +96,7 @@ def take_records(core: Core, now: i64, takes_all: bool) -> list[Record]:
     while history.waiting:
         arrival = history.waiting.head()
         message = arrival.message
-        is_decided = message.abandoned or (message.is_durable() and not awaits_birth(core, message, now))
+        is_decided = message.abandoned or (message.is_durable() and not core.converter.awaits_birth(message, now))
         if not is_decided and not takes_all and history.waiting_bytes <= WAITING_BYTES_MAX:
             history.taken_below = message.offset
             return records
@@ -107,7 +106,7 @@ def take_records(core: Core, now: i64, takes_all: bool) -> list[Record]:
             continue
         provenance = message.provenance
         if provenance is not None and provenance.origin >= UNSURE:  # a later birth may name it
-            arrival.births = birth_records(births_of(core, message))
+            arrival.births = birth_records(core.converter.births_of(message))
         queued = _NO_QUEUES if message.segment is None else _declared_queues(core, message)
         records.append(Record(message, arrival.addressed, queued, arrival.births))
     if history.on:

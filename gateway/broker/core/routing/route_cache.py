@@ -282,7 +282,7 @@ def tie_options(core: Core, targets: list[Target]) -> Options | None:
                     return stamp.values
                 if options is None and session.client_id == ENGINE_ID:
                     options = _options_behind_engine(core.limits)
-                elif session.policy.connects_out and core.exact_times.is_on(session.client_id):
+                elif session.policy.connects_out and core.converter.decides_for(session.client_id):
                     options = DEFAULTS
     return options
 

@@ -112,7 +112,7 @@ def client_id_refusal(core: Core, connect: Connect) -> str:
         return "the client id is reserved for the gateway"
     if len(connect.client_id) > core.limits.max_clientid_chars:
         return f"the client id is longer than {core.limits.max_clientid_chars} characters"
-    if core.uplinks.connections and connect.version != V5 and core.uplinks.dials_as(connect.client_id):
+    if connect.version != V5 and any(kind.dials_as(core, connect.client_id) for kind in core.kinds):
         return "an uplink that leads to this gateway itself is refused"
     if not connect.client_id and connect.version == V31:
         return "MQTT 3.1 requires a client id"
@@ -340,7 +340,7 @@ def is_left_behind(core: Core, connection: Connection, session: Session) -> bool
     connect = connection.connect
     return (
         session.policy.keeps_queue
-        and not core.engine.on
+        and not core.has_engine
         and connect is not None
         and gets_persistent_session(core, connect)
     )

@@ -20,7 +20,7 @@ from mypy_extensions import i64
 from gateway.broker.core.log import awaiting_content
 from gateway.broker.core.log.durable_queue import by_sid, end_backlog
 from gateway.broker.core.model.backlog import SENT
-from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.broker_state import Core, StoredInflight
 from gateway.broker.core.model.session import Session
 from gateway.common.base.acl import REALM_COUNTER
 from gateway.common.base.store_batch import DAMAGE_COUNTER, ORPHAN_PREFIX, Snapshot
@@ -110,15 +110,15 @@ def restore_inflight(core: Core, entry: str) -> None:
     sid, id_end, packet_id, queue_sid, offset = [int(part) for part in entry.split(",")]
     session = core.by_sid.get(sid)
     backlog = by_sid(core, queue_sid)
+    if session is None or backlog is None:
+        return
     # An older version that has run meanwhile has not cleared the row. If the client connected to it, the limit of the
-    # reserved packet ids has moved: the session's row stores ``wanted``, which is loaded as ``end``. Nor may
-    # the
-    # message be settled, as all up to ``cursor`` and those in ``settled_ahead`` are.
-    if session is None or backlog is None or session.packet_ids.end != id_end:
+    # reserved packet ids has moved: the session's row stores ``wanted``, which is loaded as ``end``.
+    has_connected_since = session.packet_ids.end != id_end
+    is_settled = offset <= backlog.cursor or offset in backlog.settled_ahead
+    if has_connected_since or is_settled:
         return
-    if offset <= backlog.cursor or offset in backlog.settled_ahead:
-        return
-    core.inflight_to_restore.append((session, -packet_id, queue_sid, offset))  # negative: QoS 1
+    core.inflight_to_restore.append(StoredInflight(session, packet_id, queue_sid, offset, qos=1))
     core.log.skip_to(offset + 1)  # no new message may get this offset
 
 

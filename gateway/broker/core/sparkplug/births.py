@@ -130,7 +130,7 @@ def _empty_late_births(core: Core, now: i64) -> None:
         for birth in source.late_births:
             if birth.payload:
                 key = _late_key(source, birth)
-                core.naming.forget(birth)
+                core.converter.forget_birth(birth)
                 core.quota.births.used -= birth.cost
                 birth.payload = b""
                 birth.cost = quota.row_cost(len(key) + 8)
@@ -140,7 +140,7 @@ def _empty_late_births(core: Core, now: i64) -> None:
 
 def _delete_late_birth(core: Core, source: Source, now: i64) -> None:
     birth = source.late_births.pop(0)
-    core.naming.forget(birth)
+    core.converter.forget_birth(birth)
     core.quota.births.used -= birth.cost
     core.open_commit.put_state_row(_late_key(source, birth), None)
     core.commit_lazily(now)
@@ -148,27 +148,27 @@ def _delete_late_birth(core: Core, source: Source, now: i64) -> None:
 
 def keep_births_for_copy(core: Core, provenance: Provenance) -> None:
     """Keep the births of a Sparkplug message while the copy that is about to be queued may need them."""
-    naming = core.naming
+    nodes = core.nodes
     since: int = provenance.offset
     offset: int = core.log.next_offset
     if provenance.late and provenance.origin != CURRENT:
         since = max(provenance.since, 1)
-    if naming.copies_since and naming.copies_since <= since and offset <= naming.copies_until:
+    if nodes.copies_since and nodes.copies_since <= since and offset <= nodes.copies_until:
         return
-    naming.copies_since = min(naming.copies_since or since, since)
-    naming.copies_until = offset + _COPIES_AHEAD
-    core.open_commit.put_state_row(COPIES_KEY, u64(naming.copies_since) + u64(naming.copies_until))
+    nodes.copies_since = min(nodes.copies_since or since, since)
+    nodes.copies_until = offset + _COPIES_AHEAD
+    core.open_commit.put_state_row(COPIES_KEY, u64(nodes.copies_since) + u64(nodes.copies_until))
 
 
 def _needed_by_copies(core: Core, lowest_queued: i64, now: i64) -> i64:
     """Return the lowest offset whose births a queued message may need."""
-    naming = core.naming
-    if not naming.copies_since:
+    nodes = core.nodes
+    if not nodes.copies_since:
         return lowest_queued
     lowest: int = lowest_queued
-    if lowest <= naming.copies_until and lowest_queued < core.log.next_offset:
-        return min(lowest, naming.copies_since)
-    naming.copies_since = 0
+    if lowest <= nodes.copies_until and lowest_queued < core.log.next_offset:
+        return min(lowest, nodes.copies_since)
+    nodes.copies_since = 0
     core.open_commit.put_state_row(COPIES_KEY, None)
     core.commit_lazily(now)
     return lowest_queued
@@ -226,7 +226,7 @@ def delete_oldest(core: Core, source: Source, now: i64) -> None:
     birth = source.births.pop(0)
     if source.births:
         core.nodes.superseded_bytes -= len(birth.payload)
-    core.naming.forget(birth)
+    core.converter.forget_birth(birth)
     core.quota.births.used -= birth.cost
     core.open_commit.put_state_row(row_key(source, birth), None)
     core.commit_lazily(now)
@@ -295,7 +295,7 @@ def _may_need_births(core: Core, queue_id: int) -> bool:
 
 def prune(core: Core, now: i64) -> None:
     """Delete the superseded births that no queued message refers to."""
-    if not core.nodes.superseded and not core.nodes.with_late_births and not core.naming.copies_since:
+    if not core.nodes.superseded and not core.nodes.with_late_births and not core.nodes.copies_since:
         return
     lowest_needed: i64 = core.log.next_offset
     for queue in all_backlogs(core):
@@ -344,7 +344,7 @@ def limit_payloads(core: Core) -> None:
         for birth, successor in pairwise(source.births):
             size = len(birth.payload)
             if size and total + size > SUPERSEDED_BYTES_MAX and not in_force(birth.offset, successor.offset, heads):
-                core.naming.forget(birth)
+                core.converter.forget_birth(birth)
                 birth.payload = b""
             total += len(birth.payload)
     core.nodes.superseded_bytes = total
@@ -367,8 +367,8 @@ def load_births(core: Core, rows: Iterable[tuple[str, bytes]], now: i64) -> None
         if key.startswith(BACKLOG_KEY):
             backlogs[key] = data
         if key == COPIES_KEY and len(data) == 16:
-            core.naming.copies_since = int.from_bytes(data[:8], "big")
-            core.naming.copies_until = int.from_bytes(data[8:], "big")
+            core.nodes.copies_since = int.from_bytes(data[:8], "big")
+            core.nodes.copies_until = int.from_bytes(data[8:], "big")
         late = key.startswith(LATE_KEY)
         if not late and not key.startswith(KEY):
             continue

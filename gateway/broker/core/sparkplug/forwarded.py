@@ -1,4 +1,4 @@
-"""Classify the Sparkplug messages that another gateway forwards. core/outbound/decisions.py is the sending side.
+"""Classify the Sparkplug messages that another gateway forwards. conversion/decisions.py is the sending side.
 
 Two questions are kept apart:
 - What does the message mean? The sender has decided that. If the birth in force here would name it differently, it is
@@ -17,10 +17,9 @@ from mypy_extensions import i64
 from gateway.broker.core.log.arrival import claimed_time
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.session import Connection
-from gateway.broker.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, NDATA, NDEATH, Source
-from gateway.broker.core.outbound.sparkplug_births import add_births, birth_topic
+from gateway.broker.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, NDATA, NDEATH, Source, birth_topic
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.core.sparkplug.ingest import REPEATED, classify
 from gateway.broker.core.sparkplug.order import (
     JITTER_MS,
@@ -199,7 +198,7 @@ class Forwarded:
             return not self._definitions and not self._decided.late
         here = Unnamed(source.topic, self._message.payload, source.node)
         here.offset = core.log.next_offset
-        add_births(core, None, here)
+        core.converter.add_births(here)
         if not self._definitions or self._excerpt(here) != self._definitions:
             return False
         self._definitions = None
@@ -216,5 +215,4 @@ class Forwarded:
         return self._excerpt(message) if is_known else b""
 
     def _excerpt(self, message: Unnamed) -> bytes:
-        excerpt = self._core.naming.excerpt
-        return b"" if excerpt is None else excerpt(message)
+        return self._core.converter.definitions_for(message)

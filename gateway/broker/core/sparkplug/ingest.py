@@ -36,7 +36,6 @@ from gateway.broker.core.model.sparkplug_nodes import (
 from gateway.broker.core.routing.fanout import deliver_durable, deliver_rest
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.births import store_backlog, store_birth
-from gateway.broker.core.sparkplug.continuity import check_aliases
 from gateway.broker.core.sparkplug.order import (
     LATE,
     LIVE,
@@ -139,7 +138,7 @@ def classify(
     else:
         classification = classify_data(core, connection, source, qos, dup, now)
         if core.nodes.origin == EARLIER and (kind == NDATA or kind == DDATA):
-            check_aliases(core, source, payload)
+            core.converter.check_late_data(source, payload)
     if node.late_sequence.stored_offset >= 0 or not node.in_sequence:
         store_backlog(core, node, now)
     if classification == LATE:

@@ -1,1 +1,1 @@
-"""Read the core's state for status, doctor and the completeness report. Start with ``report``."""
+"""Read the core's state for the status and doctor. Start with ``report``."""

@@ -10,6 +10,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.broker.core.client.engine_reader import target_of
+from gateway.broker.core.client.engine_state import engine_of
 from gateway.broker.core.client.policy import has_trusted_user, reader_of
 from gateway.broker.core.model.backlog import STAGED
 from gateway.broker.core.model.broker_state import Core
@@ -61,7 +62,7 @@ def client_rows(core: Core, now: i64) -> Iterator[diagnostics.Client]:
 def session_rows(core: Core, now: i64, collector_ids: list[str] | None) -> Iterator[diagnostics.Session]:
     for client_id in list(core.sessions):
         session = core.sessions.get(client_id)
-        if session is None or session is core.engine.writer:
+        if session is None or session is engine_of(core).writer:
             continue
         if collector_ids is None or not only_publishes(core, session, collector_ids):
             yield session_row(core, session, now)
@@ -250,7 +251,7 @@ def receivers_of(core: Core, route: Route) -> list[Target]:
         connection = None if target.session is None else target.session.connection
         if connection is not None and connection.is_topic_browser:  # the topic browser is no collector
             continue
-        if target.session is None or target.session is not core.engine.writer:
+        if target.session is None or target.session is not engine_of(core).writer:
             receivers.append(target)
             continue
         for session in core.by_sid.values():

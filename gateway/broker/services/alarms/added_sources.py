@@ -11,6 +11,8 @@ from typing import Final, final
 
 from gateway.broker.core.model.publishers import NO_LOGIN, Presented
 from gateway.broker.core.model.traffic import NAME_CHARS_MAX, source_name, wider
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.services.alarms import lost_topics, moves
 from gateway.broker.services.alarms.takers import Takers
 from gateway.broker.services.base import Context
@@ -45,7 +47,7 @@ TOPICS_NAMED: Final = 3
 class AddedSources:
     def __init__(self, context: Context, recorder: Recorder, takers: Takers) -> None:
         self._context, self._recorder, self.takers = context, recorder, takers
-        self._port = context.turn.router.sources
+        self._port = context.turn.router.port(SourcePort)
         self._moves = moves.MoveWatch(recorder, takers)
         rows = context.take_rows(SOURCE_PREFIX)
         self.known = stored_sources(rows.items())
@@ -305,7 +307,7 @@ class AddedSources:
 
     def _keep(self, key: str, text: str | None) -> None:
         turn = self._context.turn
-        turn.router.bridge.keep(key, None if text is None else text.encode(), turn.now())
+        turn.router.port(BridgePort).keep(key, None if text is None else text.encode(), turn.now())
         turn.touch()
 
 

@@ -10,6 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from gateway.broker.core.model.session import Session
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.conversion.port import ConversionPort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.alarms import collector_queues, faults, source_commands, value_marks
 from gateway.broker.services.alarms.added_sources import AddedSources
@@ -80,7 +84,7 @@ class Alarms(Service):
         self._added = (
             context.recorder and self._sources and AddedSources(context, context.recorder, self._sources.takers)
         )
-        samples, bridge = turn.router.value_samples, turn.router.bridge
+        samples, bridge = turn.router.port(ConversionPort).value_samples, turn.router.port(BridgePort)
         self._values = ValueWatch(samples, bridge, settings, active, turn.now(), marks, changes)
         self._saved_at = turn.now()
         self._survey, self._survey_due = Survey(active, turn.now()), asyncio.Event()
@@ -260,7 +264,7 @@ class Alarms(Service):
         yield
         sessions, own = self._visit_sessions(), self._roster.by_collector
         collectors = {name: [summary(session) for session in found] for name, found in own.items()}
-        recorder, outcomes = self.context.recorder, self._turn.router.outcomes
+        recorder, outcomes = self.context.recorder, self._turn.router.port(OutcomePort)
         yield
         if periodic:
             ignored = self._left_out()
@@ -271,7 +275,7 @@ class Alarms(Service):
         found = [*self._of_delivery, *faults.of_webhook(self._webhook_status()), *self._survey.found(now)]
         found += faults.of_channels(self._channels.status())
         found += collector_queues.undrained(settings.collector, own, self._left_out())
-        found += collector_queues.replaced(self._turn.router.sources.take_replacements())
+        found += collector_queues.replaced(self._turn.router.port(SourcePort).take_replacements())
         if self._added is not None:
             yield from self._added.listen()
             yield from self._added.judge()
@@ -314,7 +318,7 @@ class Alarms(Service):
         if self._sources is not None:
             gone = [*roster.ended, *(session.sid for session in roster.watched if session.client_id in ignored)]
             self._sources.takers.update(self._settings, sessions, gone)
-            declared = list(filter(self._turn.router.sources.is_declared, sessions))
+            declared = list(filter(self._turn.router.port(SourcePort).is_declared, sessions))
             self._sources.takers.update_declared(self._settings, declared)
         return sessions
 

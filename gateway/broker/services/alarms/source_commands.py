@@ -3,6 +3,9 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.alarms import moves
 from gateway.broker.services.alarms.added_sources import AddedSources
@@ -21,7 +24,7 @@ def answer(name: str, request: Request, context: Context, added: AddedSources, a
         pass
     if name == "source_facts":
         return _facts(context, added, alarms)
-    if context.turn.router.outcomes.store_fails():
+    if context.turn.router.port(OutcomePort).store_fails():
         raise CommandError("the store cannot be written: forebay status shows why")
     login = _text(request, "user")
     if name == "source_ignore":
@@ -35,10 +38,10 @@ def answer(name: str, request: Request, context: Context, added: AddedSources, a
 def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dict[str, object]:
     """Return ``SourceFacts``. Its long lists are iterators, which are consumed over many event-loop iterations."""
     router, now = context.turn.router, context.turn.now
-    port, known = router.sources, dict(added.known)
+    port, known = router.port(SourcePort), dict(added.known)
     topics = [topic for source in known.values() for topic in source.topics]
     moved = {topic for source in known.values() for topic in moves.confirmed(source)}
-    nodes = [node for node in router.bridge.nodes() if node.is_in_use() or node.last_heard_utc]
+    nodes = [node for node in router.port(BridgePort).nodes() if node.is_in_use() or node.last_heard_utc]
     return {
         "known": ((SOURCE_PREFIX + login, source.pack()) for login, source in known.items()),
         "clients": filter(None, (port.client(session, now()) for session in router.all_sessions())),
@@ -55,7 +58,7 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
     with other sources, which stay.
     """
     router, now, is_dry_run = context.turn.router, context.turn.now(), bool(request.get("dry_run"))
-    port, name, client_ids = router.sources, _text(request, "name"), set(_texts(request, "clients"))
+    port, name, client_ids = router.port(SourcePort), _text(request, "name"), set(_texts(request, "clients"))
     learnt = list(added.known[login].topics) if login and login in added.known else []
     given, shared = _texts(request, "topics"), index_of(_texts(request, "shared"))
     # A learnt filter stands for too many topics to list, and may include those of other machines.

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, final
 
 from gateway.broker.core.model.session import Session
-from gateway.broker.core.status.outcome_port import permitted
+from gateway.broker.features.outcome_port import permitted
 from gateway.broker.services.report.coverage import Coverage, as_declared
 from gateway.broker.services.report.state import Taken
 from gateway.common.base.commands import is_from_host

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.sparkplug_nodes import Node
 from gateway.broker.core.model.traffic import source_name
-from gateway.broker.core.sparkplug.port import BridgePort
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.alarms import value_marks
 from gateway.broker.services.report.sources import node_of
 from gateway.common.base.topics import matches

@@ -4,6 +4,8 @@ from collections.abc import Iterable
 from typing import Final, final
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.services.backlog.backlog_log import CLIENT_ID_CHARS_MAX, INTERVAL_MS, QUEUES_MAX, Point
 from gateway.common.status.sessions import SessionRow
 
@@ -78,20 +80,20 @@ class Sampler:
         if row is None or row["oldest_ms"] < WAITED_MS:
             return Point(utc, 0, 0)
         messages, size = row["queue_messages"] + held_up(row), row["queue_bytes"]
-        if held_up(row) and sid is not None and (session := self._router.outcomes.session(sid)) is not None:
+        if held_up(row) and sid is not None and (session := self._router.port(OutcomePort).session(sid)) is not None:
             size = max(size, sum(backlog.bytes for backlog in session.backlogs()))
         return Point(utc, messages, max(size, 1) if messages else 0)
 
     def _search(self, utc: int) -> None:
         """Visit some queues in turn."""
-        port = self._router.outcomes
+        port = self._router.port(OutcomePort)
         self._unvisited = self._unvisited or port.sids()
         visited, self._unvisited = self._unvisited[:VISITS_MAX], self._unvisited[VISITS_MAX:]
         for sid in visited:
             if port.is_empty(sid):
                 continue
             session = port.session(sid)
-            is_declared = session is not None and self._router.sources.is_declared(session)
+            is_declared = session is not None and self._router.port(SourcePort).is_declared(session)
             if not is_declared and len(self._followed) >= QUEUES_MAX // 2:  # the rest is for declared ones
                 continue
             if len(self._followed) >= QUEUES_MAX:

@@ -4,8 +4,8 @@ import json
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, final
 
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.sparkplug_nodes import SOURCES_MAX
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.services.nodes.interpreter import Interpreter
 from gateway.common.base.decoded_topics import metric_levels, source_topic
 from gateway.common.base.ingest_properties import UNSURE

@@ -11,7 +11,9 @@ import asyncio
 from typing import Final, final
 
 from gateway.broker.core.model.message import Message
-from gateway.broker.core.model.metric_naming import Unnamed
+from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.decoded.decoder import Decoder, Result, Shape
 from gateway.broker.services.nodes.filters import node_filters
@@ -96,7 +98,7 @@ class Decoding(Worker):
             "queued": row["queue_messages"] if row else 0,
             **self._counts,
             "dropped": max(self._port.lost(STREAM), 0),
-            "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
+            "dead_letters": turn.router.port(DeadLetterPort).count(self.stream.client_id),
         }
 
     async def step(self) -> float:
@@ -143,7 +145,7 @@ class Decoding(Worker):
         a restart only updates the state of its source.
         """
         try:
-            self.context.turn.router.bridge.add_births(self.stream.client_id, message)
+            self.context.turn.router.port(BridgePort).add_births(self.stream.client_id, message)
             result = self._decoder.decode(message)
         except Exception as e:  # one message must not block all others
             result = Result([], self._defect(e))
@@ -191,12 +193,12 @@ class Decoding(Worker):
     def _store(self, position: int) -> None:
         turn = self.context.turn
         self._stored = position
-        turn.router.bridge.keep(POSITION_KEY, b"%d" % position, turn.now())
+        turn.router.port(BridgePort).keep(POSITION_KEY, b"%d" % position, turn.now())
         turn.touch()
 
     def _describe(self, record: Record) -> Unnamed:
         topic = node_topic(record.topic)
-        node = None if topic is None else self.context.turn.router.bridge.node(str(topic.id))
+        node = None if topic is None else self.context.turn.router.port(BridgePort).node(str(topic.id))
         message = Unnamed(record.topic, record.payload, node)
         message.offset, message.received, message.definitions = record.offset, record.received, record.definitions
         message.late, message.origin, message.since = record.late, record.origin.value, record.since

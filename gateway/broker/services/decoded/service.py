@@ -2,6 +2,8 @@
 
 from typing import final
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context, Service
 from gateway.broker.services.decoded.publisher import POSITION_KEY, PREFIX_KEY, STREAM, Decoding
 from gateway.common.settings.table import Settings
@@ -25,8 +27,8 @@ class DecodedTopics(Service):
                 self._position = self._decoding.finish()
                 self._decoding = None
             router, now = self.context.turn.router, self.context.turn.now()
-            if router.streams.retire(STREAM, now):
-                router.bridge.keep(POSITION_KEY, None, now)
+            if router.port(StreamPort).retire(STREAM, now):
+                router.port(BridgePort).keep(POSITION_KEY, None, now)
             return
         if self._decoding is None:
             self._decoding = Decoding(self.context, settings, self._position)
@@ -53,6 +55,6 @@ class DecodedTopics(Service):
             return
         router, now = self.context.turn.router, self.context.turn.now()
         if self._retained_below:
-            router.streams.clear_retained(self._retained_below + "/#")
+            router.port(StreamPort).clear_retained(self._retained_below + "/#")
         self._retained_below = prefix
-        router.bridge.keep(PREFIX_KEY, prefix.encode() or None, now)
+        router.port(BridgePort).keep(PREFIX_KEY, prefix.encode() or None, now)

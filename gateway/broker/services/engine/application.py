@@ -7,7 +7,8 @@ import contextlib
 from collections.abc import Sequence
 from typing import Final, final
 
-from gateway.broker.core.model.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
+from gateway.broker.core.client.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
+from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.engine.base.protocol import Cursor, CursorTaken, Engine, EngineDown, EngineError, Entry
 from gateway.common.status.engine import ApplicationRow
@@ -37,7 +38,7 @@ class Application:
         self.lag: int | None = None  # unread messages at the last measurement
         self._engine = engine
         self._turn = turn
-        self._port = turn.router.engine
+        self._port = turn.router.port(EnginePort)
         self._log = log
         self._up = up
         self._filters: list[str] = []

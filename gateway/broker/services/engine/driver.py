@@ -13,7 +13,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.model.engine_state import EngineEvent
+from gateway.broker.core.client.engine_state import EngineEvent
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.engine.application import Application
 from gateway.broker.services.engine.base.isolation import Isolation
@@ -75,7 +77,7 @@ class Driver:
     def __init__(self, settings: Settings, turn: Turn, log: Log) -> None:
         self._turn = turn
         self._log = log
-        self._port = turn.router.engine
+        self._port = turn.router.port(EnginePort)
         self._engine = make(settings, self._lost)
         self._up = asyncio.Event()  # set while the engine is connected
         self._wake = asyncio.Event()  # there may be work for ``_work``
@@ -358,7 +360,7 @@ class Driver:
             self._port.dropped(reason, record.topic)
             self._log.noise("engine", f"{what} with QoS 0 was dropped: {cause}", "warning")
             return
-        if not self._turn.router.dead_letters.reject(ENGINE_ID, packet_id, cause, reason):
+        if not self._turn.router.port(DeadLetterPort).reject(ENGINE_ID, packet_id, cause, reason):
             return  # it expired or was evicted meanwhile
         self._dead_letters += 1
         self._log.noise("engine", f"{what} was moved to the dead-letter queue: {cause}", "warning")

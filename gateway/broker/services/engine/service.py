@@ -2,6 +2,8 @@
 
 from typing import Final, final
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.services.base import Context, Service
 from gateway.broker.services.engine.base.protocol import EngineRefused
 from gateway.broker.services.engine.driver import Driver
@@ -24,8 +26,10 @@ class EngineService(Service):
         self._losses = 0
         self._created = context.take_rows(CREATED_KEY).get(CREATED_KEY, b"").decode(errors="replace")
         if self._created and self._name == LOCAL:
-            context.turn.router.bridge.keep(CREATED_KEY, None, context.turn.now())
-        context.turn.router.engine.configure(self._name != LOCAL, settings.application_log_capture, context.turn.now())
+            context.turn.router.port(BridgePort).keep(CREATED_KEY, None, context.turn.now())
+        context.turn.router.port(EnginePort).configure(
+            self._name != LOCAL, settings.application_log_capture, context.turn.now()
+        )
 
     def configure(self, settings: Settings) -> None:
         if self._name == LOCAL or self._driver is not None or self._refused or self.context.held:
@@ -53,7 +57,7 @@ class EngineService(Service):
             self.context.recorder.may_have_missed(ENGINE_ID, "", ENGINE, 0)
         if created and created != self._created:
             self._created = created
-            self.context.turn.router.bridge.keep(CREATED_KEY, created.encode(), self.context.turn.now())
+            self.context.turn.router.port(BridgePort).keep(CREATED_KEY, created.encode(), self.context.turn.now())
         self._losses = losses
 
     async def finish(self) -> None:
@@ -66,7 +70,7 @@ class EngineService(Service):
             return self._driver.view(now)
         if self._name == LOCAL:
             return {"name": "sqlite"}
-        row = self.context.turn.router.engine.row(now)
+        row = self.context.turn.router.port(EnginePort).row(now)
         return {
             "name": self._name,
             "state": "refused" if self._refused else "down",

@@ -9,6 +9,7 @@ import contextlib
 import pickle
 from typing import Final, final
 
+from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request
 from gateway.broker.services.inputs import earlier_s7, shortfalls
@@ -96,7 +97,7 @@ class Inputs(Supervisor[InputRow, _Input]):
         lapses = () if self.context.recorder is None else self.context.recorder.lapses()
         since = next((since for topic, cause, since in lapses if (topic, cause) == (row.topic, INPUT_OFFLINE)), 0)
         job, now = Job(row, self.settings.data_dir, self.settings.control_socket, since=since), self.context.turn.now()
-        wait_ms = self.context.turn.router.arrivals.clock_wait_ms(now)
+        wait_ms = self.context.turn.router.port(ArrivalPort).clock_wait_ms(now)
         if wait_ms and not row.address.protocol.keeps_history:
             job = job._replace(clock_unset_until=boottime_ms() + wait_ms)
         new = _Input(row, ChildProcess(f"input {row.name}", COMMAND, self.context.log, pickle.dumps(job)), now)

@@ -9,6 +9,8 @@ outage ahead of its live values.
 from collections.abc import Iterator
 from typing import Final, final
 
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context
 from gateway.common.base.destinations import ENGINE, MAPPING_ID, SERVICE, kind_of
 from gateway.common.base.topics import overlap
@@ -43,14 +45,14 @@ class ClockWait:
         self._ended = True
         if self._filters:
             for utc_ms in arrivals:
-                self._context.turn.router.arrivals.note_dated_by(MAPPING_ID, utc_ms)
+                self._context.turn.router.port(ArrivalPort).note_dated_by(MAPPING_ID, utc_ms)
 
     def check(self) -> bool:
         turn = self._context.turn
-        self._ended = self._ended or not turn.router.streams.awaits_clock()
+        self._ended = self._ended or not turn.router.port(StreamPort).awaits_clock()
         if self._ended:
             self.waits = False
-        elif self._filters and turn.router.arrivals.waits_for_clock():
+        elif self._filters and turn.router.port(ArrivalPort).waits_for_clock():
             self.waits = True
         elif turn.now() >= self._check_at:
             sessions = list(turn.router.all_sessions())

@@ -18,6 +18,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, final
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.conversion.port import ConversionPort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.mapped_port import MappedNodePort
 from gateway.broker.services.base import Context
 from gateway.broker.services.mapping.clock_wait import ClockWait
 from gateway.broker.services.mapping.fields import UnfitError
@@ -66,14 +70,14 @@ class Reader(Worker):
         self._unwritten = Unwritten(self.stream)
         self._is_position_kept = True
         self.mapper = Mapper(self, rows)
-        self.mapper.samples = context.turn.router.value_samples
+        self.mapper.samples = context.turn.router.port(ConversionPort).value_samples
         self.mapper.lists_changes = not context.expects_rollback()
         self._steps: Steps[None] | None = None  # the work that the event loop has interrupted
         self._output: list[Callable[[], None]] | None = None  # what that work has published and stored so far
         self._displaced: set[NodeId] = set()  # the nodes of that output whose ids real nodes took meanwhile
         self._slice_end = 0.0
         self.clock = ClockWait(context)
-        self._node_port = context.turn.router.mapped_nodes
+        self._node_port = context.turn.router.port(MappedNodePort)
         self._listening: set[NodeId] = set()  # the nodes whose commands are subscribed to
         self._undated = 0  # messages mapped with an unsynchronised time since the clock was last stepped
         self._mapped: Counter[str] = Counter()  # by mapping; "" = none
@@ -147,7 +151,7 @@ class Reader(Worker):
             "refused": self._refused.total(),
             "queued": queued,
             "dropped": max(self._port.lost(STREAM), 0),
-            "dead_letters": self.context.turn.router.dead_letters.count(MAPPING_ID),
+            "dead_letters": self.context.turn.router.port(DeadLetterPort).count(MAPPING_ID),
             "nodes_online": sum(not self._node_port.is_real_node(str(node.id)) for node in online),
             "mappings": [
                 {
@@ -192,7 +196,7 @@ class Reader(Worker):
         self.stream.live.include_deferred()  # the row must not get ahead of the messages that it covers
         self._keep_position()
         self.mapper.took_cyclic = False  # a row can have this message's values, so its position must follow
-        self.context.turn.router.bridge.keep(key, data, self.context.turn.now())
+        self.context.turn.router.port(BridgePort).keep(key, data, self.context.turn.now())
         self.context.turn.touch()
 
     def _keep_position(self) -> None:
@@ -212,7 +216,7 @@ class Reader(Worker):
 
     def _set_clock(self) -> None:
         now = self.mapper.now = self.context.turn.now()
-        offset = self.context.turn.router.bridge.utc_ms(now) - now
+        offset = self.context.turn.router.port(BridgePort).utc_ms(now) - now
         if self._undated and abs(step := offset - self.mapper.utc_offset) > STEP_MS:
             text = (
                 f"the clock was changed by {step / 1000:+.0f} s: {self._undated} mapped messages keep their old times"

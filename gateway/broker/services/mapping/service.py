@@ -3,6 +3,8 @@
 from typing import final
 
 from gateway.broker.core.sparkplug.ingest import MAPPED_KEY
+from gateway.broker.features.mapped_port import MappedNodePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.mapping.reader import STREAM, Reader
@@ -19,8 +21,8 @@ class Mappings(Service):
 
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
-        self._port = context.turn.router.streams
-        self._mapped = context.turn.router.mapped_nodes
+        self._port = context.turn.router.port(StreamPort)
+        self._mapped = context.turn.router.port(MappedNodePort)
         for key, data in context.take_rows(MAPPED_KEY).items():
             self._mapped.restore_node(key.removeprefix(MAPPED_KEY), data, context.turn.now())
         self._reader: Reader | None = None

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, final
 
 from gateway.broker.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
-from gateway.broker.core.sparkplug.port import BridgePort
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.compressed_payloads import inflated
 from gateway.broker.services.nodes.host_state import KEY as HOST_KEY
 from gateway.broker.services.nodes.host_state import HostState

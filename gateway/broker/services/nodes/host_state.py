@@ -7,7 +7,7 @@ accepted.
 
 from typing import Final, final
 
-from gateway.broker.core.sparkplug.port import BridgePort
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.common.settings.groups.bridge import state_topics
 from sparkplug.state import State, encode
 

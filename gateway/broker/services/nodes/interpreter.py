@@ -5,15 +5,15 @@ can be read in any order and process. A birth with an empty payload is missing, 
 A metric that carries its name and datatype needs no birth. Bad input yields a fault, and raises nothing.
 
 ``_resolve`` holds the naming rules; the public methods are forms of its result. At delivery, the core reads scalar
-metrics of a certain birth itself, for speed (core/outbound/sparkplug_values.py), and must give the same values.
+metrics of a certain birth itself, for speed (conversion/sparkplug_values.py), and must give the same values.
 """
 
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, final
 
 from gateway.broker.core.model import sparkplug_nodes
-from gateway.broker.core.model.metric_naming import Unnamed, node_with
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
+from gateway.broker.core.model.unnamed import Unnamed, node_with
 from gateway.broker.services.nodes.next_birth import with_next_birth
 from gateway.broker.services.nodes.parsed_births import CACHE_BYTES_MAX, BirthCache, dictionary_of
 from sparkplug._cache.interpreter import BIRTHS, DEATHS, describe, is_late, undefined_labels

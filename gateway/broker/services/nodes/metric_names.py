@@ -2,8 +2,8 @@
 
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.recent_births import RecentBirths
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.services.nodes.compressed_payloads import inflated
 from gateway.broker.services.nodes.interpreter import Interpreter
 from sparkplug.model import Payload

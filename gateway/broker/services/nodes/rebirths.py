@@ -19,7 +19,7 @@ from gateway.broker.core.model.sparkplug_nodes import (
     Event,
     Node,
 )
-from gateway.broker.core.sparkplug.port import BridgePort
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.compressed_payloads import MARK, inflated
 from gateway.broker.services.nodes.observer import Observer
 from gateway.common.base.identity import quoted

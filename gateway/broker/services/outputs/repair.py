@@ -4,6 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, cast, final
 
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context
 from gateway.broker.services.outputs.record import Loss, Record
@@ -27,7 +28,7 @@ class Repair:
     def __init__(self, context: Context, queue: str, record: Record, save: Callable[[], None]) -> None:
         self.record = record
         self._context, self._queue, self._save = context, queue, save
-        self._port = context.turn.router.resends
+        self._port = context.turn.router.port(ResendPort)
         self._moments: deque[LogPosition] = deque(maxlen=MOMENTS_MAX)  # the log's next offset at a UTC time
         self._job: Job | None = None
         self._retry_at = self._fruitless = 0

@@ -5,6 +5,10 @@ import contextlib
 import functools
 from typing import Final, final
 
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.base import Context, Request
 from gateway.broker.services.outputs.job import COMMAND, Job, missing_library
 from gateway.broker.services.outputs.record import ROW_PREFIX, Record, unpack_record
@@ -69,7 +73,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
         """Store an output's record if it has changed, or delete that of a removed output."""
         data = self._repairs[name].record.pack() if name in self._repairs else None
         if data != self._saved.pop(name, None) and not self.context.held:
-            self.context.turn.router.resends.save(ROW_PREFIX + name, data, self.context.turn.now())
+            self.context.turn.router.port(ResendPort).save(ROW_PREFIX + name, data, self.context.turn.now())
         if data is not None:
             self._saved[name] = data
 
@@ -141,7 +145,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
             return {"offset": offset, "utc": utc, "is_repairing": record.loss is not None}
         if "expected" in request:
             return self._take_expected(child.row, repair, request)
-        row = self.context.turn.router.outcomes.last_tie_row()
+        row = self.context.turn.router.port(OutcomePort).last_tie_row()
         return row == self._saved_tie_row or asyncio.create_task(self._save_ties(row))
 
     def _take_expected(self, row: OutputRow, repair: Repair, request: Request) -> "asyncio.Task[bool] | bool":
@@ -213,9 +217,9 @@ class Outputs(Supervisor[OutputRow, _Output]):
             "pid": None if child is None else child.process.pid,
             "down_since": None if is_up else self.utc_of(since),
             "down_s": 0 if is_up else (now - since) // 1000,
-            "dead_letters": self.context.turn.router.dead_letters.count(row.client_id),
+            "dead_letters": self.context.turn.router.port(DeadLetterPort).count(row.client_id),
             "assurance": repair.record.assurance if repair else None,
             "repairing_since": loss.first if loss and loss.is_certain else None,
             "repaired": repair.notice() if repair else None,
-            "awaits_clock": is_up and self.context.turn.router.arrivals.waits_for_clock(),
+            "awaits_clock": is_up and self.context.turn.router.port(ArrivalPort).waits_for_clock(),
         }

@@ -11,6 +11,8 @@ import json
 import zlib
 from typing import Final, NamedTuple, final
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.connection import Turn
 from sparkplug._replay.node_replay import NodeReplay
 from sparkplug._replay.stream_replay import Replay, snapshot_of
@@ -53,7 +55,7 @@ class Checkpoints:
 
     def load(self, rows: dict[str, bytes]) -> list[str]:
         """Restore the replay from the rows with its prefix; return a warning for each invalid one."""
-        warnings, end = [], self._turn.router.streams.end()
+        warnings, end = [], self._turn.router.port(StreamPort).end()
         self._rows = {key.removeprefix(self._prefix): data for key, data in rows.items()}
         for key, data in rows.items():
             kind, _, name = key.removeprefix(self._prefix).partition(" ")
@@ -75,12 +77,12 @@ class Checkpoints:
         """Allocate a node's next bdSeq. It is on disk once ``stored`` confirms it."""
         bd_seq = self._bd_seqs[id] = (self._bd_seqs.get(id, -1) + 1) % SEQ_COUNT
         self._put_row(f"bdSeq {id}", b"%d" % bd_seq)
-        self._turn.router.streams.hurry(self._turn.now())
+        self._turn.router.port(StreamPort).hurry(self._turn.now())
         self._turn.touch()
         return bd_seq
 
     def stored(self, id: NodeId) -> bool:
-        return self._turn.router.streams.is_stored(f"{self._prefix}bdSeq {id}")
+        return self._turn.router.port(StreamPort).is_stored(f"{self._prefix}bdSeq {id}")
 
     def changed(self, node: NodeReplay, after: int, now: int) -> None:
         """Record that messages after this offset have changed a node's state, and schedule its checkpoint."""
@@ -108,7 +110,7 @@ class Checkpoints:
 
     def tick(self, now: int) -> None:
         """Store the state of each node whose checkpoint is due."""
-        if self._turn.router.streams.is_stored(self._prefix + "head"):
+        if self._turn.router.port(StreamPort).is_stored(self._prefix + "head"):
             self.head = self._written_head
         bytes_left = ROUND_BYTES
         for node, (_, due) in list(self._unsaved.items()):
@@ -141,5 +143,5 @@ class Checkpoints:
             self._rows.pop(key, None)
         else:
             self._rows[key] = data
-        self._turn.router.bridge.keep(self._prefix + key, data, self._turn.now())
+        self._turn.router.port(BridgePort).keep(self._prefix + key, data, self._turn.now())
         self._turn.touch()

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.session import Connection
+from gateway.broker.features.host_port import HostPort
 from gateway.broker.services.replay.host_view import HostView
 from gateway.broker.services.replay.pump import Pump
 from gateway.common.base.acl import covers
@@ -56,7 +57,7 @@ class Direct:
         self._host = HostView(NAMESPACE)  # on its current connection
         self._states: dict[str, bytes] = {}  # the last payloads that it was given, by topic
         self._pump, self._context = pump, pump.context
-        self._port = pump.context.turn.router.host
+        self._port = pump.context.turn.router.port(HostPort)
         self._online_connection: Connection | None = None  # while it is online
         self._connection: Connection | None = None  # the host's connection, whatever its STATE
         self._online_at = 0

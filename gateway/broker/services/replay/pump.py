@@ -20,6 +20,9 @@ from typing import Final, Protocol, cast, final
 
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.sparkplug_nodes import DBIRTH, NBIRTH, Node
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.host_port import HostPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.nodes.filters import node_filters
 from gateway.broker.services.nodes.next_birth import with_next_birth
@@ -207,7 +210,7 @@ class Pump(Worker):
             "sent_history": self.replay.sent_history,
             "unrepeated": self._unrepeated,
             "refused": self._dead_lettered,
-            "dead_letters": turn.router.dead_letters.count(self.stream.client_id),
+            "dead_letters": turn.router.port(DeadLetterPort).count(self.stream.client_id),
         }
 
     def _is_live(self, node: NodeReplay) -> bool:
@@ -219,7 +222,9 @@ class Pump(Worker):
             self.context.recorder.may_have_missed(self.stream.client_id, str(node), cause, since or self._oldest_sent)
 
     def _selected(self) -> list[Node]:
-        return [node for node in self.context.turn.router.bridge.nodes() if _selects(self.options.nodes, node)]
+        return [
+            node for node in self.context.turn.router.port(BridgePort).nodes() if _selects(self.options.nodes, node)
+        ]
 
     async def step(self) -> float:
         """Read once with each cursor."""
@@ -318,10 +323,12 @@ class Pump(Worker):
                 self._unsent_batch = Batch(batch.records[used:], last.offset, batch.upto, more=False)
 
     def _with_next_birth(self, record: Record) -> Record | None:
-        return with_next_birth(self.context.turn.router.bridge.node, record, BIRTH_WAIT_MS, self.context.utc())
+        return with_next_birth(
+            self.context.turn.router.port(BridgePort).node, record, BIRTH_WAIT_MS, self.context.utc()
+        )
 
     def _stored_births(self, topic: Topic, offset: int) -> list[Record]:
-        node = self.context.turn.router.bridge.node(str(topic.id))
+        node = self.context.turn.router.port(BridgePort).node(str(topic.id))
         found = [] if node is None else node.births_until(topic.device or "", offset)
         return [
             Record(birth.offset, source.topic, birth.payload, birth.ingested_utc)
@@ -401,7 +408,7 @@ class Pump(Worker):
         now, utc = self.context.turn.now(), self.context.utc()
         self._tick_at = now + TICK_MS
         self._skip_dropped()
-        if not self.context.turn.router.host.store_fails():
+        if not self.context.turn.router.port(HostPort).store_fails():
             self._stored_at = now
         store_is_down = now - self._stored_at > STORE_FAILURE_MS
         for node in self.replay.nodes.values():
@@ -427,7 +434,7 @@ class Pump(Worker):
 
     def _source_lost(self, node: NodeReplay, now: int, utc: int, has_disconnected: bool) -> None:
         """Treat a node as dead without an NDEATH. ``has_disconnected`` is False if the cause is the failing store."""
-        local = self.context.turn.router.bridge.node(str(node.id))
+        local = self.context.turn.router.port(BridgePort).node(str(node.id))
         # A node that was not heard in this run has left before the restart, at an unknown time.
         left = has_disconnected and local is not None and local.connection is None and local.last_heard_utc > 0
         node.source_lost(utc, left)
@@ -450,7 +457,7 @@ class Pump(Worker):
         """Return whether a node that the cache shows as online has disconnected or is no longer selected. Its NDEATH
         may be unread.
         """
-        local = self.context.turn.router.bridge.node(str(node.id)) if node.cache.alive else None
+        local = self.context.turn.router.port(BridgePort).node(str(node.id)) if node.cache.alive else None
         if local is None or (local.connection is not None and _selects(self.options.nodes, local)):
             self._disconnected.pop(node, None)
             return False
@@ -467,7 +474,7 @@ class Pump(Worker):
         self._lost = lost
         for node in self.replay.nodes.values():
             if node.progress.delivered_offset < min(start, node.progress.last_offset):
-                node.dropped(start, partial(_birth_at, self.context.turn.router.bridge.node(str(node.id))))
+                node.dropped(start, partial(_birth_at, self.context.turn.router.port(BridgePort).node(str(node.id))))
             node.notices.needs_birth |= unread and node.cache.alive
 
     def _seed(self, nodes: list[Node]) -> None:

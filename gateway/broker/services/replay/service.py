@@ -8,6 +8,9 @@ longer configured keeps its stream and its checkpoints while messages are queued
 import asyncio
 from typing import Final, final
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.host_port import HostPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.base import Context, Service
 from gateway.broker.services.replay.checkpoint import prefix_of, replay_name_in
@@ -89,7 +92,7 @@ class Replays(Service):
     def _rename(self, old: str, new: str) -> None:
         """Continue a replay under a new name. Its queue and its stored state move in one commit."""
         router, now = self.context.turn.router, self.context.turn.now()
-        if old not in self._pumps or not router.streams.retire(new, now):
+        if old not in self._pumps or not router.port(StreamPort).retire(new, now):
             return
         if new in self._retired:  # left by an earlier uplink of that name
             self._retired.pop(new).delete()
@@ -102,18 +105,18 @@ class Replays(Service):
     def _retire(self, wanted: set[str]) -> None:
         """Remove each stream that is no longer configured, once it is empty, and delete its state."""
         router, now = self.context.turn.router, self.context.turn.now()
-        for name in router.streams.names():
+        for name in router.port(StreamPort).names():
             ours = name == "host" or name.startswith("uplink/")
-            if ours and name not in wanted and router.streams.retire(name, now) and name in self._retired:
+            if ours and name not in wanted and router.port(StreamPort).retire(name, now) and name in self._retired:
                 self._retired.pop(name).delete()
         self._delete_unused_rows()
 
     def _delete_unused_rows(self) -> None:
         router, now = self.context.turn.router, self.context.turn.now()
         for key in list(self._rows):
-            if not router.streams.exists(replay_name_in(key)):
+            if not router.port(StreamPort).exists(replay_name_in(key)):
                 del self._rows[key]
-                router.bridge.keep(key, None, now)
+                router.port(BridgePort).keep(key, None, now)
 
     def wake(self) -> None:
         for pump in self._pumps.values():
@@ -135,7 +138,7 @@ class Replays(Service):
 
     def _pump(self, name: str, options: Options) -> Pump:
         pump = self._pumps.get(name) or self._retired.pop(name, None)
-        if pump is not None and name not in self._pumps and not self.context.turn.router.streams.exists(name):
+        if pump is not None and name not in self._pumps and not self.context.turn.router.port(StreamPort).exists(name):
             pump.checkpoints.delete()  # its queue was removed, so its cache is outdated
             pump = None
         if pump is None:
@@ -168,7 +171,7 @@ class Replays(Service):
         self._publish_states()
 
     def _publish_states(self) -> None:
-        store_is_healthy = self.context.turn.router.bridge.healthy()
+        store_is_healthy = self.context.turn.router.port(BridgePort).healthy()
         states: dict[str, tuple[bool, int]] = {}
         direct: Direct | None = None
         for pump in self._pumps.values():
@@ -207,22 +210,25 @@ class LocalState:
         [tck-id-message-flow-hid-sparkplug-state-message-delivered].
         """
         topic, legacy = state_topics(host)
-        port, now = self._turn.router.host, self._turn.now()
+        port, now = self._turn.router.port(HostPort), self._turn.now()
         others = [*self._published_by_others(topic), *self._published_by_others(legacy)]
         found = [_decoded(payload) for payload in others]
         if self.published.get(host) is online and (not online or all(state and state.online for state in found)):
             return
         self.published[host] = online
-        found.append(_decoded(self._turn.router.bridge.retained(topic)))
+        found.append(_decoded(self._turn.router.port(BridgePort).retained(topic)))
         timestamp = max(timestamp, *(state.timestamp or 0 if state else 0 for state in found))
         port.publish_state(topic, state.encode(state.State(online, timestamp)), now)
         port.publish_state(legacy, state.encode(state.State(online, None)), now)
-        self._retained |= {name: self._turn.router.bridge.retained(name) for name in (topic, legacy)}
+        self._retained |= {name: self._turn.router.port(BridgePort).retained(name) for name in (topic, legacy)}
         self._turn.touch()
 
     def _published_by_others(self, topic: str) -> list[bytes]:
         """Return the last message of a client since the previous call, and a retained one that is not the gateway's."""
-        last, retained = self._turn.router.host.take_foreign_state(topic), self._turn.router.bridge.retained(topic)
+        last, retained = (
+            self._turn.router.port(HostPort).take_foreign_state(topic),
+            self._turn.router.port(BridgePort).retained(topic),
+        )
         return ([] if last is None else [last]) + ([] if retained == self._retained.get(topic) else [retained])
 
 

@@ -10,6 +10,7 @@ import asyncio
 import random
 from typing import Final, NamedTuple, final
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.replay.edge_session import EdgeSession
 from gateway.broker.services.replay.host_watch import HostWatch
 from gateway.broker.services.replay.link import Link
@@ -208,7 +209,7 @@ class Upstream:
                 raise PayloadError("commands = false")
             if age_ms > (self.command_expiry_ms or 1000 * self.row.keep_alive_s):
                 raise PayloadError(f"the link was stalled, so it may be {age_ms // 1000} s old")
-            if rest is not None and not turn.router.bridge.command(str(node.id), topic, rest, turn.now()):
+            if rest is not None and not turn.router.port(BridgePort).command(str(node.id), topic, rest, turn.now()):
                 raise PayloadError("the node is not connected, not subscribed to it, or its births are in doubt")
             if node.notices.next_server and not self.watch.try_next_address("the host has requested the next server"):
                 raise PayloadError("it requests the next server, but the uplink has only one address")

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.outcomes import JOIN_MS, LATE_MS, UNCERTAIN, Ended
-from gateway.broker.core.status.outcome_port import REVOKED, OutcomePort, Subscriber, permitted
+from gateway.broker.features.outcome_port import REVOKED, OutcomePort, Subscriber, permitted
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.records import Key, Step
 from gateway.broker.services.report.state import Destination, OpenGap, Taken, pack

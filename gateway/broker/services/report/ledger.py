@@ -6,7 +6,7 @@ from typing import final
 from gateway.broker.core.model.outcomes import (
     UNCERTAIN,
 )
-from gateway.broker.core.status.outcome_port import OutcomePort
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.report import sources
 from gateway.broker.services.report.archive import PREFIX, Archive, stored_rows
 from gateway.broker.services.report.closures import Closures

@@ -15,7 +15,7 @@ from gateway.broker.core.model.outcomes import (
     UNCERTAIN,
 )
 from gateway.broker.core.model.sparkplug_nodes import BORN, DIED, FORGOTTEN, LEFT, Event
-from gateway.broker.core.status.outcome_port import OutcomePort
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.report import awaited, misdated, sources, stops
 from gateway.broker.services.report.clock_steps import ClockSteps
 from gateway.broker.services.report.closures import IGNORED_MAX, Closure, Entry

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 from zlib import crc32
 
-from gateway.broker.core.status.outcome_port import OutcomePort
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.report.archive import PREFIX
 from gateway.broker.services.report.records import DETAILS, Records, Step
 from gateway.broker.store.admin import stale

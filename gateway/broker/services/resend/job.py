@@ -16,6 +16,8 @@ from gateway.broker.core.model.history_coverage import Coverage, Hole
 from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Message
 from gateway.broker.core.model.outcomes import JOIN_MS
 from gateway.broker.core.model.session import Target
+from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.history.index import NUMBER_MAX
 from gateway.broker.history.keeper import Keeper
 from gateway.broker.history.own_times import OwnTimes
@@ -88,7 +90,7 @@ class Job:
         self.unnamed: dict[tuple[str, str], list[Interval]] = {}  # the arrivals of those that become gaps themselves
         self._context = context
         self._turn = context.turn
-        self._port = context.turn.router.resends
+        self._port = context.turn.router.port(ResendPort)
         self._waits = Waits(context.turn, self._save_if_due)
         self._copier = Copier(decoded)
         self._windows: dict[str, Window] = {}  # by queue; none while the retained log is read
@@ -166,7 +168,7 @@ class Job:
 
     async def _commit(self) -> None:
         """Wait until all messages are on disk."""
-        streams = self._turn.router.streams
+        streams = self._turn.router.port(StreamPort)
         self.save()
         commit = streams.last_commit()
         await self._waits.until_clear(

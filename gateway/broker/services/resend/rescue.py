@@ -12,11 +12,11 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
-from gateway.broker.core.history_port import HistoryPort
 from gateway.broker.core.model.history_record import has_original
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.outcomes import LOST, UNCERTAIN
 from gateway.broker.core.model.session import Target
+from gateway.broker.features.history_port import HistoryPort
 from gateway.broker.history import tail
 from gateway.broker.history.difference import fingerprint, has_message, only_in_own, only_in_twin
 from gateway.broker.history.keeper import Keeper

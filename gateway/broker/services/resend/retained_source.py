@@ -10,7 +10,7 @@ from gateway.broker.core.model.broker_state import SegmentRead
 from gateway.broker.core.model.history_record import has_original
 from gateway.broker.core.model.message import Segment
 from gateway.broker.core.model.record_format import Entry
-from gateway.broker.core.resend_port import lacks_messages
+from gateway.broker.features.resend_port import ResendPort, lacks_messages
 from gateway.broker.history.logged_births import LoggedBirths
 from gateway.broker.history.reader import PeriodFilter
 from gateway.broker.history.stored_message import StoredMessage
@@ -26,7 +26,7 @@ class RetainedLog:
         self.period = period
         self.percent = 0
         self.missing: list[tuple[int, int]] = []  # UTC ms; an end of 0 is open
-        self._turn, self._port, self._waits = turn, turn.router.resends, waits
+        self._turn, self._port, self._waits = turn, turn.router.port(ResendPort), waits
         self._start, self._end = start, end
         self._decoded: list[tuple[int, int, Entry]] = []  # a heap by offset, since a deferred write comes later
         self._numbers = count()

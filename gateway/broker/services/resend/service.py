@@ -6,6 +6,8 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final, final
 
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.resend.job import ROW_KEY, Job
@@ -60,7 +62,7 @@ class Resends(Service):
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
         self._settings = settings
-        self._first_offset = context.turn.router.resends.next_offset()
+        self._first_offset = context.turn.router.port(ResendPort).next_offset()
         self._states: deque[Resend] = deque(maxlen=RESULTS_MAX)
         self._job: Job | None = None  # the latest
         self._task: asyncio.Task[None] | None = None
@@ -78,7 +80,7 @@ class Resends(Service):
             state, position, end = json.loads(row)
             job = self._new_job(state["id"], state["queues"], state["from"], state["to"])
             job.resume(state, position, end)
-            is_wanted = self.context.utc() - state["id"] < RESUME_MS and turn.router.resends.keeps_times()
+            is_wanted = self.context.utc() - state["id"] < RESUME_MS and turn.router.port(ResendPort).keeps_times()
         except (ValueError, TypeError, LookupError):
             is_wanted = False
         if is_wanted:
@@ -86,7 +88,7 @@ class Resends(Service):
             self._run(job)
         else:
             self.context.log.warning("an unfinished resend is not continued: run it again if its period is missing")
-            turn.router.resends.save(ROW_KEY, None, turn.now())
+            turn.router.port(ResendPort).save(ROW_KEY, None, turn.now())
 
     def _new_job(self, id: int, queues: list[str], first: int, last: int) -> Job:
         return Job(self.context, id, queues, first, last, self._first_offset, self._settings.decoded_prefix)
@@ -108,7 +110,7 @@ class Resends(Service):
         if name == "resend":
             started = self._start(destination, since, until, request)
             corrected = started["queues"] if request.get("correct_times") else []
-            self.context.turn.router.arrivals.correct_copies_for(corrected)
+            self.context.turn.router.port(ArrivalPort).correct_copies_for(corrected)
             return started
         if name == "rescue_expect":
             self._expect_rescue(since)
@@ -138,7 +140,7 @@ class Resends(Service):
         """Say why the copies may not give the rows of their originals."""
         if not destination:
             return [risk for name in self._declared_queues() for risk in self._risks(name, first)]
-        port, queues = self.context.turn.router.resends, self._queues(destination)
+        port, queues = self.context.turn.router.port(ResendPort), self._queues(destination)
         label = describe(destination).label
         risks = [NO_TIMES.format(name=label)] if port.gets_no_times(queues) else []
         if port.lacked_keys(queues, first):
@@ -193,7 +195,7 @@ class Resends(Service):
     def _start_rescue(self, folder: str, since: str) -> Resend:
         from gateway.broker.services.resend.rescue import Rescue  # few gateways need it
 
-        port, recorder = self.context.turn.router.resends, self.context.recorder
+        port, recorder = self.context.turn.router.port(ResendPort), self.context.recorder
         if not folder or not since.isdecimal() or recorder is None or self.context.history is None:
             raise CommandError("a rescue needs a folder, a time in UTC ms, and a store")
         self._require_source("", [], folder)
@@ -223,14 +225,14 @@ class Resends(Service):
         if (
             not folder
             and not self._settings.application_log_keep_bytes
-            and not self.context.turn.router.resends.has_history()
+            and not self.context.turn.router.port(ResendPort).has_history()
         ):
             raise CommandError(NOTHING_KEPT)
-        if not folder and self.context.turn.router.resends.lacks_history(queues):
+        if not folder and self.context.turn.router.port(ResendPort).lacks_history(queues):
             raise CommandError(message("log_not_kept", NOT_DECLARED, name=destination))
         if self.context.held:
             raise CommandError("nothing is resent in safe mode or on a read-only disk")
-        if not self.context.turn.router.resends.keeps_times():
+        if not self.context.turn.router.port(ResendPort).keeps_times():
             raise CommandError(
                 "copies would lose their times in the store's earlier format: "
                 'wait until the update is confirmed, and do not set store.format = "compatible"'
@@ -254,10 +256,10 @@ class Resends(Service):
         if (job := self.job_of(id)) is not None and not job.state["done"]:
             self.stop()
             job.state["done"], job.state["error"] = True, "another resend has replaced it"
-            self.context.turn.router.resends.save(ROW_KEY, None, self.context.turn.now())
+            self.context.turn.router.port(ResendPort).save(ROW_KEY, None, self.context.turn.now())
 
     def _declared_queues(self) -> list[str]:
-        port = self.context.turn.router.resends
+        port = self.context.turn.router.port(ResendPort)
         queues = [name for name in port.declared_queues() if port.has_queue(name)]
         if not queues:
             raise CommandError("this gateway has no output, collector, uplink or host: add one, or name a session")
@@ -265,7 +267,7 @@ class Resends(Service):
 
     def _device_among(self, queues: list[str]) -> str:
         """Return a user with the role device who reads one of these queues, or ""."""
-        users = [user for queue in queues for user in self.context.turn.router.resends.users_of(queue) if user]
+        users = [user for queue in queues for user in self.context.turn.router.port(ResendPort).users_of(queue) if user]
         try:
             access = Access(self._settings.access_file) if users else None
         except AccessError as error:
@@ -278,7 +280,7 @@ class Resends(Service):
 
     def _queues(self, name: str) -> list[str]:
         """Return the queues of a client id, a shared group, an uplink, a primary host or a collector's user."""
-        port = self.context.turn.router.resends
+        port = self.context.turn.router.port(ResendPort)
         if kind_of(name) in (SERVICE, DEAD_LETTERS):
             raise CommandError(f"{name} is an internal queue: name the collector, uplink or host that lacks the data")
         host = [replay_id("")] if name and name == self._settings.primary_host_id else []

@@ -4,7 +4,7 @@ from collections import deque
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.message import Message
-from gateway.broker.core.resend_port import ResendPort
+from gateway.broker.features.resend_port import ResendPort
 
 UNSENT_MAX: Final = 64  # copies that a live message can find ahead of it
 IDLE_MS: Final = 15_000  # a destination that takes nothing for longer is treated like one that is offline

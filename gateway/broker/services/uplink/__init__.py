@@ -1,6 +1,6 @@
 """Open and watch the connections of uplinks to other brokers.
 
-Start with ``uplinks``, which runs one ``supervisor`` for each. The MQTT side is in ``gateway.broker.core.uplink``.
+Start with ``uplinks``, which runs one ``supervisor`` for each. The MQTT side is in ``gateway.broker.features.uplink``.
 
 Terms:
 - A ``row`` is an uplink's settings. An "address" is one of its brokers, often given by its index; 0 is preferred. A

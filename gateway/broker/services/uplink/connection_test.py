@@ -5,8 +5,8 @@ import time
 from collections.abc import Sequence
 from typing import Final, final
 
-from gateway.broker.core.uplink.handshake import connect_packet
-from gateway.broker.core.uplink.subscriptions import FILTERS_MAX, filters_of
+from gateway.broker.features.uplink.handshake import connect_packet
+from gateway.broker.features.uplink.subscriptions import FILTERS_MAX, filters_of
 from gateway.broker.net.small_client import ClientError, SmallClient, describe
 from gateway.broker.services.uplink.connect import DialError, OpenConnection, StepReporter, dial
 from gateway.broker.services.uplink.core_config import (

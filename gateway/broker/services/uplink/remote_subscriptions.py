@@ -6,6 +6,7 @@ A remote broker would otherwise send and queue the messages of a removed rule or
 import random
 from typing import final
 
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.uplink.former_addresses import FormerSessions, Target, incoming, place_of
 from gateway.broker.services.uplink.link import Link
 from gateway.broker.services.uplink.site import Site
@@ -27,7 +28,7 @@ class RemoteSubscriptions:
         self._row, self._client_id = row, client_id
         self._incoming = incoming(row)
         self._site = site
-        self._port = site.turn.router.uplinks
+        self._port = site.turn.router.port(UplinkPort)
         self._log = log
 
     def use(self, row: UplinkRow, client_id: str) -> None:

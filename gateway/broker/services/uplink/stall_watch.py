@@ -3,6 +3,7 @@
 import secrets
 from typing import final
 
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.uplink import state_machine
 from gateway.broker.services.uplink.health import Health
 from gateway.broker.services.uplink.link import Link
@@ -23,7 +24,7 @@ class StallWatch:
     def __init__(self, site: Site, log: UplinkLog, now: int) -> None:
         self.health = Health(now)
         self.stalled = False
-        self._port = site.turn.router.uplinks
+        self._port = site.turn.router.port(UplinkPort)
         self._log = log
         self._place = ("", "")  # the address and IP address of the last connection
         self._nonce = secrets.token_hex(4)  # distinguishes our heartbeats from a previous process's

@@ -2,6 +2,7 @@
 
 from typing import final
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.uplink.core_config import status_topic_of
 from gateway.common.settings.groups.uplink import UplinkRow
@@ -19,4 +20,4 @@ class StatusTopic:
         topic = status_topic_of(row, client_id)
         if (topic, connected) != (self._topic, self.connected) and row.status_topics != "off":
             self._topic, self.connected = topic, connected
-            self._turn.router.bridge.publish(topic, b"1" if connected else b"0", 1, True, self._turn.now())
+            self._turn.router.port(BridgePort).publish(topic, b"1" if connected else b"0", 1, True, self._turn.now())

@@ -9,6 +9,7 @@ import contextlib
 import random
 from typing import Final, cast, final
 
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import MqttProtocol
 from gateway.broker.services.uplink import state_machine
 from gateway.broker.services.uplink.connect import DialError, TlsFileWatch, dial
@@ -58,7 +59,7 @@ class Supervisor:
         now = site.turn.now()
         self.denied: dict[str, int] = {}  # refused filter -> reason code
         self._site = site
-        self._port = site.turn.router.uplinks
+        self._port = site.turn.router.port(UplinkPort)
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._dialling: asyncio.Task[None] | None = None

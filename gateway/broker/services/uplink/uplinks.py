@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any, Final, final
 
-from gateway.broker.core.uplink.port import UplinkPort
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.uplink.core_config import uplink_of
@@ -47,13 +47,13 @@ class Uplinks(Service):
         self._renaming = ("", "")
         if old in self._uplinks and old not in wanted and new in wanted and new not in self._uplinks:
             self._uplinks.pop(old).stop()
-            self._turn.router.uplinks.rename(old, new, now)
+            self._turn.router.port(UplinkPort).rename(old, new, now)
             self.context.renamed_uplink = (old, new)
             self._remembered.rename(old, new)
             self._site.save_soon()
         for name in [name for name in self._uplinks if name not in wanted]:
             self._uplinks.pop(name).stop(for_good=True)
-        self._turn.router.uplinks.configure(
+        self._turn.router.port(UplinkPort).configure(
             [uplink_of(row) for row in rows], self._remembered.gateway_id, HOPS_MAX, now
         )
         for name, row in wanted.items():
@@ -77,7 +77,7 @@ class Uplinks(Service):
 
     def run(self) -> None:
         """Dispatch the core's events to the supervisors."""
-        for event in self._turn.router.uplinks.take_events():
+        for event in self._turn.router.port(UplinkPort).take_events():
             supervisor = self._uplinks.get(event.uplink)
             if supervisor is not None:
                 supervisor.on_event(event)
@@ -89,14 +89,16 @@ class Uplinks(Service):
     def status(self) -> list[UplinkStatus]:
         """Return the rows of ``forebay uplink list``."""
         now = self._turn.now()
-        return [uplink.view(now) for uplink in self._uplinks.values()] + orphan_rows(self._turn.router.uplinks, now)
+        return [uplink.view(now) for uplink in self._uplinks.values()] + orphan_rows(
+            self._turn.router.port(UplinkPort), now
+        )
 
     def command(self, name: str, request: Request) -> Any:
         uplink, to = request.get("name"), str(request.get("to"))
         if name == "uplink_rename":  # its state is carried over if the next settings have the new name
             self._renaming = (self._named(uplink).row.name, to)
         elif name == "uplink_move":
-            if refusal := self._turn.router.uplinks.move(str(uplink), to, self._turn.now()):
+            if refusal := self._turn.router.port(UplinkPort).move(str(uplink), to, self._turn.now()):
                 raise CommandError(refusal)
             self._turn.touch()
         else:

@@ -4,6 +4,8 @@ import functools
 from unittest import mock
 
 from gateway.broker.core.sparkplug.ingest import MAPPED_KEY
+from gateway.broker.features.mapped_port import MappedNodePort
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.mapping.reader import Reader
 from gateway.broker.services.resend import job, waiting
 from tests.property.sparkplug.model.edge import Edge, PahoEdge
@@ -32,11 +34,11 @@ class HistoryWorld(World):
     def start_services(self):
         super().start_services()
         broker, context = self.broker, self.decoding.context
-        self.first_offset = broker.router.resends.next_offset()
+        self.first_offset = broker.router.port(ResendPort).next_offset()
         if self.maps:
             context.rows = dict(broker.store.bridge)
             for key, data in context.take_rows(MAPPED_KEY).items():
-                broker.router.mapped_nodes.restore_node(key.removeprefix(MAPPED_KEY), data, broker.now)
+                broker.router.port(MappedNodePort).restore_node(key.removeprefix(MAPPED_KEY), data, broker.now)
             self.mapping = Reader(context, self.settings.mapping, context.take_rows("mapping "))
             self.mapping.stream.dead_letter = functools.partial(self.dead_letter, "mapping")
 

@@ -11,6 +11,7 @@ import random
 from types import SimpleNamespace
 
 from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.base import Context
 from gateway.broker.services.decoded.publisher import POSITION_KEY, Decoding
 from gateway.broker.services.nodes.bridge import Bridge
@@ -109,7 +110,7 @@ class World:
         broker = self.broker
         rows = dict(broker.store.bridge)
         turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
-        self.bridge = Bridge(broker.router.bridge, rows.items(), self.alive_ms, self.recorder)
+        self.bridge = Bridge(broker.router.port(BridgePort), rows.items(), self.alive_ms, self.recorder)
         self.bridge.configure(self.settings, broker.now)
         self.bridge.run(broker.now)  # as after the gateway's first turn
         context = Context(turn, Log(), self.bridge.want_birth, recorder=self.recorder)
@@ -205,7 +206,7 @@ class World:
         self.stream.setdefault((message.topic, message.payload))
 
     def dies(self, edge):
-        node = self.broker.router.bridge.node(f"g/{edge.name}")
+        node = self.broker.router.port(BridgePort).node(f"g/{edge.name}")
         if node is not None and node.born and node.connection is not None:
             self.deaths.append((edge.name, {self.utc() + skew for skew in edge.skews}))
 
@@ -310,7 +311,9 @@ class World:
             if edge.device_alive or "/" not in key[0]
         }
         for (source, name), value in current.items():
-            retained = self.broker.router.bridge.retained(f"uns/g/{source}{'' if '/' in source else '/_'}/{name}")
+            retained = self.broker.router.port(BridgePort).retained(
+                f"uns/g/{source}{'' if '/' in source else '/_'}/{name}"
+            )
             assert b'"value":%d,' % value in retained, f"the retained {source} {name} is not {value}"
         for host in (self.central, self.direct):
             for view in (host.strict.live, host.strict.last):

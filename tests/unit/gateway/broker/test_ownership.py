@@ -72,7 +72,8 @@ def violations(source: str, module: Path) -> list[str]:
 
 
 def test_state_fields_are_changed_only_by_the_owning_module() -> None:
-    for path in [*BROKER.glob("core/**/*.py"), *BROKER.glob("net/*.py"), *BROKER.glob("services/**/*.py")]:
+    patterns = ("core/**/*.py", "features/**/*.py", "net/*.py", "services/**/*.py")
+    for path in [path for pattern in patterns for path in BROKER.glob(pattern)]:
         assert violations(path.read_text(), path) == [], path
 
 
@@ -106,7 +107,7 @@ def test_drivers_reach_the_core_only_through_the_router() -> None:
 
 
 def test_the_publish_path_does_not_refer_to_engines_or_uplinks() -> None:
-    assert modules_with(r"core\.(engine|uplinks?)\b|\.remote\b", "core/inbound", "core/routing", "core/outbound") == []
+    assert modules_with(r"has_engine|engine_of|\.remote\b", "core/inbound", "core/routing", "core/outbound") == []
 
 
 def test_the_model_has_no_import_cycle_even_for_type_checking() -> None:

@@ -1,10 +1,11 @@
 """Brokers and parts of the core's state whose times, offsets and sizes a test knows exactly."""
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.log.durable_queue import add_pending
 from gateway.broker.core.model.backlog import Backlog
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import SYNCHRONISED, Message, Segment
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.limits import Limits
 from tests.conformance.client import Client
@@ -36,7 +37,7 @@ def started(**limits):
     b = broker(**{"sys_interval_ms": 0, **limits})
     b.stores_times = True
     b.crash()  # to start with these limits
-    b.router.bridge.set_utc(START_UTC, True, START)
+    b.router.port(BridgePort).set_utc(START_UTC, True, START)
     b.router.core.outcomes.on = True
     return b
 
@@ -49,7 +50,7 @@ def jump(b, ms):
 
 def bare_core(**limits):
     """Like ``started``, without a store or a driver."""
-    core = Core(with_fields(Limits(), **limits), START, 1, KINDS)
+    core = Core(with_fields(Limits(), **limits), START, 1, FEATURES)
     core.arrivals.offset_ms = UTC_OFFSET_MS
     core.outcomes.on = True
     return core

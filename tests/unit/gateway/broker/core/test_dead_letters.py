@@ -7,6 +7,8 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.outcomes import DEAD, LOST
 from gateway.broker.core.pressure.eviction import is_declared
 from gateway.broker.core.routing.authorize import connect_refusal
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.common.base import acl
 from gateway.common.base.acl import READ, Permissions
 from gateway.common.base.uplink_config import OUT, Rule, Uplink
@@ -64,7 +66,7 @@ def test_dead_letter_is_kept_for_a_later_reader() -> None:
     assert got.props["content_type"] == "text"
     assert ("uplink-refused", "0x99") in got.props["user_property"]
     assert ("uplink", "up") in got.props["user_property"]
-    row = gateway(with_dead_letter()).router.uplinks.row("up", 0)
+    row = gateway(with_dead_letter()).router.port(UplinkPort).row("up", 0)
     assert row is not None
     assert (row["dead_topic"], row["dead_session"]) == ("$uplink/up/dead", "$dead/up")
 
@@ -232,10 +234,10 @@ def test_driver_can_move_an_inflight_message_to_the_dead_letter_queue() -> None:
     peer.accept()
     fill(b, "t/1", 1)
     packet_id = peer.expect(Publish).packet_id
-    assert b.router.dead_letters.reject(SESSION, packet_id, "no")
-    assert not b.router.dead_letters.reject(SESSION, packet_id, "no")
+    assert b.router.port(DeadLetterPort).reject(SESSION, packet_id, "no")
+    assert not b.router.port(DeadLetterPort).reject(SESSION, packet_id, "no")
     b.pump()
-    assert (session_of(b, SESSION).backlog_length(), b.router.dead_letters.count(SESSION)) == (0, 1)
+    assert (session_of(b, SESSION).backlog_length(), b.router.port(DeadLetterPort).count(SESSION)) == (0, 1)
 
 
 def test_adding_a_dead_letter_topic_does_not_publish_earlier_dead_letters() -> None:
@@ -274,7 +276,7 @@ def test_reader_needs_access_to_every_topic_of_a_dead_letter_queue():
     assert (may_read(core_of(b), "$dead/up", rights), may_read(core_of(b), "$dead/other", rights)) == (True, False)
     connect(b, "$dead/up").subscribe("secret", qos=1)
     assert not may_read(core_of(b), "$dead/up", rights)
-    assert "is connected" in b.router.dead_letters.requeue("$dead/up", None, b.now)
+    assert "is connected" in b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now)
 
 
 def test_reader_that_loses_access_is_disconnected_and_dead_letters_are_still_collected():
@@ -287,12 +289,14 @@ def test_reader_that_loses_access_is_disconnected_and_dead_letters_are_still_col
     assert try_connect(b, "$dead/up").connack.reason == 0x87
     dial(b).accept()
     fill(b, "t/secret", 1, start=10)
-    assert b.router.dead_letters.count(SESSION) == 1
+    assert b.router.port(DeadLetterPort).count(SESSION) == 1
 
 
 def test_requeue_says_why_it_cannot_start():
     b = gateway(uplink(Rule(OUT, "t")))
-    assert [b.router.dead_letters.requeue(name, None, b.now) for name in (SESSION, "$dead/gone", "$dead/up")] == [
+    assert [
+        b.router.port(DeadLetterPort).requeue(name, None, b.now) for name in (SESSION, "$dead/gone", "$dead/up")
+    ] == [
         "$uplink/up is not a dead-letter queue: expected $dead/NAME",
         "the queue $uplink/gone no longer exists",
         "no session for $dead/up with a queue on disk",
@@ -302,14 +306,14 @@ def test_requeue_says_why_it_cannot_start():
 def test_message_that_a_client_published_on_the_dead_letter_topic_is_not_requeued():
     b = gateway(with_dead_letter())
     fill(b, "$uplink/up/dead/t/1", 1)
-    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
+    assert b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now) == ""
     b.pump()
     assert (backlog_of(b, "$dead/up").count, backlog_of(b, SESSION).count) == (1, 0)
 
 
 def test_dead_letter_returns_dated_to_its_own_collector():
     rig = DeclaredCollectorRig(users=("historian", "mes"))
-    b, port = rig.b, rig.b.router.dead_letters
+    b, port = rig.b, rig.b.router.port(DeadLetterPort)
     reload_with(b, declared=[NEW, NEW._replace(client_id="mes-1", user="mes")])
     copy = port.add("$collector/mes", Message(b"line/a", b"1", 0, False), "refused", b.now)
     b.pump()

@@ -6,16 +6,17 @@ from pathlib import Path
 import pytest
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 
 CORE = Path(__file__).parents[5] / "gateway" / "broker" / "core"
 FEATURE_MODULE = r"uplink|sparkplug|engine|_port|outcomes|arrival|stamp"
 KIND_TEST = (
-    r"startswith\(\(?\w+_PREFIX|[=!]= \w+_ID\b|is_replay\(|\.external\b|\.remote is|engine\.writer|uplinks\.of\("
+    r"startswith\(\(?\w+_PREFIX|[=!]= \w+_ID\b|is_replay\(|\.external\b|\.remote is|\)\.writer"
     r"|isinstance\(.*(Policy|Kind)\)"
 )
 FEATURE_STATE = (
-    r"\.uplinks?\b|\.remote\b|core\.nodes\b|route\.source\b|core\.engine\b|\.external\b|outcomes\.|\.arrivals\b"
+    r"\.uplinks?\b|\.remote\b|core\.nodes\b|route\.source\b|has_engine|engine_of\(|\.external\b|outcomes\.|\.arrivals\b"
 )
 
 # To add to either list, first try a flag or a method of Policy.
@@ -37,8 +38,6 @@ FEATURE_USERS = {
     "inbound/publish.py": "leaves the ties of Sparkplug to its ingest",
     "log/quota_shares.py": "leaves superseded births out of their share",
     "log/shared_commits.py": "shares no commits while an engine is on",
-    "outbound/clock_wait.py": "holds undated values until the clock is set",
-    "outbound/decisions.py": "passes a Sparkplug message's classification to another gateway",
     "routing/history_intake.py": "keeps the topics of expected sources",
     "timers.py": "ends the wait for the clock",
     "client/policy.py": "a client can be the primary host or read from an engine",
@@ -49,15 +48,14 @@ FEATURE_USERS = {
     "log/group_commit.py": "stores the arrival times, and orders the writes that are deferred for an engine",
     "log/write_stall.py": "lets the report add its rows to a commit",
     "model/backlog.py": "has the mark of an external log",
-    "model/broker_state.py": "holds the features' state",
+    "model/broker_state.py": "holds the state of the nodes, the clock and the report",
     "model/session.py": "holds an uplink connection's state",
-    "outbound/plain_values.py": "dates the gateway's own messages before it converts them",
     "outbound/send.py": "reports QoS 0 deliveries",
     "outbound/subscriber_acks.py": "reports acknowledgements",
-    "router.py": "creates the ports, and tells the driver of their events",
+    "router.py": "starts the report and the clock, and tells the driver of the nodes' events",
     "routing/fanout.py": "dates the gateway's own messages, and follows the primary host's STATE",
     "routing/route_cache.py": "attaches the Sparkplug source to a route",
-    "session/lifecycle.py": "reports connections and ended sessions, and refuses an uplink to this gateway itself",
+    "session/lifecycle.py": "reports connections and ended sessions, and leaves the queues behind an engine alone",
     "session/subscribe.py": "reports changed subscriptions",
     "session/wills.py": "dates a will",
     "status/diagnostics.py": "describes the features for doctor",
@@ -84,7 +82,7 @@ def test_each_test_of_a_kind_in_a_general_module_has_a_reason():
 
 def test_each_general_module_that_uses_the_state_of_a_feature_has_a_reason():
     assert set(matching_lines(FEATURE_STATE)) == set(FEATURE_USERS)
-    assert len(FEATURE_USERS) <= 28
+    assert len(FEATURE_USERS) <= 25
 
 
 @pytest.mark.parametrize(
@@ -102,6 +100,6 @@ def test_each_general_module_that_uses_the_state_of_a_feature_has_a_reason():
     ],
 )
 def test_a_session_gets_the_policy_of_its_kind(client_id, policy, reserved):
-    core = Router(Limits(), None, 0, 1).port(lambda core: core)
+    core = Router(Limits(), None, 0, 1, FEATURES).port(lambda core: core)
     assert type(core.add_session(1, client_id).policy).__name__ == policy
     assert core.kind_of(client_id).reserved is reserved

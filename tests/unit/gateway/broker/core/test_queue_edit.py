@@ -5,6 +5,7 @@ import pytest
 from gateway.broker.core.log.scan import READ_BYTES
 from gateway.broker.core.model.outcomes import REQUEUED
 from gateway.broker.core.queue_edit import NO_QUEUE
+from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.store.driver import STAMP_ALONE
 from gateway.common.base.store_batch import Batch
 from gateway.common.base.uplink_config import OUT, Rule
@@ -56,7 +57,7 @@ def with_dead_letters(topic: str, qos: int = 2) -> ScriptedRemote:
         publisher.put("t", b"%d" % number, 2, content_type="text")
     remote = ScriptedRemote(b, lambda p: ("nack", 0x87) if p.payload in (b"1", b"2") else None)
     remote.run(5)
-    assert b.router.dead_letters.count("$uplink/up") == 2
+    assert b.router.port(DeadLetterPort).count("$uplink/up") == 2
     remote.judge = lambda _: None
     return remote
 
@@ -66,7 +67,7 @@ def test_requeued_dead_letters_go_only_to_their_uplink(topic: str) -> None:
     remote = with_dead_letters(topic)
     b = remote.b
     connect(b, "other").subscribe("t", qos=1)
-    assert finished(b, b.router.dead_letters.requeue("$dead/up", None, b.now)) == 2
+    assert finished(b, b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now)) == 2
     remote.run(2)
 
     def shown(p: Publish) -> tuple[bytes, int, bytes]:
@@ -74,7 +75,7 @@ def test_requeued_dead_letters_go_only_to_their_uplink(topic: str) -> None:
 
     assert remote.numbers() == [0, 3, 4, 5, 1, 2]
     assert shown(remote.got[-1]) == shown(remote.got[0])
-    assert (b.router.dead_letters.count("$uplink/up"), session_of(b, "other").routed_count) == (0, 0)
+    assert (b.router.port(DeadLetterPort).count("$uplink/up"), session_of(b, "other").routed_count) == (0, 0)
 
 
 def test_a_requeue_ends_when_its_copies_are_delivered_before_their_commit() -> None:
@@ -83,7 +84,7 @@ def test_a_requeue_ends_when_its_copies_are_delivered_before_their_commit() -> N
     b.advance(5000)
     b.hold()
     b.submitted = Batch(STAMP_ALONE)  # the store is busy with a commit that the router never hears of
-    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
+    assert b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now) == ""
     b.pump()
     remote.run(1)
     assert remote.numbers()[-2:] == [1, 2]
@@ -99,9 +100,9 @@ def test_crash_during_a_dead_letter_requeue_loses_nothing() -> None:
     remote.peer.link.close()
     b.advance(2000)
     b.hold()
-    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
+    assert b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now) == ""
     b.pump()
-    assert "being changed" in b.router.dead_letters.requeue("$dead/up", None, b.now)
+    assert "being changed" in b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now)
     b.crash()
     configure(b, uplink(Rule(OUT, "t")))
     assert session_of(b, "$dead/up").backlog_length() + session_of(b, "$uplink/up").backlog_length() == 2
@@ -162,10 +163,12 @@ def test_requeue_drops_commands_and_cancels_the_gap_of_data():
     b = started()
     configure(b, uplink(Rule(OUT, "#")))
     for topic in (b"spBv1.0/g/NCMD/n", b"t"):
-        b.router.dead_letters.add("$uplink/up", dated_message(500, topic), "refused", b.now)
+        b.router.port(DeadLetterPort).add("$uplink/up", dated_message(500, topic), "refused", b.now)
     b.pump()
     assert (
-        finished(b, b.router.dead_letters.requeue("$dead/up", None, b.now)) == b.router.queue_editor.edit.expired == 1
+        finished(b, b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now))
+        == b.router.queue_editor.edit.expired
+        == 1
     )
     assert_items(b.router.session("$dead/up", b.now), matched=2, acknowledged=1, drops={"expired": 1})
     assert_items(b.router.session("$uplink/up", b.now), matched=1, queue_messages=1)
@@ -222,8 +225,8 @@ def test_message_that_awaits_its_retransmission_after_a_restart_can_be_dropped(i
 def test_moved_message_joins_the_queue_of_its_priority():
     b = started(mqueue_priorities=[("high", 9)])
     configure(b, uplink(Rule(OUT, "#")))
-    b.router.dead_letters.add("$uplink/up", dated_message(topic=b"high"), "refused", b.now)
+    b.router.port(DeadLetterPort).add("$uplink/up", dated_message(topic=b"high"), "refused", b.now)
     b.pump()
-    assert finished(b, b.router.dead_letters.requeue("$dead/up", None, b.now)) == 1
+    assert finished(b, b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now)) == 1
     rows = b.router.session("$uplink/up", b.now)["priorities"]
     assert [(row["priority"], row["queue_messages"]) for row in rows] == [(9, 1), (0, 0)]

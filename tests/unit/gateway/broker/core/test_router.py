@@ -8,6 +8,8 @@ from gateway.broker.core.model.commit import Commit
 from gateway.broker.core.model.outcomes import NOW, UNCERTAIN
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.router import READS_MAX, Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.source_port import SourcePort
 from gateway.common.base.acl import VIEW_ONLY, WRITE, Permissions, Rule
 from gateway.common.base.limits import Limits
 from gateway.mqtt.packets import Pingreq
@@ -18,7 +20,7 @@ from tests.unit.gateway.broker.core.known_state import assert_items, started, ta
 
 
 def test_output_is_returned_once() -> None:
-    router = Router(Limits(), None, 0, 1)
+    router = Router(Limits(), None, 0, 1, FEATURES)
     c = router.open(None, "peer", 0)
     router.core.schedule_write(c)
     router.core.schedule_write(c)
@@ -29,7 +31,7 @@ def test_output_is_returned_once() -> None:
 
 
 def test_the_first_packet_must_be_a_connect() -> None:
-    router = Router(Limits(), None, 0, 1)
+    router = Router(Limits(), None, 0, 1, FEATURES)
     c = router.open(None, "peer", 0)
     router.on_packet(c, Pingreq(), 0)
     assert c.closing
@@ -41,7 +43,7 @@ def test_the_first_packet_must_be_a_connect() -> None:
 def test_router_reports_full_at_the_connection_limit() -> None:
     limits = Limits()
     limits.max_connections = 2
-    router = Router(limits, None, 0, 1)
+    router = Router(limits, None, 0, 1, FEATURES)
     first = router.open(None, "a", 0)
     assert not router.full()
     router.open(None, "b", 0)
@@ -135,11 +137,11 @@ def test_rejected_publish_is_a_possible_gap_unless_a_viewer_sent_it(reason, role
     for _ in range(2):
         b.router.on_bad_packet(connection, reason, "bad", b.now)
     assert taken_losses(core_of(b).outcomes) == [(0, "rejected", UNCERTAIN, b"", NOW, NOW, 1)] * gaps
-    assert_items(*b.router.sources.recent_refusals(b.now), client_id="plc", user="press", why="bad", count=1)
+    assert_items(*b.router.port(SourcePort).recent_refusals(b.now), client_id="plc", user="press", why="bad", count=1)
 
 
 def test_reads_in_progress_are_limited():
-    router = Router(Limits(), None, 0, 1)
+    router = Router(Limits(), None, 0, 1, FEATURES)
     tokens = [schedule_read(router.core, SegmentRead(None, [], None)) for _ in range(READS_MAX + 2)]
     assert [len(router.take_reads()) for _ in range(2)] == [READS_MAX, 0]
     router.on_segments(tokens[0], [], 0)
@@ -162,7 +164,7 @@ def test_reads_in_progress_are_limited():
     ],
 )
 def test_driver_hears_of_each_kind_of_work(work):
-    router = Router(Limits(), None, 0, 1)
+    router = Router(Limits(), None, 0, 1, FEATURES)
     assert router.is_settled(1)
     with_fields(router.core, **work)
     assert not router.is_settled(1)
@@ -170,7 +172,7 @@ def test_driver_hears_of_each_kind_of_work(work):
 
 @pytest.mark.parametrize("times", [(5, 0), (0, 5), (5, 9), (9, 5)])
 def test_urgent_tick_is_the_earlier_of_a_flush_and_a_conversion(times):
-    router = Router(Limits(), None, 0, 1)
+    router = Router(Limits(), None, 0, 1, FEATURES)
     router.core.buffering_until, router.core.periodic.converting_at = times
     assert router.urgent_at() == 5
 

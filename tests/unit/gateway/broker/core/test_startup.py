@@ -1,6 +1,8 @@
 """Start-up from stored data, also if damaged: readable data is kept and the rest is reported."""
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.conversion.state import conversion_of
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 from tests.support.core.memory import MemoryBroker
 from tests.support.core.pressure_rig import offline
@@ -131,8 +133,12 @@ def test_quota_counts_the_compressed_size_of_stored_rows():
     snapshot = b.store.snapshot()
     snapshot.stored.extend([1, 20, 300])
     snapshot.meta["clock.wall_ms"] = 777
-    core = Router(b.limits, snapshot, b.now, 1).core
-    assert (core.quota.log_bytes, core.exact_times.last_run_end, core.checksum_ties.has_seen_all) == (321, 777, False)
+    core = Router(b.limits, snapshot, b.now, 1, FEATURES).core
+    assert (
+        core.quota.log_bytes,
+        conversion_of(core).exact_times.last_run_end,
+        conversion_of(core).checksum_ties.has_seen_all,
+    ) == (321, 777, False)
 
 
 def test_unreadable_rows_that_have_vanished_are_counted_as_lost_once():

@@ -7,9 +7,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.core.history_port import HistoryPort, MoveStep
 from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.core.model.message import Segment
+from gateway.broker.features.history_port import HistoryPort, MoveStep
 from gateway.broker.history import keeper, room
 from gateway.broker.history.index import NUMBER_MAX
 from gateway.broker.history.keeper import BLOCK_MS, CHECK_MS, HUNG_MS, MEASURE_MS, RETRY_MS, STRETCH_MS, Keeper

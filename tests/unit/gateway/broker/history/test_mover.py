@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.core.history_port import MoveStep
 from gateway.broker.core.model.history_coverage import Coverage
+from gateway.broker.features.history_port import MoveStep
 from gateway.broker.history import mover
 from gateway.broker.history.manifest import Manifest
 from gateway.broker.history.mover import Mover

@@ -6,6 +6,8 @@ from unittest.mock import ANY, Mock, call
 import pytest
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.import_port import ImportPort
 from gateway.broker.imports import mosquitto_state
 from gateway.broker.imports.mosquitto_db import Database, Queued, Session, Stored
 from gateway.broker.imports.mosquitto_state import StateCopy
@@ -149,8 +151,8 @@ def test_session_of_an_unknown_listener_gets_the_strictest_acl_that_explains_its
     row = RealmRow(name="line", listeners=[("localhost", 1)], acl=[Rule(True, READ, "line/#")])
     settings, limits = Settings(data_dir=tmp_path, realm=[row]), Limits()
     UserFiles(settings, Mock()).fill(limits, settings)
-    router = Router(limits, None, NOW, 1)
+    router = Router(limits, None, NOW, 1, FEATURES)
     database = Database(True, {0: stored(topic)}, {"a": Session(user="", queue=[queued(0)])}, [])
-    copy = StateCopy(database, router.importer(NOW), settings, limits, NOW, UTC_S, lambda: None)
+    copy = StateCopy(database, router.port(ImportPort).at(NOW), settings, limits, NOW, UTC_S, lambda: None)
     copy.run()
     assert (router.core.sessions["a"].realm, len(copy.warnings)) == ((row.id, 1) if is_strict else (DEFAULT_REALM, 0))

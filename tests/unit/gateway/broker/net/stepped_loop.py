@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import cast, final
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.broker.net.connection import (
     MqttProtocol,
     Turn,
@@ -81,7 +82,7 @@ class Loop:
 
     def __init__(self, limits: Limits | None = None) -> None:
         self.now = 1000
-        self.router = Router(limits or Limits(), None, self.now, 1)
+        self.router = Router(limits or Limits(), None, self.now, 1, FEATURES)
         self.soon: list[Callable[[], None]] = []
         self.faults: list[Exception] = []
         self.admit = True

@@ -10,6 +10,8 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net import admission
 from gateway.broker.net.admission import THREADS, Admission, Logins
 from gateway.broker.net.connection import MqttProtocol, Turn
@@ -26,7 +28,7 @@ class AdmissionRig:
 
     def __init__(self) -> None:
         loop = asyncio.get_running_loop()
-        self.router = Router(Limits(), None, 0, 1)
+        self.router = Router(Limits(), None, 0, 1, FEATURES)
         self.turn = Turn(self.router, lambda: 0, loop.call_soon, self.after, lambda peer, error: None)
         self.admission = Admission(self.turn)
         self.most = 0
@@ -283,9 +285,9 @@ async def test_banned_nameless_or_unused_certificate_admits_nobody(stepped, name
 
 async def test_expiry_is_watched_until_the_client_uses_short_lived_certificates(stepped):
     assert await is_admitted(stepped, certificate=certificate_of("bob"))
-    assert stepped.router.sources.publishers.certificates == {"bob": (365 * 86_400, "plc")}
+    assert stepped.router.port(SourcePort).publishers.certificates == {"bob": (365 * 86_400, "plc")}
     assert await is_admitted(stepped, certificate=certificate_of("bob", "Feb 20 00:00:00 1970 GMT"))
-    assert stepped.router.sources.publishers.certificates == {}
+    assert stepped.router.port(SourcePort).publishers.certificates == {}
 
 
 async def test_waiting_logins_are_limited_and_a_client_that_has_left_costs_no_hash(stepped, monkeypatch):

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 import uvloop
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.net.batched_reads import BatchedReads
 from gateway.broker.net.connection import BATCH_AFTER, BATCH_BYTES, BATCH_GAP_MS, MqttProtocol, Turn
 from gateway.common.settings.table import Sources, load
@@ -43,7 +44,7 @@ class BatchingLoop(Loop):
 
     def after(self, now: int) -> None:
         super().after(now)
-        self.router.bridge.take_events()
+        self.router.port(BridgePort).take_events()
 
     def run(self) -> int:
         for _ in range(5):

@@ -11,6 +11,7 @@ from unittest.mock import Mock, create_autospec
 import pytest
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.broker.net.connection import Turn
 from gateway.broker.net.listeners import (
     TLS,
@@ -96,7 +97,7 @@ class OpenListener:
         limits = Limits()
         limits.max_connections = 2
         loop = asyncio.get_running_loop()
-        self.router = Router(limits, None, 0, 1)
+        self.router = Router(limits, None, 0, 1, FEATURES)
         self.turn = Turn(self.router, lambda: 0, loop.call_soon, lambda now: None, lambda peer, error: None)
         self.text = io.StringIO()
         (sock,) = bind("127.0.0.1", 0)

@@ -12,6 +12,7 @@ import pytest
 import trustme
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.broker.net.connection import Turn
 from gateway.broker.net.listening import POLL_MS, Listeners
 from gateway.broker.net.tls import TlsError
@@ -26,7 +27,7 @@ class ListenersRig:
         self.folder = folder
         self.now = 0
         loop = asyncio.get_running_loop()
-        router = Router(Limits(), None, 0, 1)
+        router = Router(Limits(), None, 0, 1, FEATURES)
         self.turn = Turn(router, lambda: self.now, loop.call_soon, lambda now: None, lambda peer, error: None)
         self.text = io.StringIO()
         self.listeners = Listeners(Log(self.text))

@@ -11,6 +11,7 @@ from typing import Any, cast
 import pytest
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.broker.net.admission import Admission
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control import CommandError, ControlProtocol, ControlServer
@@ -55,7 +56,7 @@ class ProbesRig:
     def __init__(self, folder: Path) -> None:
         loop = asyncio.get_running_loop()
         self.faults: list[Exception] = []
-        self.router = Router(Limits(), None, 0, 1)
+        self.router = Router(Limits(), None, 0, 1, FEATURES)
         self.turn = Turn(self.router, lambda: 0, loop.call_soon, self.after, lambda _, e: self.faults.append(e))
         self.admission = Admission(self.turn)
         self.probes = Probes(self.turn)

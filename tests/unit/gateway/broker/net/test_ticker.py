@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.broker.core.outbound.plain_values import resume_soon
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.net.ticker import Ticker
 from gateway.common.settings.table import Sources, load
 from tests.support.mqtt import wire_format as mqtt
@@ -35,7 +35,7 @@ class TickingLoop(Loop):
 
     def after(self, now: int) -> None:
         super().after(now)
-        self.router.bridge.take_events()
+        self.router.port(BridgePort).take_events()
         self.router.take_alarms()
         self.router.take_log()
 
@@ -92,7 +92,7 @@ def test_a_message_that_has_waited_in_its_socket_is_not_held_until_a_postponed_t
 
 def test_a_conversion_to_values_goes_on_after_a_millisecond(plant: TickingLoop) -> None:
     core = plant.router.core
-    resume_soon(core, core.sessions["app"], plant.now)
+    core.resume_soon(core.sessions["app"], plant.now)
     plant.turn.ticker.follow()
     assert [at for at, _ in plant.timers.values()] == [plant.now + 1]
     plant.advance(1)

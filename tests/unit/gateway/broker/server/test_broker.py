@@ -4,6 +4,7 @@ from unittest.mock import AsyncMock, Mock, call, create_autospec
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.server import broker
 from gateway.broker.server.broker import CLOCK_READING_MS, DISK_CHECK_MS, Broker
@@ -66,7 +67,8 @@ def test_pause_around_a_clock_reading_is_no_step(rig, monkeypatch, pause_ms):
     rig.broker.now = Mock(side_effect=[530, 530 + pause_ms])
     calls = [
         call.recorder.collect(),
-        call.router.bridge.set_utc(T0 - 30, False, 500),
+        call.router.port(BridgePort),
+        call.router.port().set_utc(T0 - 30, False, 500),
         call.recorder.tick(),
         call.driver.stamp_now(),
     ]

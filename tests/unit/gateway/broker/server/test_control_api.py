@@ -7,11 +7,14 @@ from unittest.mock import ANY, Mock, call
 
 import pytest
 
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.net.control_client import ask
 from gateway.broker.server.control_api import Commands
 from gateway.common.errors import RefusedError
 from gateway.common.settings.table import Settings
+from tests.support.core.ports import replace_ports
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
 from tests.support.sparkplug import spb_bytes as spb
@@ -120,7 +123,7 @@ def test_uplink_pause_is_refused_without_uplinks(broker: Broker) -> None:
 def parts():
     parts = Mock()
     parts.services.commands, parts.services.context, parts.turn.now = (), parts, lambda: 7
-    parts.turn.router.outcomes.store_fails.return_value = False
+    parts.turn.router.port.return_value.store_fails.return_value = False
     commands = Commands(parts.services, parts.bridge, parts.reporter, parts.access, Settings(), *[Mock()] * 5)
     parts.ask = lambda cmd, **more: commands.answer({"cmd": cmd, **more}, None)
     return parts
@@ -131,8 +134,8 @@ def parts():
     [(5, False, True, True), (4, False, True, False), (4, True, True, True), (5, False, False, False)],
 )
 def test_flush_waits_for_the_history_and_for_a_working_store(parts, committed, store_fails, is_written, expected):
-    parts.turn.router.streams = Mock(last_commit=lambda: 5, committed=lambda: committed)
-    parts.turn.router.outcomes.store_fails.return_value = store_fails
+    replace_ports(parts.turn.router, {StreamPort: Mock(last_commit=lambda: 5, committed=lambda: committed)})
+    parts.turn.router.port(OutcomePort).store_fails.return_value = store_fails
     parts.history.is_flushed.return_value = is_written
     assert (parts.ask("history_flush"), parts.ask("history_is_flushed")) == (5, expected)
 
@@ -147,7 +150,7 @@ def test_gaps_are_closed_only_if_all_are_valid_and_can_be_saved(parts):
     with pytest.raises(CommandError, match="needs gaps"):
         parts.ask("close_gaps", gaps=[gap, gap[::-1]])
     parts.ask("close_gaps", gaps=[gap], user="ann", note="known", filled=True)
-    parts.turn.router.outcomes.store_fails.return_value = True
+    parts.turn.router.port(OutcomePort).store_fails.return_value = True
     with pytest.raises(CommandError, match="cannot be written"):
         parts.ask("close_gaps", gaps=[gap])
     assert parts.recorder.mock_calls == [
@@ -167,7 +170,7 @@ def test_values_need_a_node_and_continue_after_a_number(parts, more, after):
 
 def test_commands_answer_without_a_history_or_a_report(parts):
     parts.history = parts.recorder = None
-    parts.turn.router.streams = Mock(last_commit=lambda: 5, committed=lambda: 5)
+    replace_ports(parts.turn.router, {StreamPort: Mock(last_commit=lambda: 5, committed=lambda: 5)})
     answers = {
         "history_flush": 5,
         "history_is_flushed": True,

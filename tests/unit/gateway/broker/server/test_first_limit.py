@@ -3,6 +3,8 @@
 import pytest
 
 from gateway.broker.core.status.diagnostics import session_row
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.server import first_limit
 from gateway.broker.server.first_limit import LimitForecast
 from gateway.common.base.uplink_config import Rule, Uplink
@@ -17,8 +19,8 @@ def filling(**limits):
     uplink = Uplink("hq", [Rule("out", "line/#")])
     for name, value in limits.items():
         setattr(uplink, name, value)
-    site.b.router.uplinks.configure([uplink], "edge", 8, site.b.now)
-    forecast = LimitForecast(site.b.router.outcomes)
+    site.b.router.port(UplinkPort).configure([uplink], "edge", 8, site.b.now)
+    forecast = LimitForecast(site.b.router.port(OutcomePort))
     for _ in range(30):
         forecast.first_limit(None, site.b.now)
         site.put("line/t", b"x" * 94)
@@ -53,7 +55,7 @@ def test_the_limits_of_a_device_queue_count(limit, setting):
     site = ReportRig()
     setattr(site.b.limits, limit, 100)
     site.collector().disconnect()
-    forecast = LimitForecast(site.b.router.outcomes)
+    forecast = LimitForecast(site.b.router.port(OutcomePort))
     for _ in range(30):
         forecast.first_limit(None, site.b.now)
         site.put()
@@ -75,11 +77,11 @@ def test_limit_of_a_queue_that_is_added_later_is_found_among_other_sessions(monk
     site = ReportRig()
     for number in range(5):
         connect(site.b, f"other-{number}")
-    forecast = LimitForecast(site.b.router.outcomes)
+    forecast = LimitForecast(site.b.router.port(OutcomePort))
     assert forecast.first_limit(None, site.b.now) is None
     uplink = Uplink("hq", [Rule("out", "line/#")])
     uplink.max_bytes = 18_000
-    site.b.router.uplinks.configure([uplink], "edge", 8, site.b.now)
+    site.b.router.port(UplinkPort).configure([uplink], "edge", 8, site.b.now)
     for _ in range(15):
         forecast.first_limit(None, site.b.now)
         site.put("line/t", b"x" * 94)

@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.server.session_commands import abandoned, by_role, edit_progress, reassign, start_edit
 from tests.unit.gateway.broker.net.stepped_loop import Loop
@@ -21,7 +22,7 @@ def test_abandoned_queue_with_messages_needs_force(flags, removed):
     context = Mock()
     router = context.turn.router
     router.all_sessions.return_value = [session("a1"), session("a2", 4), session("a3"), session("b")]
-    router.sources.is_abandoned = lambda one, offline_ms, now: one.client_id != "a3" and offline_ms == 9
+    router.port(SourcePort).is_abandoned = lambda one, offline_ms, now: one.client_id != "a3" and offline_ms == 9
     rows = list(abandoned(context, {"client_id": "a*", "older_than_ms": 9, **flags}))
     assert rows == [{"client_id": "a1", "queued": 0}, {"client_id": "a2", "queued": 4}]
     assert [one.args[0] for one in router.remove_session.mock_calls] == removed

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.broker.server import state_import
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.broker.store.sqlite import Store
@@ -37,7 +38,7 @@ def state(folder: Path) -> tuple[bool, dict[str, int]]:
     """Return whether the import is due, and the length of each queue."""
     with contextlib.closing(Store(folder / DATABASE, on_done=print, on_read=print)) as store:
         snapshot = store.open()
-        router = Router(Settings().limits(), snapshot, 1, 1)
+        router = Router(Settings().limits(), snapshot, 1, 1, FEATURES)
         router.finish_load(store.read_now(router.needed_segments()), 1)
     queues = {name: session.backlog_length() for name, session in router.core.sessions.items()}
     return state_import.is_due(folder / "mosquitto.db", snapshot.meta, LOG), queues

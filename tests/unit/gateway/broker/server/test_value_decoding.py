@@ -2,6 +2,7 @@
 
 from unittest.mock import Mock, create_autospec
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.server.value_decoding import install_decoder
 from gateway.broker.services.nodes import interpreter
 
@@ -11,7 +12,7 @@ def test_defect_is_logged_and_its_message_refused_without_waiting(monkeypatch):
     monkeypatch.setattr(interpreter, "awaits_birth", create_autospec(interpreter.awaits_birth, side_effect=KeyError))
     context, message = Mock(), object()
     install_decoder(context)
-    decode, excerpt, awaits_birth = context.turn.router.bridge.set_decoder.call_args.args
+    decode, excerpt, awaits_birth = context.turn.router.port(BridgePort).set_decoder.call_args.args
     assert (decode(message).fault, excerpt(message), awaits_birth(message, 0)) == (
         "internal error: KeyError",
         b"",

@@ -7,6 +7,9 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.outputs import service
 from gateway.broker.services.outputs.record import Record, unpack_record
@@ -15,6 +18,7 @@ from gateway.broker.services.outputs.service import Outputs
 from gateway.broker.services.supervisor import HUNG_MS, SAVE_MS, SILENT_MS, START_MS
 from gateway.common.settings.groups import output
 from gateway.common.status.outputs import output_text, table_file
+from tests.support.core.ports import router_with
 
 LOSS = {"name": "db", "lost_from": [40, 5], "is_certain": True, "expected": {}}
 
@@ -29,7 +33,7 @@ def test_an_output_waits_for_new_ties_until_their_commit_has_succeeded():
 
     async def ask_three_times():
         outputs = Outputs.__new__(Outputs)
-        outputs.context = SimpleNamespace(turn=SimpleNamespace(router=SimpleNamespace(outcomes=outcomes)))
+        outputs.context = SimpleNamespace(turn=SimpleNamespace(router=router_with({OutcomePort: outcomes})))
         outputs.reporter = lambda request: SimpleNamespace(row=SimpleNamespace(name="history"))
         outputs._repairs = {"history": Mock()}
         outputs.await_commit = await_commit
@@ -64,8 +68,8 @@ async def outputs(monkeypatch, tmp_path):
     settings = SimpleNamespace(data_dir=tmp_path, control_socket=None, output=[output.Outputs().row(keys, "output")])
     context = Mock(held=False)
     context.take_rows.return_value = {}
-    context.turn.router.resends.next_offset.return_value = 100
-    context.turn.router.resends.progress_of.return_value.unsettled_from = 90
+    context.turn.router.port(ResendPort).next_offset.return_value = 100
+    context.turn.router.port(ResendPort).progress_of.return_value.unsettled_from = 90
     context.service.return_value.job_of.return_value = None
     context.turn.now = context.utc = Mock(return_value=0)
     outputs = Outputs(context, settings)
@@ -99,7 +103,7 @@ async def check(outputs, after_ms=0):
 
 
 async def test_ties_that_are_made_during_a_commit_wait_for_the_next(outputs):
-    recorder, last_tie_row = outputs.context.recorder, outputs.context.turn.router.outcomes.last_tie_row
+    recorder, last_tie_row = outputs.context.recorder, outputs.context.turn.router.port(OutcomePort).last_tie_row
     last_tie_row.return_value, recorder.is_saved.return_value = 7, False
     first = outputs.command("output", {"name": "db"})
     await asyncio.sleep(0)
@@ -184,7 +188,7 @@ async def test_an_interrupted_repair_continues_and_ends_when_its_copies_are_stor
     await pass_time(outputs, 8)
     assert [started.args[1] for started in start.call_args_list] == [40, 40, 60]
     close.assert_not_called()
-    outputs.context.turn.router.resends.progress_of().unsettled_from = 100
+    outputs.context.turn.router.port(ResendPort).progress_of().unsettled_from = 100
     await pass_time(outputs, 2)
     close.assert_called_once_with("output:db", 20, [(6, 7)])
     assert "20 messages" in outputs.status()[0]["repaired"]
@@ -212,7 +216,7 @@ async def test_a_pause_does_not_count_as_a_failure_when_it_ends(outputs):
 
 @pytest.mark.parametrize("waits", [False, True])
 async def test_the_state_explains_the_wait_for_the_clock(outputs, waits):
-    outputs.context.turn.router.arrivals.waits_for_clock.return_value = waits
+    outputs.context.turn.router.port(ArrivalPort).waits_for_clock.return_value = waits
     report(outputs, "connected")
     assert ("wait for the clock" in output_text(outputs.status()[0])) == waits
 
@@ -225,7 +229,8 @@ async def test_the_earlier_points_are_not_expected_under_other_tags(outputs, cha
 
 def saved_records(outputs):
     return [
-        saved.args[1] and unpack_record(saved.args[1]) for saved in outputs.context.turn.router.resends.save.mock_calls
+        saved.args[1] and unpack_record(saved.args[1])
+        for saved in outputs.context.turn.router.port(ResendPort).save.mock_calls
     ]
 
 

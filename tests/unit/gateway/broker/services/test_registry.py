@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.connection import Turn
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Service
@@ -115,11 +116,11 @@ async def test_disabled_services_remove_their_state_and_are_not_loaded_again():
     services.configure(Settings(decoded_enabled=True, decoded_retain=True, primary_host_id="scada"))
     services.stop()
     broker.advance(2000)
-    assert broker.router.streams.names() == ["host", "decoded"]
+    assert broker.router.port(StreamPort).names() == ["host", "decoded"]
     broker.crash()
     services_of(broker).configure(Settings())
     broker.advance(2000)
-    assert broker.router.streams.names() == []
+    assert broker.router.port(StreamPort).names() == []
     assert [key for key in broker.store.bridge if key.startswith(("decoded", "replay"))] == []
 
 
@@ -152,7 +153,7 @@ async def test_service_reads_its_queue_and_its_publish_is_confirmed_once_durable
     rest = await read(batch.upto)  # the output shares a segment with the input, and only whole ones are released
     assert rest.records == []
     stream.release(rest.upto)
-    assert broker.router.streams.queued("copier") == 0
+    assert broker.router.port(StreamPort).queued("copier") == 0
     assert collector.take() == [b"21.5"]
 
 

@@ -8,6 +8,8 @@ import pytest
 
 from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.core.model.message import PROVISIONAL, UNSYNCHRONISED, Message
+from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.base import Context
 from gateway.broker.services.resend import job as module
@@ -17,6 +19,7 @@ from gateway.broker.services.resend.waiting import SLICE
 from gateway.common.status.history import CRASH, DAMAGE
 from gateway.common.util.log import Log
 from tests.support.core.core_rig import connect, core_of, session_of
+from tests.support.core.ports import replace_ports
 from tests.support.core.report_rig import ReportRig
 
 HOUR = 3_600_000
@@ -297,8 +300,8 @@ def reading(monkeypatch):
 
 async def resend_on_a_mock(since, **state):
     context = Mock(turn=Mock(now=int))
-    context.turn.router.streams = Mock(committed=int, last_commit=int)
-    context.turn.router.resends = port = Mock(next_offset=int, filters=list, kept_since=lambda _: 7)
+    port = Mock(next_offset=int, filters=list, kept_since=lambda _: 7)
+    replace_ports(context.turn.router, {ResendPort: port, StreamPort: Mock(committed=int, last_commit=int)})
     port.coverage.lacks.return_value = [SimpleNamespace(first=6 * HOUR, last=7 * HOUR)]
     context.history.manifest.store_id, context.history.unwritten_since.return_value = "ours", 8 * HOUR
     job = Job(context, 1, ["db"], since, 9 * HOUR, 1)
@@ -372,7 +375,7 @@ def port(reading, monkeypatch):
     reading.clock, reading.log.sids, reading.percent = ArrivalClock(), {"db": 5}, 0
     monkeypatch.setattr(module, "Window", lambda *_: Mock(is_full=lambda _: False))
     context = Mock(turn=Mock(now=lambda: 1000), utc=lambda: 3 * HOUR)
-    context.turn.router = Mock(resends=port, streams=Mock(committed=int, last_commit=int))
+    replace_ports(context.turn.router, {ResendPort: port, StreamPort: Mock(committed=int, last_commit=int)})
     context.history.unwritten_since.return_value = None
     context.recorder.lost_rows.former_filters.return_value = [("old/#", 50)]
 

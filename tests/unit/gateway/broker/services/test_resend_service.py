@@ -7,6 +7,9 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context
 from gateway.broker.services.resend import service
@@ -43,10 +46,10 @@ async def jobs_that_copy_nothing(monkeypatch):
 def started(held=False, row=None, **answers):
     """Start the service on a core that gives these answers."""
     turn = Mock()
-    turn.router.bridge.utc_ms.return_value = NOW
-    turn.router.resends.has_queue = lambda name: name in QUEUES
+    turn.router.port(BridgePort).utc_ms.return_value = NOW
+    turn.router.port(ResendPort).has_queue = lambda name: name in QUEUES
     for name, answer in (ANSWERS | answers).items():
-        getattr(turn.router.resends, name).return_value = answer
+        getattr(turn.router.port(ResendPort), name).return_value = answer
     resends = Resends(Context(turn, Mock(spec=Log), rows={ROW_KEY: row} if row else {}, held=held), Settings())
     resends.configure(Settings())
     return resends
@@ -121,7 +124,7 @@ async def test_a_resend_that_cannot_continue_is_deleted_with_a_warning(row, keep
     resends = started(row=row, keeps_times=keeps_times)
     assert ask(resends, "resend_progress") is None
     resends.context.log.warning.assert_called_once()
-    assert resends.context.turn.router.resends.save.call_args.args[:2] == (ROW_KEY, None)
+    assert resends.context.turn.router.port(ResendPort).save.call_args.args[:2] == (ROW_KEY, None)
 
 
 @pytest.mark.parametrize(
@@ -147,7 +150,7 @@ async def test_a_repair_gives_way_to_a_users_resend_and_waits_for_it(monkeypatch
     resends.cancel(repair["id"])
     assert (repair["done"], bool(repair["error"]), own["done"]) == (True, True, False)
     assert resends.start_repair(output_id("db"), first_offset, 5, 9) is None
-    assert resends.context.turn.router.resends.save.call_args.args[:2] == (ROW_KEY, None)
+    assert resends.context.turn.router.port(ResendPort).save.call_args.args[:2] == (ROW_KEY, None)
 
 
 async def test_a_folder_needs_no_history_and_goes_to_all_declared_queues():
@@ -161,7 +164,10 @@ async def test_correcting_the_times_applies_to_one_resend():
     for correct_times in (True, False):
         ask(resends, correct_times=correct_times)
         await asyncio.sleep(0)
-    assert resends.context.turn.router.arrivals.correct_copies_for.mock_calls == [call(["historian"]), call([])]
+    assert resends.context.turn.router.port(ArrivalPort).correct_copies_for.mock_calls == [
+        call(["historian"]),
+        call([]),
+    ]
 
 
 @pytest.mark.parametrize("is_done", [True, False])
@@ -198,7 +204,7 @@ async def test_a_folder_goes_only_to_a_named_destination_and_otherwise_has_the_r
 async def test_a_primary_host_is_found_by_its_id_and_the_kept_log_replaces_the_history():
     resends = started(has_history=False)
     resends.configure(Settings(primary_host_id="scada", application_log_keep_bytes=10**6))
-    resends.context.turn.router.resends.has_queue = lambda name: name == replay_id("")
+    resends.context.turn.router.port(ResendPort).has_queue = lambda name: name == replay_id("")
     assert ask(resends, destination="scada")["queues"] == [replay_id("")]
 
 

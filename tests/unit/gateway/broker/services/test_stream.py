@@ -5,6 +5,10 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.core.model.message import Message
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.stream import Stream, StreamError
 from sparkplug._cache.stored_message import Origin, Record
 
@@ -20,7 +24,10 @@ def test_reading_ahead_overtakes_no_message_that_must_be_written_first(flag):
 @pytest.mark.parametrize(("arrived", "qos", "queued"), [(9005, 0, 10), (9015, 1, 15), (9025, 1, 20)])
 def test_a_message_was_queued_within_the_commits_of_its_segment(arrived, qos, queued):
     turn, message = Mock(), Message(b"a", b"1", qos, False)
-    turn.router.arrivals.time_of.return_value, turn.router.bridge.utc_ms = (arrived, "ok"), lambda now: 9000 + now
+    turn.router.port(ArrivalPort).time_of.return_value, turn.router.port(BridgePort).utc_ms = (
+        (arrived, "ok"),
+        lambda now: 9000 + now,
+    )
     message.is_copy = True
     record = Stream(turn, "mapping").record_of(message, Mock(first_commit_at=10, last_commit_at=20))
     assert (record.arrived, record.queued, record.late) == (arrived, queued, qos > 0)
@@ -28,7 +35,7 @@ def test_a_message_was_queued_within_the_commits_of_its_segment(arrived, qos, qu
 
 async def test_a_read_continues_at_the_row_of_an_earlier_offset_but_not_after_a_failure():
     turn = Mock()
-    stream, read = Stream(turn, "decoded"), turn.router.streams.read
+    stream, read = Stream(turn, "decoded"), turn.router.port(StreamPort).read
     read.return_value = Mock(failed=False, messages=[], upto=20, row=7)
     for after in (0, 19, 20):
         await stream.read(after)
@@ -37,7 +44,7 @@ async def test_a_read_continues_at_the_row_of_an_earlier_offset_but_not_after_a_
         with pytest.raises(StreamError):
             await stream.read(21)
     assert [asked.args[2] for asked in read.call_args_list] == [0, 0, 7, 7, 0]
-    assert turn.router.streams.finish.call_count == 5
+    assert turn.router.port(StreamPort).finish.call_count == 5
 
 
 @pytest.mark.parametrize(
@@ -46,12 +53,12 @@ async def test_a_read_continues_at_the_row_of_an_earlier_offset_but_not_after_a_
 def test_a_dead_letter_keeps_its_time_and_stays_foreign(origin, arrived, clock, time):
     turn = Mock()
     Stream(turn, "decoded").dead_letter(Record(1, "a", b"1", 5000, True, origin, 0, arrived, clock), "why")
-    letter = turn.router.dead_letters.add.call_args.args[1]
+    letter = turn.router.port(DeadLetterPort).add.call_args.args[1]
     assert (letter.arrived_utc, letter.is_foreign()) == (time, origin is Origin.FOREIGN)
-    turn.router.streams.refused.assert_called_once_with("decoded", "a", time, True)
+    turn.router.port(StreamPort).refused.assert_called_once_with("decoded", "a", time, True)
 
 
 def test_a_refused_message_is_only_counted_if_dead_letters_are_off():
     turn = Mock()
     assert Stream(turn, "host").dead_letter(Record(1, "a", b"1", 5000), "why", keep=False) == []
-    turn.router.streams.refused.assert_called_once_with("host", "a", 5000, False)
+    turn.router.port(StreamPort).refused.assert_called_once_with("host", "a", 5000, False)

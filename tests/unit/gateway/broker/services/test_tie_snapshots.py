@@ -5,6 +5,7 @@ from unittest.mock import Mock, call, create_autospec
 
 import pytest
 
+from gateway.broker.features.conversion.port import ConversionPort
 from gateway.broker.services import tie_snapshots as module
 from gateway.broker.services.tie_snapshots import FILE, TieSnapshots
 from gateway.common.settings.table import Settings
@@ -21,7 +22,7 @@ def start(monkeypatch, tmp_path):
     def start(utc, held=False):
         context = Mock(utc=lambda: utc, held=held)
         generations = [Mock(pack=lambda: b"old"), Mock(pack=lambda: b"new")]
-        memory = context.turn.router.exact_times.memory = Mock(
+        memory = context.turn.router.port(ConversionPort).exact_times.memory = Mock(
             count=9, generations=generations, by_digest=dict.fromkeys(range(450), b"s")
         )
         return TieSnapshots(context, Settings(data_dir=tmp_path)), memory
@@ -63,7 +64,7 @@ async def test_a_damaged_file_is_not_used_and_safe_mode_does_not_replace_it(star
     service.configure(Settings())
     await service.finish()
     assert (memory.mock_calls, (tmp_path / FILE).read_bytes()) == ([], damaged)
-    service.context.turn.router.exact_times.saved_rows.fill_memory.assert_called_once()
+    service.context.turn.router.port(ConversionPort).exact_times.saved_rows.fill_memory.assert_called_once()
 
 
 async def test_memory_beyond_the_write_allowance_is_still_saved_at_a_stop(start, tmp_path):

@@ -10,6 +10,7 @@ import pytest
 
 from gateway.broker.core.model.record_format import SessionState, pack_state
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.broker.store import committer
 from gateway.broker.store.admin import online_copy
 from gateway.broker.store.admin.queue_reader import waiting
@@ -156,7 +157,7 @@ def test_a_salvage_keeps_the_rows_and_the_format(store: Opened, path: Path, tabl
 
 
 def queue_of(store: Opened, snapshot: Snapshot) -> tuple[int, int]:
-    router = Router(Limits(), snapshot, 0, 1, "test", 0, False)
+    router = Router(Limits(), snapshot, 0, 1, FEATURES, "test", 0, False)
     router.finish_load(list(store.read(*router.needed_segments())), 0)
     backlog = router.core.sessions["collector"].backlog
     assert backlog is not None and router.core.log.next_segment == 101

@@ -9,6 +9,7 @@ import pytest
 
 from gateway.broker.core.model.session import Connection
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
 from gateway.broker.store.db.connection import DATABASE
 from gateway.broker.store.driver import GATHER_MS_MAX, RETRY_MS, STAMP_ALONE, STAMP_MS, StoreDriver
 from gateway.broker.store.failure import Failure, Fatal
@@ -40,7 +41,7 @@ class DriverRig:
         snapshot = self.store.open()
         self.meta = snapshot.meta
         self.pump.restore(snapshot.meta)
-        self.router = Router(limits or Limits(), snapshot, self.now(), 1)
+        self.router = Router(limits or Limits(), snapshot, self.now(), 1, FEATURES)
         self.router.finish_load(self.store.read_now(self.router.needed_segments()), self.now())
         self.pump.start(self.store, self.router, self.answered)
 
@@ -252,7 +253,7 @@ async def test_clock_stamp_is_repeated_after_a_failure_or_a_step_with_the_state_
     driver.history_rows = lambda utc_ms: dates.append(utc_ms) or {}
     answered = asyncio.Event()
     store = ReadOnlyStore(tmp_path / DATABASE, "test", driver.on_done, driver.on_read)
-    driver.start(store, Router(Limits(), None, now, 1), answered.set)
+    driver.start(store, Router(Limits(), None, now, 1, FEATURES), answered.set)
     for waited, is_stepped in ((0, False), (RETRY_MS - 1, False), (1, False), (7, True)):
         now += waited
         if is_stepped:

@@ -39,7 +39,7 @@ def test_few_files_outside_the_core_use_reserved_ids():
     """The service that owns a queue may name it. Other code asks ``destinations``."""
     root = Path(gateway.__file__).parent
     services = [f"broker/services/{name}/" for name in ("decoded", "engine", "mapping")]
-    owners = ("broker/core/", "common/base/destinations.py", *services)
+    owners = ("broker/core/", "broker/features/", "common/base/destinations.py", *services)
     reserved = re.compile(r"\b((UPLINK|STREAM|REPLAY|DEAD)_PREFIX|(HOST_STREAM|DECODED|MAPPING|ENGINE)_ID)\b")
     names = [str(path.relative_to(root)) for path in root.rglob("*.py") if reserved.search(path.read_text())]
     outside = [name for name in names if not name.startswith(owners)]

@@ -4,6 +4,9 @@ import dataclasses
 import re
 from types import SimpleNamespace
 
+from gateway.broker.features.conversion.port import ConversionPort
+from gateway.broker.features.engine_port import EnginePort
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.common.base.limits import ClientRule
 from gateway.common.base.uplink_config import Rule, Uplink
 from gateway.common.base.value_options import DEFAULTS
@@ -128,7 +131,9 @@ def values(payload_at):
 
     def provoke(plant):
         def send(payload):
-            plant.b.router.value_samples.offer("line/oven", payload.encode(), plant.utc, True, DEFAULTS, plant.b.now)
+            plant.b.router.port(ConversionPort).value_samples.offer(
+                "line/oven", payload.encode(), plant.utc, True, DEFAULTS, plant.b.now
+            )
 
         send('{"temp": 1}')
         plant.step(20_000)
@@ -140,7 +145,9 @@ def values(payload_at):
 
 def payload_lost(plant):
     def send(payload, error=""):
-        plant.b.router.value_samples.offer("line/oven", payload, plant.utc, True, DEFAULTS, plant.b.now, error)
+        plant.b.router.port(ConversionPort).value_samples.offer(
+            "line/oven", payload, plant.utc, True, DEFAULTS, plant.b.now, error
+        )
         plant.step(1000)
 
     send(b'{"temp": 1}')
@@ -255,7 +262,7 @@ def collector_behind(plant):
 
 def engine_awaits_subscription(plant):
     plant.b.limits.client_types = [ClientRule("historian", "", True)]
-    plant.b.router.engine.configure(True, ["line/#"], plant.b.now)
+    plant.b.router.port(EnginePort).configure(True, ["line/#"], plant.b.now)
     plant.declare(**NEW)
     plant.subscriber(topics="line/other")
     return plant.subscriber
@@ -300,7 +307,7 @@ def collector_loses_topics(plant):
 
 def uplink_loses_qos0(plant):
     plant.settings.uplink = [SimpleNamespace(name="hq", queue_qos0=False, sparkplug=None)]
-    plant.b.router.uplinks.configure([Uplink("hq", [Rule("out", "line/#")])], "edge", 8, plant.b.now)
+    plant.b.router.port(UplinkPort).configure([Uplink("hq", [Rule("out", "line/#")])], "edge", 8, plant.b.now)
     plant.put(qos=0)
 
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.server.diagnostics import with_stream_rates
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.status.diagnostics import Session
@@ -256,9 +257,9 @@ def test_queue_limits_are_not_blamed_for_the_losses_of_a_clean_session():
 def test_streams_are_checked_against_their_own_limits_only(declared: tuple[CollectorRule, ...]) -> None:
     site = ReportRig()
     router = site.b.router
-    router.streams.open("uplink/hq", ["line/#"], 10_000, 60, site.b.now)
+    router.port(StreamPort).open("uplink/hq", ["line/#"], 10_000, 60, site.b.now)
     for name in ("host", "decoded", "mapping"):
-        router.streams.open(name, ["line/#"], 0, 0, site.b.now)
+        router.port(StreamPort).open(name, ["line/#"], 0, 0, site.b.now)
     site.put(count=10)
     site.b.advance(30_000)
     rows = with_stream_rates(router.facts(site.b.now), router.all_sessions(), site.b.now).sessions

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.services.resend.job import Job
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import LINE_VALUES, NO_STAMP, PAYLOAD, Stamp, with_values
@@ -187,7 +188,7 @@ def test_message_that_is_always_skipped_becomes_a_dead_letter_and_is_requeued_as
     plant.b.crash()
     install(plant.b)
     telegraf.rejects, telegraf.rows = None, []
-    assert plant.b.router.dead_letters.requeue(DEAD, None, plant.b.now) == ""
+    assert plant.b.router.port(DeadLetterPort).requeue(DEAD, None, plant.b.now) == ""
     telegraf.run(5)
     assert [row for row in telegraf.rows if b"value=77" in row] == original
     assert plant.owed(DEAD) == 0

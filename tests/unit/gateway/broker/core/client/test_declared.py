@@ -3,6 +3,7 @@
 import pytest
 
 from gateway.broker.core.client.declared import RETURN_MS
+from gateway.broker.features.engine_port import EnginePort
 from gateway.common.base.identity import PASSWORD, UNVERIFIED
 from tests.support.core.core_rig import connect, core_of, session_of
 from tests.support.core.declared_collector import NEW, OLD, DeclaredCollectorRig
@@ -77,7 +78,7 @@ def test_collector_cannot_have_a_client_id_of_the_gateway():
 def test_queue_in_an_engine_does_not_follow_a_new_client_id():
     rig = DeclaredCollectorRig()
     session = session_of(rig.b, "historian")
-    rig.b.router.engine.configure(True, ["#"], rig.b.now)
+    rig.b.router.port(EnginePort).configure(True, ["#"], rig.b.now)
     rig.declare(NEW._replace(client_id="new"))
     assert session.client_id == "historian"
 

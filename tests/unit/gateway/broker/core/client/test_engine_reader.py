@@ -2,7 +2,7 @@
 
 import pytest
 
-from gateway.broker.core.model.engine_state import ENDED, OPENED, Arrived
+from gateway.broker.core.client.engine_state import ENDED, OPENED, Arrived
 from gateway.common.base.acl import READ, Acl, Rule
 from gateway.common.base.limits import ClientRule
 from tests.support.core.core_rig import backlog_of, connect, fill, session_of

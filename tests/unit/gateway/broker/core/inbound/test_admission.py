@@ -9,7 +9,7 @@ from tests.support.core.core_rig import backlog_of, broker, connect, core_of, pr
 from tests.support.core.declared_collector import DeclaredCollectorRig
 from tests.support.core.pressure_rig import MIB, collect, offline
 from tests.unit.gateway.broker.core.known_state import assert_items
-from tests.unit.gateway.broker.core.uplink.connected_uplink import ConnectedUplink
+from tests.unit.gateway.broker.features.uplink.connected_uplink import ConnectedUplink
 
 
 @pytest.mark.parametrize(

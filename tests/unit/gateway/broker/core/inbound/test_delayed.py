@@ -7,6 +7,8 @@ import pytest
 from gateway.broker.core.inbound.delayed import BURST
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.record_format import pack_delayed
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.common.base.stamp import REQUEST
 from tests.conformance.client import Client
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, pretend_usage, session_of
@@ -311,7 +313,7 @@ def test_delayed_sparkplug_message_is_not_attributed_to_the_node() -> None:
     away(b, "spBv1.0/#")
     connect(b, "p").put("$delayed/5/spBv1.0/g/NDATA/n", b"x")
     b.advance(6_000)
-    assert not b.router.bridge.take_events()
+    assert not b.router.port(BridgePort).take_events()
     assert got(b) == [b"x"]
 
 
@@ -531,7 +533,7 @@ def test_topic_that_the_gateway_has_taken_meanwhile_is_closed_to_waiting_and_new
     reload_with(b, **{limit: [topic]})
     assert [plc.put(prefix + topic, b"1").reason for prefix in ("", "$delayed/1/")] == [NOT_AUTHORIZED] * 2
     jump(b, 1000)
-    assert (got(b), drops(b), b.router.sources.recent_refusals(b.now)) == ([], {"acl": 3}, [])
+    assert (got(b), drops(b), b.router.port(SourcePort).recent_refusals(b.now)) == ([], {"acl": 3}, [])
 
 
 def test_overdue_command_is_an_ordinary_message_without_the_sparkplug_bridge():

@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
 from tests.support.core.core_rig import broker, connect, core_of, fill, pretend_usage
 from tests.support.core.engine_rig import port_of, with_engine
 from tests.support.core.pressure_rig import MIB
@@ -43,4 +44,4 @@ def test_full_store_lets_qos_0_replace_a_retained_value():
     plc.put("t", b"1", retain=True)
     pretend_usage(b, 2 * MIB)
     plc.publish("t", b"2", retain=True)
-    assert (b.router.bridge.retained("t"), b.router.drops(0)) == (b"2", {})
+    assert (b.router.port(BridgePort).retained("t"), b.router.drops(0)) == (b"2", {})

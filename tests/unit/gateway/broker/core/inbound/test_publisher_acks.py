@@ -5,10 +5,11 @@ from typing import Any
 import pytest
 
 from gateway.broker.core.inbound.publisher_acks import release_acks
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import PendingAck
 from gateway.broker.core.model.session import Connection
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.import_port import ImportPort
 from gateway.common.base.limits import Limits
 from gateway.mqtt.packets import PUBACK, PUBREC
 from tests.support.core.core_rig import broker, connect, core_of, session_of
@@ -27,7 +28,7 @@ def waiting(c: Connection, type: int, *ids: int) -> list[PendingAck]:
 
 
 def test_acknowledgements_are_sent_only_from_the_completed_head_of_the_queue() -> None:
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     c = Connection(None, "", 100, 0)
     c.version = 4
     acks = waiting(c, PUBACK, 1, 2, 300)
@@ -45,7 +46,7 @@ def test_acknowledgements_are_sent_only_from_the_completed_head_of_the_queue() -
 
 
 def test_puback_carries_its_reason_code() -> None:
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     c = Connection(None, "", 100, 0)
     c.version = 5
     a = waiting(c, PUBACK, 1)[0]
@@ -55,7 +56,7 @@ def test_puback_carries_its_reason_code() -> None:
 
 
 def test_disconnected_publisher_gets_no_acknowledgement() -> None:
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     c = Connection(None, "", 100, 0)
     waiting(c, PUBACK, 1)[0].done = True
     c.closing = True
@@ -225,6 +226,6 @@ def test_dup_of_a_message_whose_content_is_unknown_is_not_doubtful():
     b = broker()
     offline(b, "s", "t")
     plc = connect(b, "plc")
-    b.router.importer(b.now).await_release(session_of(b, "plc"), 7)
+    b.router.port(ImportPort).at(b.now).await_release(session_of(b, "plc"), 7)
     plc.put("t", b"1", 2, pid=7, dup=True)
     assert (collect(b, "s"), core_of(b).counters.qos2_doubtful) == ([], 0)

@@ -5,7 +5,7 @@ import pytest
 from gateway.broker.core.log import awaiting_content
 from tests.support.core.core_rig import connect
 from tests.support.uplink.uplink_rig import dial, gateway
-from tests.unit.gateway.broker.core.uplink.qos2_uplink import UP, finish, restart
+from tests.unit.gateway.broker.features.uplink.qos2_uplink import UP, finish, restart
 
 
 def publish_unreleased(b, payload: bytes, packet_id: int = 1, dup: bool = False, device=None):

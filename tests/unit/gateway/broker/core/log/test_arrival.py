@@ -4,20 +4,19 @@ import json
 
 import pytest
 
-from gateway.broker.core.log.arrival import (
-    ArrivalPort,
-    adopt_time,
-    date_copy,
-    observe,
-    set_waiting_since,
-    waiting_since,
-)
+from gateway.broker.core.log.arrival import adopt_time, date_copy, observe, set_waiting_since, waiting_since
 from gateway.broker.core.log.checksums import intact_records, record_checksums
 from gateway.broker.core.model import message
 from gateway.broker.core.model.arrival_clock import Correction
 from gateway.broker.core.model.message import PROVISIONAL, Message
 from gateway.broker.core.model.record_format import Reader, pack_message, read_message
 from gateway.broker.core.model.unset_clock import UnsetClock
+from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.mapped_port import MappedNodePort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.uplink.state import uplinks_of
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import NO_STAMP, PAYLOAD, PROPERTY, REQUEST, Stamp, with_values
 from gateway.common.base.uplink_config import BOTH, OUT, Rule
@@ -53,7 +52,7 @@ def utc(b: MemoryBroker) -> int:
 
 def step(b: MemoryBroker, ms: int, synchronised: bool = False) -> None:
     b.utc_offset_ms += ms
-    b.router.bridge.set_utc(utc(b), synchronised, b.now)
+    b.router.port(BridgePort).set_utc(utc(b), synchronised, b.now)
     b.pump()
 
 
@@ -252,7 +251,7 @@ def test_a_copy_keeps_the_sent_time_until_a_resend_corrects_it_for_good():
     original, copy = (Message(b"line/t", b"1", 1, False, b"", 0) for _ in range(2))
     original.offset, original.arrived_utc, original.clock_state = 1, at, message.PROVISIONAL
     for queues, expected in (([], at), (["historian"], at + HOUR_MS), ([], at + HOUR_MS)):
-        b.router.arrivals.correct_copies_for(queues)
+        b.router.port(ArrivalPort).correct_copies_for(queues)
         put(b)
         b.crash()
         date_copy(core_of(b), core_of(b).sessions["historian"].backlog, copy, original)
@@ -309,7 +308,7 @@ def test_compaction_keeps_the_times():
 
 def test_a_message_stored_without_a_time_gets_an_estimate():
     b = site()
-    b.router.arrivals.set_stored(False)
+    b.router.port(ArrivalPort).set_stored(False)
     offline(b)
     at = put(b)
     assert entries(b.store.segments[1][2])[0].message.clock_state == message.NO_TIME
@@ -364,7 +363,7 @@ def test_a_requeued_dead_letter_keeps_its_time():
         for refused in remote.publishes():
             remote.puback(refused.packet_id, 0x99)
         b.advance(1000)
-    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
+    assert b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now) == ""
     b.advance(5000)
     assert json.loads(remote.take().payload) == {"value": 1, "timestamp": at}
 
@@ -372,7 +371,7 @@ def test_a_requeued_dead_letter_keeps_its_time():
 def test_an_uplink_sends_values_or_else_the_original():
     b = site()
     forwarding(b, with_values(NO_STAMP, DEFAULTS))
-    core_of(b).uplinks.of(core_of(b).sessions["$uplink/up"]).max_payload = 200
+    uplinks_of(core_of(b)).of(core_of(b).sessions["$uplink/up"]).max_payload = 200
     core_of(b).outcomes.on = True
     at = put(b, b"21.5")
     put(b, b"[1,2,3]")
@@ -388,7 +387,7 @@ def test_an_uplink_sends_values_or_else_the_original():
 def test_an_uplink_sends_a_message_whose_time_exceeds_max_payload():
     b = site()
     forwarding(b, Stamp(PAYLOAD))
-    core_of(b).uplinks.of(core_of(b).sessions["$uplink/up"]).max_payload = 10
+    uplinks_of(core_of(b)).of(core_of(b).sessions["$uplink/up"]).max_payload = 10
     put(b, b"21.5")
     remote = uplink_rig.dial(b)
     remote.accept()
@@ -455,7 +454,7 @@ def test_a_step_moves_a_mapped_value_only_if_it_has_arrived_in_this_boot():
     b.crash()
     at = put(b)
     for time, offset in ((earlier, 1), (at, 2)):
-        b.router.mapped_nodes.publish_for_node(
+        b.router.port(MappedNodePort).publish_for_node(
             "spBv1.0/g/NDATA/n", spb_bytes.data(offset), time, 1, b.now, "unsynchronised", offset
         )
     b.advance(1000)
@@ -485,7 +484,7 @@ def test_start_waits_for_a_clock_that_is_behind_or_is_usually_set(era, behind_ms
     offline(b)  # causes a commit
     b.era, b.store.meta["clock.wall_ms"] = era, utc(b) + behind_ms
     b.crash()
-    assert b.router.arrivals.clock_wait_ms(b.now + 500) == (119_500 if waits else 0)
+    assert b.router.port(ArrivalPort).clock_wait_ms(b.now + 500) == (119_500 if waits else 0)
 
 
 def test_failed_wait_for_the_clock_is_not_repeated_at_the_next_boot():
@@ -517,7 +516,7 @@ def test_invalid_claimed_time_is_ignored(text):
 
 def test_times_that_a_service_has_written_are_noted_only_while_its_session_exists_and_the_clock_is_unset():
     b = site()
-    port, unset = b.router.arrivals, core_of(b).arrivals.unset
+    port, unset = b.router.port(ArrivalPort), core_of(b).arrivals.unset
     for name in ("gone", "service"):
         offline(b, name)
         port.note_dated_by(name, utc(b))
@@ -525,13 +524,13 @@ def test_times_that_a_service_has_written_are_noted_only_while_its_session_exist
     assert unset.first_sent == unset.last_sent == {session_of(b, "service").sid: b.now}
     step(b, HOUR_MS, synchronised=True)
     port.note_dated_by("service", utc(b))
-    assert (len(b.router.outcomes.take_misdated()), unset.first_sent) == (1, {})
+    assert (len(b.router.port(OutcomePort).take_misdated()), unset.first_sent) == (1, {})
 
 
 def test_copies_can_be_corrected_for_a_shared_group():
     b = site()
     offline(b, filter="$share/g/t")
-    b.router.arrivals.correct_copies_for(["gone", "$share/g/t"])
+    b.router.port(ArrivalPort).correct_copies_for(["gone", "$share/g/t"])
     assert core_of(b).arrivals.unset.correcting == [core_of(b).groups["$share/g/t"].sid]
 
 

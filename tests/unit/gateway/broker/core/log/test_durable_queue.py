@@ -2,13 +2,13 @@
 
 import pytest
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.log import durable_queue
 from gateway.broker.core.log.deferred_write import append_copy
 from gateway.broker.core.model.backlog import AHEAD_MAX, Backlog, Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message, Segment
 from gateway.broker.core.model.session import Connection, Target
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 from tests.support.core.core_rig import broker, connect, fill
 from tests.support.core.pressure_rig import collect, offline
@@ -32,7 +32,7 @@ def entry(seq: int, segment: Segment | None = None) -> Delivery:
 
 
 def test_requeued_message_keeps_its_position() -> None:
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     b = Backlog(1, 0)
     first, third = entry(1), entry(3)
     durable_queue.push(b, entry(2))
@@ -48,7 +48,7 @@ def test_requeued_message_keeps_its_position() -> None:
 
 def test_acknowledgement_that_overtakes_a_requeued_message_is_stored_separately() -> None:
     """The acknowledgement must be stored separately, since the cursor stays at the older message."""
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     b = Backlog(1, 0)
     written = Segment(1)
     first, second = entry(1, written), entry(2, written)
@@ -65,7 +65,7 @@ def test_acknowledgement_that_overtakes_a_requeued_message_is_stored_separately(
 
 
 def test_message_requeued_to_a_queue_not_in_memory_is_reread_from_disk() -> None:
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     b = Backlog(1, 0)
     d = entry(5)
     b.inflight.add(d)
@@ -76,7 +76,7 @@ def test_message_requeued_to_a_queue_not_in_memory_is_reread_from_disk() -> None
 
 
 def test_one_unacknowledged_message_does_not_cause_unbounded_state_growth() -> None:
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     b = Backlog(1, 0)
     written = Segment(1)
     b.inflight.add(entry(1, written))

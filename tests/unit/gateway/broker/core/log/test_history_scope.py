@@ -5,7 +5,6 @@ from zlib import crc32
 
 import pytest
 
-from gateway.broker.core.history_port import HistoryPort
 from gateway.broker.core.log import history_scope
 from gateway.broker.core.log.history_scope import (
     META_KEY,
@@ -18,6 +17,8 @@ from gateway.broker.core.log.history_scope import (
 from gateway.broker.core.model.arrival_clock import Step
 from gateway.broker.core.model.history import Fingerprint
 from gateway.broker.core.status.diagnostics import rate_of
+from gateway.broker.features.history_port import HistoryPort
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.resend.job import Job
 from gateway.common.base.limits import Collector
 from gateway.common.base.stamp import NO_STAMP, PAYLOAD, Stamp, with_values
@@ -113,8 +114,8 @@ def test_erasure_and_change_of_options_follow_a_step_of_the_clock(step_ms):
     site.b.router.port(HistoryPort).forget_all("erased", site.b.now)
     declare(site, HISTORIAN._replace(stamp=Stamp(PAYLOAD, "at")))
     step(site, step_ms)
-    assert site.b.router.resends.coverage.begins == at
-    assert site.b.router.resends.options_changed_at(["historian"]) == at
+    assert site.b.router.port(ResendPort).coverage.begins == at
+    assert site.b.router.port(ResendPort).options_changed_at(["historian"]) == at
 
 
 @pytest.mark.parametrize("field", ["timestamp", "at"])
@@ -125,7 +126,7 @@ def test_collector_that_is_added_again_has_changed_options_only_if_they_differ(f
     site.wait(2000)
     declare(site)
     declare(site, HISTORIAN._replace(stamp=Stamp(PAYLOAD, field)))
-    assert (site.b.router.resends.options_changed_at(["historian"]) > at) == (field == "at")
+    assert (site.b.router.port(ResendPort).options_changed_at(["historian"]) > at) == (field == "at")
 
 
 def test_clean_start_of_a_kept_queue_does_not_end_its_history():
@@ -136,7 +137,7 @@ def test_clean_start_of_a_kept_queue_does_not_end_its_history():
     site.wait(2000)
     historian.subscribe("line/#", qos=1)
     site.wait(2000)
-    assert site.b.router.resends.kept_since(["historian"]) < at
+    assert site.b.router.port(ResendPort).kept_since(["historian"]) < at
 
 
 async def test_progress_advances_within_one_segment():
@@ -166,10 +167,10 @@ def test_a_resend_knows_since_when_the_history_has_a_new_filter(filters):
     for number in range(filters):
         historian.subscribe(f"hall/{number}", qos=1)
     site.wait(MINUTE)
-    before = site.b.router.resends.kept_since(["historian"])
+    before = site.b.router.port(ResendPort).kept_since(["historian"])
     historian.subscribe("zone/new", qos=1)
     site.wait(2000)
-    assert site.b.router.resends.kept_since(["historian"]) >= before + MINUTE - 1000
+    assert site.b.router.port(ResendPort).kept_since(["historian"]) >= before + MINUTE - 1000
 
 
 @pytest.mark.parametrize(
@@ -234,7 +235,7 @@ def test_options_of_a_source_count_only_for_the_collectors_that_read_it(topic, o
     b = DeclaredCollectorRig(HISTORIAN._replace(stamp=with_values(NO_STAMP, DEFAULTS))).b
     b.advance(1000)
     reload_with(b, source_options=SourceOptions([(topic, options)]))
-    assert b.router.resends.options_changed_at(["historian"]) == changed_at
+    assert b.router.port(ResendPort).options_changed_at(["historian"]) == changed_at
 
 
 def test_checksum_of_the_options_is_that_of_earlier_releases():

@@ -20,6 +20,7 @@ from gateway.broker.core.model.outcomes import (
     UNCERTAIN,
 )
 from gateway.broker.core.model.session import Group, Route, Target
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.common.status.drop_reasons import SESSION_END
 from tests.support.core.core_rig import connect, core_of, fill
 from tests.support.core.pressure_rig import offline, send
@@ -166,7 +167,7 @@ def test_discards_by_clean_starts_add_up_until_they_are_taken():
         offline(b, "s", "t")
         fill(b, "t", count)
         connect(b, "s", clean=True)
-    assert [b.router.outcomes.take_cleaned() for _ in range(2)] == [{"s": 5}, {}]
+    assert [b.router.port(OutcomePort).take_cleaned() for _ in range(2)] == [{"s": 5}, {}]
     assert_fields(core_of(b).outcomes.ended[0], name="s", filters=["t"], utc_ms=START_UTC)
 
 
@@ -232,4 +233,4 @@ def test_clean_start_of_a_qos_0_subscriber_is_not_reported():
     offline(b, "s", "t", qos=0)
     fill(b, "t", 1)
     connect(b, "s", clean=True)
-    assert (b.router.drops(0), b.router.outcomes.take_cleaned()) == ({SESSION_END: 1}, {})
+    assert (b.router.drops(0), b.router.port(OutcomePort).take_cleaned()) == ({SESSION_END: 1}, {})

@@ -2,7 +2,6 @@
 
 import pytest
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.log import durable_queue, readahead
 from gateway.broker.core.log.scan import READ_BYTES, schedule_read
 from gateway.broker.core.model.backlog import Backlog, Delivery
@@ -10,6 +9,7 @@ from gateway.broker.core.model.broker_state import Core, SegmentRead
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import Message, Segment
 from gateway.broker.core.model.record_format import TargetSet, number, pack_message, pack_segment_records, pack_target
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 from tests.conformance.client import Client
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
@@ -186,7 +186,7 @@ def test_read_ahead_slice_is_also_limited_in_bytes() -> None:
 @pytest.mark.parametrize("seq", [2, 3, 4])
 def test_read_ahead_skips_inflight_messages_and_they_can_be_requeued(seq: int) -> None:
     """A shared subscription's delivery that is requeued after its batch was read keeps its position."""
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     b = Backlog(1, 0)
     segment = Segment(1)
     segment.committed = True

@@ -2,7 +2,6 @@
 
 import pytest
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.model.broker_state import (
     CHECKPOINT_MS,
     PACED,
@@ -17,6 +16,7 @@ from gateway.broker.core.model.connection import PENDING_MAX, WAIT_FOR_RATE, Pen
 from gateway.broker.core.model.log_row import LogRow
 from gateway.broker.core.model.message import Segment
 from gateway.broker.core.model.session import Connection, Session
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 from gateway.mqtt.packets import PUBACK
 from tests.support.core.core_rig import broker, connect, core_of, session_of
@@ -24,7 +24,7 @@ from tests.unit.gateway.broker.core.known_state import bare_core, persistent_ses
 
 
 def core() -> Core:
-    return Core(Limits(), 1000, 1, KINDS)
+    return Core(Limits(), 1000, 1, FEATURES)
 
 
 def test_timers_of_ended_objects_do_not_accumulate() -> None:

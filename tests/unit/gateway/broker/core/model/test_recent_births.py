@@ -1,7 +1,7 @@
 """The births that a reader remembers."""
 
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.recent_births import RecentBirths
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.common.base.ingest_properties import FOREIGN
 from tests.unit.gateway.broker.core.known_state import with_fields
 

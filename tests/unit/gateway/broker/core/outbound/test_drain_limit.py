@@ -1,9 +1,9 @@
 """The token bucket that limits a backlog's drain rate."""
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.outbound.scheduler import throttled
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 from gateway.common.base.token_bucket import BURST_MS, DrainLimit
 
@@ -11,7 +11,7 @@ from gateway.common.base.token_bucket import BURST_MS, DrainLimit
 def rig(rate: int) -> tuple[Core, Session]:
     s = Session(1, "s")
     s.limits.drain = DrainLimit(rate, 0)
-    return Core(Limits(), 0, 1, KINDS), s
+    return Core(Limits(), 0, 1, FEATURES), s
 
 
 def drained(core: Core, s: Session, now: int) -> int:

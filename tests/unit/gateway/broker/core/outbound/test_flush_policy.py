@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import APPLICATION
 from gateway.broker.core.model.message import Message
@@ -19,6 +18,7 @@ from gateway.broker.core.outbound.flush_policy import (
     output_due,
     set_path,
 )
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import ClientRule, Limits
 from tests.support.core.core_rig import core_of, fill, session_of
 from tests.support.core.declared_collector import NEW, DeclaredCollectorRig
@@ -312,7 +312,7 @@ def test_end_of_a_batch_is_flushed_regardless_of_message_count_and_idle_time() -
 
 
 def test_only_packets_within_a_batch_count_towards_its_size() -> None:
-    core, c = Core(Limits(), 0, 0, KINDS), Connection(object(), "peer", 1000, 0)
+    core, c = Core(Limits(), 0, 0, FEATURES), Connection(object(), "peer", 1000, 0)
     c.flush.path = APPLICATION
     set_path(core, c, c.flush.path)
     for in_batch, count in ((True, 1), (True, 2), (False, 2)):
@@ -580,12 +580,12 @@ def test_messages_that_were_buffered_when_the_connection_broke_are_sent_again() 
     ],
 )
 def test_only_small_live_messages_wait_for_an_outputs_batch(fields, due):
-    core = Core(changed(Limits(), shares_commits=True), 0, 1, KINDS)
+    core = Core(changed(Limits(), shares_commits=True), 0, 1, FEATURES)
     assert output_due(core, changed(Message(b"t", b"1", 1, False), **{"arrived_at": 5000, **fields})) == due
 
 
 def test_outputs_wait_for_their_own_time_while_other_clients_are_flushed_together():
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     connections = {until: Connection(None, "", 100, 0) for until in (20, 10, 70, 90)}
     for until, connection in connections.items():
         connection.flush.is_output = until > 50

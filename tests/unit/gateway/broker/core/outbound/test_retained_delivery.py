@@ -4,13 +4,13 @@ take.
 
 import pytest
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.retained import RetainedCursor
 from gateway.broker.core.model.session import Connection, Session
 from gateway.broker.core.outbound import retained_delivery
 from gateway.broker.core.outbound.retained_delivery import QUEUE_MESSAGES
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 from gateway.common.base.stamp import REQUEST
 from gateway.common.base.topics import Subscription
@@ -24,7 +24,7 @@ from tests.unit.gateway.broker.core.known_state import with_fields
 def core() -> Core:
     limits = Limits()
     limits.max_mqueue_len = 10
-    core = Core(limits, 0, 1, KINDS)
+    core = Core(limits, 0, 1, FEATURES)
     for i in range(100):
         core.retained.set(f"t/{i}", Message(f"t/{i}".encode(), b"x" * 100, 1, True, b"", 0))
     return core

@@ -9,7 +9,7 @@ from tests.support.core.pressure_rig import send
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
 from tests.unit.gateway.broker.core.known_state import jump
-from tests.unit.gateway.broker.core.uplink.connected_uplink import ConnectedUplink
+from tests.unit.gateway.broker.features.uplink.connected_uplink import ConnectedUplink
 
 
 @pytest.mark.parametrize("clean", [True, False], ids=["memory", "persistent"])

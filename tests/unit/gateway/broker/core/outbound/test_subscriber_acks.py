@@ -3,6 +3,7 @@
 import pytest
 
 from gateway.broker.core.model.backlog import RELEASED, RELEASING
+from gateway.broker.features.dead_letter_port import DeadLetterPort
 from tests.conformance.client import Client
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 from tests.support.core.declared_collector import NEW, DeclaredCollectorRig
@@ -172,4 +173,4 @@ def test_refusal_of_an_output_is_a_dead_letter_also_without_a_reason_string():
     rig.publish(qos=1)
     output = rig.connect()
     output.puback(*rig.read(output), code=0x99)
-    assert (rig.row()["drops"], rig.b.router.dead_letters.count("$collector/historian")) == ({"refused": 1}, 1)
+    assert (rig.row()["drops"], rig.b.router.port(DeadLetterPort).count("$collector/historian")) == ({"refused": 1}, 1)

@@ -9,6 +9,8 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Route
 from gateway.broker.core.routing.fanout import deliver_all, deliver_durable, deliver_rest
 from gateway.broker.core.routing.route_cache import route_of
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.common.base.destinations import MAPPING_ID, STREAM_PREFIX
 from tests.conformance.client import Client
 from tests.support.core.core_rig import broker, connect, core_of, pretend_usage, session_of
@@ -147,7 +149,11 @@ def test_retained_value_whose_successor_does_not_fit_is_removed():
     b = broker(retained_bytes_max=100_000)
     for size in (1, 200_000):
         connect(b, "plc").put("t", bytes(size), 0, retain=True)
-    assert (b.router.bridge.retained("t"), b.store.retained, status(b)["drops"]) == (b"", {}, {"retained_full": 1})
+    assert (b.router.port(BridgePort).retained("t"), b.store.retained, status(b)["drops"]) == (
+        b"",
+        {},
+        {"retained_full": 1},
+    )
 
 
 def test_will_far_over_the_quota_is_lost_only_for_the_queues_on_disk():
@@ -162,7 +168,7 @@ def test_will_far_over_the_quota_is_lost_only_for_the_queues_on_disk():
 def test_qos_0_will_far_over_the_quota_is_counted_for_a_collector_and_a_stream():
     rig = DeclaredCollectorRig(store_bytes_max=MIB)
     b = rig.b
-    b.router.streams.open(MAPPING_ID.removeprefix(STREAM_PREFIX), ["line/#"], 0, 0, b.now)
+    b.router.port(StreamPort).open(MAPPING_ID.removeprefix(STREAM_PREFIX), ["line/#"], 0, 0, b.now)
     plc = connect(b, "plc", will=("line/a", b"1", 0, False))
     pretend_usage(b, 2 * MIB)
     plc.drop()

@@ -2,9 +2,9 @@
 
 import pytest
 
-from gateway.broker.core.history_port import BATCH_BYTES, UNMOVED_MAX, HistoryPort
 from gateway.broker.core.model.publishers import NO_LOGIN
 from gateway.broker.core.routing.history_intake import WAITING_BYTES_MAX
+from gateway.broker.features.history_port import BATCH_BYTES, UNMOVED_MAX, HistoryPort
 from gateway.common.base.limits import Collector
 from tests.support.core.core_rig import broker, connect, core_of, session_of
 from tests.support.core.pressure_rig import offline

@@ -2,7 +2,6 @@
 
 import pytest
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.model.backlog import Backlog
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Connection, Session
@@ -16,6 +15,7 @@ from gateway.broker.core.routing.route_cache import (
     resolve,
     route_of,
 )
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.limits import Limits
 from gateway.common.base.topics import Subscription
 from gateway.mqtt.errors import PacketError
@@ -25,7 +25,7 @@ from tests.unit.gateway.broker.core.known_state import bare_core
 
 
 def core_with(*subs: Subscription) -> Core:
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     for sub in subs:
         if sub.sid not in core.by_sid:
             core.by_sid[sub.sid] = Session(sub.sid, str(sub.sid))

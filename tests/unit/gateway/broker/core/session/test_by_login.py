@@ -3,6 +3,7 @@
 import pytest
 
 from gateway.broker.core.session.by_login import collector_of
+from gateway.broker.features.source_port import SourcePort
 from gateway.common.base.acl import Realm
 from gateway.common.base.identity import UNVERIFIED, Users
 from gateway.mqtt.packets import Connect
@@ -31,7 +32,7 @@ def with_backlog(collector=FACTRY, client_id="uuid-1"):
 
 
 def replacements(rig):
-    return [(one.former_id, one.client_id, one.backlog) for one in rig.b.router.sources.take_replacements()]
+    return [(one.former_id, one.client_id, one.backlog) for one in rig.b.router.port(SourcePort).take_replacements()]
 
 
 @pytest.mark.parametrize("version", [4, 5])
@@ -95,7 +96,9 @@ def test_first_replacement_is_reported_with_the_arrival_of_its_backlog():
     rig.b.advance(4000)
     for client_id in ("uuid-2", "uuid-3"):
         rig.connect(client_id).drop()
-    assert [(one.client_id, one.since) for one in rig.b.router.sources.take_replacements()] == [("uuid-2", arrived)]
+    assert [(one.client_id, one.since) for one in rig.b.router.port(SourcePort).take_replacements()] == [
+        ("uuid-2", arrived)
+    ]
 
 
 @pytest.mark.parametrize("login", [{"auth_method": UNVERIFIED}, {"realm": 7}])

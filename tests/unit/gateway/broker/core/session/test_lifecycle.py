@@ -2,9 +2,9 @@
 
 import pytest
 
-from gateway.broker.core.kinds import KINDS
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.session.lifecycle import expiry_of, keep_alive_refusal, server_keep_alive
+from gateway.broker.features.builtin import FEATURES
 from gateway.common.base.acl import Realm
 from gateway.common.base.identity import MONITOR_PREFIX, PASSWORD, UNVERIFIED, VOUCHED, Users
 from gateway.common.base.limits import NEVER, Limits
@@ -44,7 +44,7 @@ def asked(version: int, clean: bool, seconds: int | None) -> Connect:
 def test_granted_session_expiry_follows_the_request_and_the_limits(
     connect: Connect, most: int, rule: list[tuple[str, int]], expected: tuple[int, int]
 ) -> None:
-    core = Core(Limits(), 0, 1, KINDS)
+    core = Core(Limits(), 0, 1, FEATURES)
     core.limits.session_expiry_s = 7200
     core.limits.max_session_expiry_s = most
     core.limits.min_session_expiry = rule
@@ -148,7 +148,7 @@ def test_earlier_connect_does_not_take_over_a_later_one() -> None:
     ("own", "forced", "imposed"), [(60, 0, 0), (61, 0, 60), (0, 0, 60), (90, 20, 20), (10, 90, 60)]
 )
 def test_keep_alive_above_the_limit_is_lowered_or_else_refused(own, forced, imposed):
-    core = Core(changed(Limits(), max_keep_alive_s=60, server_keep_alive_s=forced), 0, 1, KINDS)
+    core = Core(changed(Limits(), max_keep_alive_s=60, server_keep_alive_s=forced), 0, 1, FEATURES)
     packets = [Connect(version, "c", True, own) for version in (4, 5)]
     assert [server_keep_alive(core, packet) for packet in packets] == [0, imposed]
     assert [keep_alive_refusal(core, packet) == "" for packet in packets] == [own in (10, 60), True]

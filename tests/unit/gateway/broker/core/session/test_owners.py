@@ -8,7 +8,7 @@ from gateway.common.base.identity import Users
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, fill, session_of
 from tests.unit.gateway.broker.core.fields import changed
 from tests.unit.gateway.broker.core.known_state import try_connect
-from tests.unit.gateway.broker.core.uplink.connected_uplink import ConnectedUplink
+from tests.unit.gateway.broker.features.uplink.connected_uplink import ConnectedUplink
 
 
 @pytest.mark.parametrize(

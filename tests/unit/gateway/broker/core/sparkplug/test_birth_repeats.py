@@ -8,7 +8,7 @@ from tests.conformance.client import Client
 from tests.support.core.core_rig import broker, connect, core_of
 from tests.support.core.memory import MemoryBroker
 from tests.support.sparkplug.spb_bytes import data, metric, nbirth, payload
-from tests.unit.gateway.broker.core.uplink.connected_uplink import ConnectedUplink
+from tests.unit.gateway.broker.features.uplink.connected_uplink import ConnectedUplink
 
 NBIRTH, DBIRTH, DDATA = "spBv1.0/g/NBIRTH/e", "spBv1.0/g/DBIRTH/e/d", "spBv1.0/g/DDATA/e/d"
 T = 1_700_000_000_000

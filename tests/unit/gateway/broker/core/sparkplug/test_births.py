@@ -2,7 +2,6 @@
 
 import pytest
 
-from gateway.broker.core.model.metric_naming import METRIC_KEY_BYTES, METRIC_KEYS_BYTES_MAX, MetricNaming
 from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.sparkplug_nodes import EARLY, Birth, Source
 from gateway.broker.core.sparkplug.births import (
@@ -19,6 +18,8 @@ from gateway.broker.core.sparkplug.births import (
     store_birth,
     store_late_birth,
 )
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.conversion.metric_naming import METRIC_KEY_BYTES, METRIC_KEYS_BYTES_MAX, MetricNaming
 from gateway.common.base.ingest_properties import CURRENT, EARLIER, UNKNOWN
 from gateway.common.settings.table import Sources, load
 from tests.conformance.client import Client
@@ -223,7 +224,7 @@ def test_no_stale_certificates_are_published_if_the_sparkplug_bridge_is_off(cras
     b.router.reload(on, b.now)
     client = edge(b)
     client.put("spBv1.0/g/NDATA/e", data(7, time=T + 9), 1)
-    assert EARLY in [event.kind for event in b.router.bridge.take_events()]  # and so it is asked for a birth
+    assert EARLY in [event.kind for event in b.router.port(BridgePort).take_events()]  # and so it is asked for a birth
     client.put(NBIRTH, nbirth(4, 0, T + 10), 1)
     assert certificates(b) == ["$sparkplug/certificates/" + NBIRTH]
 
@@ -287,7 +288,7 @@ def test_quota_of_the_births_matches_their_rows_through_replacement_restart_and_
     forget_node(core, source(b).node, b.now)
     b.advance(2000)
     assert (core.quota.births.used, core.nodes.superseded_bytes, b.store.bridge) == (0, 0, {})
-    assert b.router.bridge.retained("$sparkplug/certificates/" + NBIRTH) == b""
+    assert b.router.port(BridgePort).retained("$sparkplug/certificates/" + NBIRTH) == b""
 
 
 def test_oldest_birth_that_a_copy_needs_is_remembered_until_the_queues_are_empty():
@@ -302,10 +303,10 @@ def test_oldest_birth_that_a_copy_needs_is_remembered_until_the_queues_are_empty
     fill(b, "t", 1)
     b.crash()
     b.advance(1000)
-    assert core_of(b).naming.copies_since == 30
+    assert core_of(b).nodes.copies_since == 30
     collect(b, "s")
     b.advance(3000)
-    assert (core_of(b).naming.copies_since, b.store.bridge) == (0, {})
+    assert (core_of(b).nodes.copies_since, b.store.bridge) == (0, {})
 
 
 def test_birth_is_in_force_for_the_inflight_and_next_messages_of_a_queue():
@@ -403,6 +404,6 @@ def test_truncated_rows_of_a_backlog_and_of_copies_are_ignored():
     b.advance(2000)
     b.store.bridge.update({BACKLOG_KEY + "g/e": b"1", COPIES_KEY: b"1"})
     b.crash()
-    assert core_of(b).naming.copies_since == 0
+    assert core_of(b).nodes.copies_since == 0
     b.advance(2000)
     assert BACKLOG_KEY + "g/e" not in b.store.bridge

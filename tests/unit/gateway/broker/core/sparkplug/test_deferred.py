@@ -6,6 +6,7 @@ import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.broker.core.sparkplug.ingest import ID_BLOCK
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.nodes.filters import node_filters
 from gateway.common.base.destinations import STREAM_PREFIX
 from tests.support.core.core_rig import connect, core_of
@@ -71,7 +72,7 @@ def test_early_delivery_before_the_commit_depends_on_settings_and_collectors(
 @pytest.mark.parametrize("elide", [False, True])
 def test_data_for_a_sparkplug_replay_is_always_committed(elide: bool) -> None:
     plant = settled(bridge_elide=elide)
-    plant.broker.router.streams.open("up", node_filters([]), 0, 0, plant.broker.now)
+    plant.broker.router.port(StreamPort).open("up", node_filters([]), 0, 0, plant.broker.now)
     plant.say("NDATA", data(1))
     plant.broker.advance(70)
     plant.broker.crash()

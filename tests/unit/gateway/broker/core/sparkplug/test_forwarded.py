@@ -5,6 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import EARLY
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.resend.job import Job
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS, WANTS_DEFINITIONS
@@ -155,7 +157,7 @@ def test_forwarded_backlog_does_not_displace_a_live_node(trusted):
     send(moved := tiers.central.client(), nbirth(T0 + 9000, metrics=BA))
     tiers.forward()
     send(moved, data(T0 + 10_000, 1, 6))
-    bridge = tiers.central.broker.router.bridge
+    bridge = tiers.central.broker.router.port(BridgePort)
     node = bridge.node("g/e")
     assert (node.born, node.clients.current, bridge.rival_clients(node)) == (True, "node", [])
     assert names(tiers.central.points()) == ["a=1", "a=3", "a=4", "b=2", "b=5", "b=6"]
@@ -164,7 +166,7 @@ def test_forwarded_backlog_does_not_displace_a_live_node(trusted):
 @pytest.mark.parametrize("trusted", ["line", "another"])
 def test_node_can_move_to_the_line_gateway_and_back(trusted):
     tiers = Tiers(trusted=trusted)
-    bridge = tiers.central.broker.router.bridge
+    bridge = tiers.central.broker.router.port(BridgePort)
     send(tiers.central.client(), nbirth(metrics=AB))  # this connection stays half open
     tiers.wait(9000)
     send(moved := tiers.line.client(), nbirth(T0 + 9000, bd_seq=1, metrics=BA))
@@ -220,7 +222,7 @@ def test_a_resend_from_before_the_trust_began_is_a_risk(trusted):
     tiers.wait(9000)
     tiers.central.restart()
     tiers.forward()
-    resends = tiers.line.broker.router.resends
+    resends = tiers.line.broker.router.port(ResendPort)
     assert resends.lacked_keys(["$uplink/up"], T0) == (trusted != "line")
     assert not resends.lacked_keys(["$uplink/up"], T0 + 60_000)
 
@@ -230,7 +232,7 @@ def test_two_machines_that_send_through_different_gateways_are_rivals():
     send(far := tiers.line.client(), nbirth(metrics=AB))
     link = tiers.forward()
     send(tiers.central.client(), nbirth(T0 + 9000, metrics=BA))
-    clients = tiers.central.broker.router.bridge.node("g/e").clients
+    clients = tiers.central.broker.router.port(BridgePort).node("g/e").clients
     clients.rival = ""
     tiers.wait(1000)
     send(far, data(T0 + 1, 1, 3))
@@ -256,4 +258,4 @@ def test_data_whose_birth_was_lost_on_the_way_keeps_its_names_and_asks_for_that_
     send(node, data(T0 + 9001, 1, 6))
     tiers.forward()
     assert names(tiers.central.points()) == ["a=1", "b=2", "b=6"]
-    assert EARLY in [event.kind for event in tiers.central.broker.router.bridge.take_events()]
+    assert EARLY in [event.kind for event in tiers.central.broker.router.port(BridgePort).take_events()]

@@ -2,6 +2,8 @@
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.common.base.commands import is_command
 from gateway.common.base.uplink_config import IN, OUT, Rule
 from gateway.common.settings.table import SettingsError, Sources, load
@@ -56,7 +58,7 @@ def test_expired_inflight_command_is_not_retransmitted(qos: int, crash: bool) ->
 @pytest.mark.parametrize(("era", "delivered"), [("first", 3), ("second", 0), ("", 0)])
 def test_stored_commands_expire_after_a_reboot_or_restore(era: str, delivered: int) -> None:
     b = broker()
-    b.router.bridge.begin_era({}, "first", b.now)
+    b.router.port(BridgePort).begin_era({}, "first", b.now)
     device(b).disconnect()
     host = connect(b, "host", clean=True)
     host.put(DCMD, b"queued and retained", retain=True)
@@ -64,7 +66,7 @@ def test_stored_commands_expire_after_a_reboot_or_restore(era: str, delivered: i
     host.put("other", b"data")
     for _ in range(2):  # the decision outlasts another restart
         b.crash()
-        b.router.bridge.begin_era(b.store.snapshot().meta, era, b.now)
+        b.router.port(BridgePort).begin_era(b.store.snapshot().meta, era, b.now)
         b.advance(3000)
     got = topics(device(b))
     assert (got.count(DCMD), got.count("other")) == (delivered, 1)
@@ -164,7 +166,7 @@ def test_a_dead_lettered_command_is_not_requeued() -> None:
         for p in remote.publishes():
             remote.puback(p.packet_id, 0x99 if p.topic == DCMD.encode() else 0)
     assert session_of(b, "$dead/up").backlog_length() == 1
-    assert b.router.dead_letters.requeue("$dead/up", None, b.now) == ""
+    assert b.router.port(DeadLetterPort).requeue("$dead/up", None, b.now) == ""
     b.advance(2000)
     assert (remote.publishes(), session_of(b, "$dead/up").backlog_length(), expired(b, "$dead/up")) == ([], 0, 1)
 

@@ -8,6 +8,7 @@ from gateway.broker.core.model import sparkplug_nodes
 from gateway.broker.core.model.sparkplug_nodes import BORN, DIED, DOUBT, EARLY, FILLED, GAP, LEFT, STALE_DEATH, Node
 from gateway.broker.core.sparkplug import order
 from gateway.broker.core.sparkplug.order import JITTER_MS, PACE_MS, RESUME_MS, is_ahead, is_resuming
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.common.base.ingest_properties import UNSURE
 from tests.support.core.core_rig import core_of
 from tests.support.core.memory import UTC_OFFSET_MS
@@ -66,7 +67,7 @@ def test_suspected_backlog_becomes_live_once_it_advances_in_real_time():
 def test_ambiguous_birth_blocks_commands_until_the_requested_rebirth():
     plant = reconnected()
     plant.edge.subscribe(TOPIC.format("NCMD"))
-    port = plant.broker.router.bridge
+    port = plant.broker.router.port(BridgePort)
     assert late(plant.say("NBIRTH", nbirth(1, 0, T + 30_000), 1)) == "1"
     assert late(plant.say("NDATA", data(1, time=T + 30_001), 1)) == "1"
     assert plant.node.in_doubt and not port.command("g/e", TOPIC.format("NCMD"), b"x", plant.broker.now)
@@ -91,7 +92,9 @@ def test_each_session_reports_early_data_once_and_with_utc_times():
         for seq in (7, 8):
             plant.say("NDATA", data(seq))
             plant.broker.advance(100)
-        assert [(event.kind, event.at) for event in plant.broker.router.bridge.take_events()] == [(EARLY, first)]
+        assert [(event.kind, event.at) for event in plant.broker.router.port(BridgePort).take_events()] == [
+            (EARLY, first)
+        ]
         assert plant.node.early_at == first
         plant.born(bd_seq)
         assert plant.node.last_heard_utc == first + 200

@@ -3,6 +3,7 @@
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import EARLY, FILLED, GAP
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.common.base.ingest_properties import FOREIGN
 from tests.support.core.core_rig import connect, core_of
 from tests.support.sparkplug.memory_plant import SparkplugRig, T, envelope, late
@@ -35,7 +36,7 @@ class TwoMachinesRig(SparkplugRig):
         return [kind for kind, *_ in self.events()]
 
     def rivals(self):
-        return self.broker.router.bridge.rival_clients(self.node)
+        return self.broker.router.port(BridgePort).rival_clients(self.node)
 
 
 def test_birth_of_a_second_machine_does_not_name_the_first_ones_data():
@@ -127,7 +128,7 @@ def test_clients_from_before_a_restart_still_keep_two_machines_apart():
     site = TwoMachinesRig()
     site.second_machine()
     site.broker.crash()
-    site.broker.router.bridge.restore_clients("g/e", ["edge", "press"])
+    site.broker.router.port(BridgePort).restore_clients("g/e", ["edge", "press"])
     site.collector = connect(site.broker, "collector")
     site.collector.take_all()
     site.come(0).put("spBv1.0/g/NDATA/e", data(1))
@@ -184,5 +185,5 @@ def test_offline_session_is_no_rival():
 
 def test_stored_clients_do_not_replace_one_that_was_born_since_the_start():
     site = TwoMachinesRig()
-    site.broker.router.bridge.restore_clients("g/e", ["edge", "press"])
+    site.broker.router.port(BridgePort).restore_clients("g/e", ["edge", "press"])
     assert site.send(site.edge, "NDATA", 1) == "live"

@@ -1,5 +1,6 @@
 """Commands of unknown age are removed for good."""
 
+from gateway.broker.features.bridge_port import BridgePort
 from tests.support.core.core_rig import broker, connect, core_of
 from tests.support.core.pressure_rig import status
 
@@ -10,7 +11,7 @@ def test_removed_commands_free_their_rows_and_their_quota():
     for kind in ("NCMD/e", "DCMD/e/d"):
         for prefix in ("", "$delayed/20/"):
             host.put(f"{prefix}spBv1.0/g/{kind}", b"1", retain=True)
-    b.router.bridge.begin_era(b.store.meta, "another boot", b.now)
+    b.router.port(BridgePort).begin_era(b.store.meta, "another boot", b.now)
     b.advance(2000)
     assert (b.store.retained, b.store.delayed, core_of(b).delayed.bytes, core_of(b).delayed.order) == ({}, {}, 0, [])
     assert status(b)["drops"] == {"expired": 4}
@@ -19,5 +20,5 @@ def test_removed_commands_free_their_rows_and_their_quota():
 def test_retained_command_outlasts_a_reboot_if_commands_do_not_expire():
     b = broker(command_expiry_ms=0)
     connect(b, "host").put("spBv1.0/g/NCMD/e", b"1", retain=True)
-    b.router.bridge.begin_era(b.store.meta, "another boot", b.now)
-    assert b.router.bridge.retained("spBv1.0/g/NCMD/e") == b"1"
+    b.router.port(BridgePort).begin_era(b.store.meta, "another boot", b.now)
+    assert b.router.port(BridgePort).retained("spBv1.0/g/NCMD/e") == b"1"

@@ -9,6 +9,7 @@ from gateway.broker.core.model.broker_state import Drain
 from gateway.broker.core.model.message import Segment
 from gateway.broker.core.status import sys_topics
 from gateway.broker.core.status.report import drain_row, oldest, session_row
+from gateway.broker.features.resend_port import ResendPort
 from gateway.common.base.limits import NEVER, ClientRule
 from tests.support.core.core_rig import broker, connect, core_of, fill, pretend_usage, session_of
 from tests.support.core.pressure_rig import offline, send, status
@@ -247,7 +248,7 @@ def test_unreadable_messages_count_as_queued(filter, name):
     for _ in range(2):
         fill(b, "t", 1)
         jump(b, 2000)
-    queue, gap = b.router.resends.target(name, "t").backlog, Gap(0, 9, set(), 5)
+    queue, gap = b.router.port(ResendPort).target(name, "t").backlog, Gap(0, 9, set(), 5)
     for row_id in (8, 9):
         add_row(core_of(b), queue, gap, row_id, Segment(row_id))
     assert_items(b.router.session(name, b.now), queue_messages=7, oldest_ms=4000)

@@ -6,10 +6,13 @@ from unittest.mock import Mock, call
 import pytest
 
 from gateway.broker.core.model.publishers import Presented
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.services.alarms import added_sources as module
 from gateway.broker.services.alarms.added_sources import FORGET_MS, REFRESH_MS, SAVE_MS, AddedSources
 from gateway.broker.services.base import Context
 from gateway.common.problems import catalogue
+from tests.support.core.ports import replace_ports
 
 UTC = 1_790_000_000_000
 
@@ -24,11 +27,12 @@ class Device:
 
     def restart(self):
         turn = Mock(now=lambda: self.now)
-        turn.router.bridge = SimpleNamespace(
+        bridge = SimpleNamespace(
             utc_ms=lambda now: now + self.offset, keep=lambda key, data, _: self.rows.update({key: data})
         )
         self.publishers = SimpleNamespace(by_login={}, certificates={})
-        turn.router.sources = SimpleNamespace(publishers=self.publishers, is_added=lambda login: login == "plc")
+        sources = SimpleNamespace(publishers=self.publishers, is_added=lambda login: login == "plc")
+        replace_ports(turn.router, {BridgePort: bridge, SourcePort: sources})
         takers = SimpleNamespace(
             destinations_of=self._takers_of, takes=self._takers_of, label_of=str, has_any=lambda: bool(self.taken)
         )

@@ -4,6 +4,7 @@ import dataclasses
 
 import pytest
 
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.alarms.collectors import CollectorIndex
 from gateway.broker.services.alarms.delivery import DeliveryWatch, Trend
 from gateway.common.base.limits import ClientRule, Collector
@@ -35,7 +36,7 @@ class Watched(DeclaredCollectorRig):
             self.b.advance(5000)
             sessions = self.b.router.all_sessions()
             own = CollectorIndex([(one.name, one.client_id) for one in self.settings.collector]).sessions_of(sessions)
-            cleaned = self.b.router.outcomes.take_cleaned()
+            cleaned = self.b.router.port(OutcomePort).take_cleaned()
             problems = self.watch.check(self.settings, sessions, own, self.active, self.b.now, cleaned)
             self.active = {found.key for found in problems}
         return {key.alarm: "; ".join(found.text for found in problems if found.key == key) for key in self.active}
@@ -185,7 +186,7 @@ def test_two_losses_of_undeclared_subscribers_are_both_named():
     plant = Watched(None)
     plant.subscribed().disconnect()
     plant.publish()
-    plant.b.router.outcomes.state.cleaned["mes"] = 3
+    plant.b.router.port(OutcomePort).state.cleaned["mes"] = 3
     text = plant.alarms()["messages_not_queued"]
     assert "mes discarded 3" in text and "historian lost QoS 0" in text
 
@@ -266,7 +267,7 @@ def test_a_queue_that_grows_for_want_of_a_subscription_has_only_that_alarm():
 )
 def test_three_subscribers_are_named_and_all_their_losses_counted(names, text):
     plant = Watched(None)
-    plant.b.router.outcomes.state.cleaned.update(dict.fromkeys(names, 2))
+    plant.b.router.port(OutcomePort).state.cleaned.update(dict.fromkeys(names, 2))
     assert text in plant.alarms()["messages_not_queued"]
 
 

@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.conversion.port import ConversionPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.alarms import service, value_marks
 from gateway.broker.services.alarms.service import Alarms
@@ -167,7 +168,7 @@ async def test_what_is_known_of_the_values_is_saved_hourly_and_at_a_stop(rig, tm
     counts = []
     for topic, after_ms in (("a", 0), ("a", service.MARKS_SAVE_MS), ("b", 1000), ("b", 1000)):
         rig.b.now += after_ms
-        rig.b.router.value_samples.offer(topic, b"1", 5, True, DEFAULTS, rig.b.now)
+        rig.b.router.port(ConversionPort).value_samples.offer(topic, b"1", 5, True, DEFAULTS, rig.b.now)
         await rig.check()
         counts.append(saved())
     await rig.restart()

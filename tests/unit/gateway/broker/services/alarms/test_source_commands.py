@@ -4,8 +4,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.alarms.source_commands import answer
+from tests.support.core.ports import replace_ports
 
 
 def retire(waiting=(), store_fails=False, **request):
@@ -13,15 +16,16 @@ def retire(waiting=(), store_fails=False, **request):
     added = Mock(listen=list, known={"plc": Mock(topics=["own", "shared", "wide/#", "spBv1.0/g/+/n/#"])})
     users = {"a": "plc", "named": "", "declared": "plc", "anonymous": ""}
     router = context.turn.router
-    router.outcomes.store_fails = lambda: store_fails
+    router.port(OutcomePort).store_fails = lambda: store_fails
     router.all_sessions = lambda: [
         Mock(client_id=id, user=user, backlog_length=lambda: 3) for id, user in users.items()
     ]
-    router.sources = Mock(
+    sources = Mock(
         is_declared=lambda session: session.client_id == "declared",
         retained_topics=lambda topic: [topic.replace("#", "x")],
         queues_needing=lambda *_: waiting,
     )
+    replace_ports(router, {SourcePort: sources})
     usual = {"user": "plc", "name": "oven", "clients": ["named"], "topics": [], "shared": ["shared"]}
     removals = answer("source_retire", usual | request, context, added, [])
     assert added.retire.called == context.recorder.commit.called == router.remove_session.called

@@ -5,6 +5,7 @@ from unittest import mock
 
 import pytest
 
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.alarms.roster import Roster
 from gateway.broker.services.alarms.sources import DOWNTIME_SHOWN_MS, SourceWatch, without_inputs_off
 from gateway.broker.services.nodes.filters import node_filters
@@ -75,7 +76,7 @@ def test_a_direct_host_collects_only_its_declared_nodes(topic, alarms):
     site = Watched({"name": "oven", "node": "g/n"})
     host = CollectorRule("scada", "*", "ignition", (topic,))
     site.settings = Settings(source=site.settings.source, collector=[host], primary_host_id="scada")
-    site.b.router.streams.open("host", node_filters(()), 0, 0, site.b.now)
+    site.b.router.port(StreamPort).open("host", node_filters(()), 0, 0, site.b.now)
     assert site.alarms() == alarms
 
 

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.server.diagnostics import topics_at_limit, value_samples
 from gateway.broker.services.alarms import value_marks
 from gateway.broker.services.alarms.values import ALARMS_MAX, LOST_MS, ValueWatch
@@ -237,7 +238,7 @@ def test_payloads_that_stay_unreadable_are_one_problem():
 )
 def test_the_clock_of_a_sparkplug_node_is_watched(time_at, historical, names):
     site = ReportRig()
-    watch = ValueWatch(Samples(), site.b.router.bridge, SETTINGS, {}, site.b.now)
+    watch = ValueWatch(Samples(), site.b.router.port(BridgePort), SETTINGS, {}, site.b.now)
     node = connect(site.b, "node", clean=True, expiry=0)
     node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(time=time_at(site.utc)), 0)
     for seq in range(1, 40):
@@ -249,7 +250,7 @@ def test_the_clock_of_a_sparkplug_node_is_watched(time_at, historical, names):
 
 def test_a_node_whose_clock_was_right_is_reported_with_its_second_wrong_message():
     site = ReportRig()
-    watch = ValueWatch(Samples(), site.b.router.bridge, SETTINGS, {}, site.b.now)
+    watch = ValueWatch(Samples(), site.b.router.port(BridgePort), SETTINGS, {}, site.b.now)
     node = connect(site.b, "node", clean=True, expiry=0)
     node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(time=site.utc), 0)
     counts = []
@@ -275,7 +276,7 @@ def test_right_clocks_are_not_blamed_while_the_gateway_waits_for_its_own():
     site.b.era = "boot-2 1"
     site.b.utc_offset_ms -= HOUR
     site.restart()
-    watch = ValueWatch(samples, site.b.router.bridge, SETTINGS, {}, site.b.now)
+    watch = ValueWatch(samples, site.b.router.port(BridgePort), SETTINGS, {}, site.b.now)
     node = connect(site.b, "node", clean=True, expiry=0)
     node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(time=site.utc + HOUR), 0)
     for seq in range(1, 10):
@@ -375,7 +376,7 @@ def test_the_placeholder_of_a_bad_reading_is_no_change_of_type():
 )
 def test_the_step_for_the_clock_of_a_node_follows_its_declaration(row, steps):
     site, settings = ReportRig(), Settings(source=list(SourceRules().parse([{"name": "oven"} | row])))
-    watch = ValueWatch(Samples(), site.b.router.bridge, settings, {}, site.b.now)
+    watch = ValueWatch(Samples(), site.b.router.port(BridgePort), settings, {}, site.b.now)
     node = connect(site.b, "node", clean=True, expiry=0)
     node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(time=site.utc), 0)
     for seq in (1, 2):

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.decoded.decoder import Result, Shape
 from gateway.common.base.acl import READ, WRITE, Acl, Rule
 from gateway.common.base.decoded_topics import source_topic
@@ -127,7 +128,7 @@ def test_subscriber_needs_read_permission_for_the_source_topic(device: str | Non
     live, later = connect(b, "live"), connect(b, "later")
     assert live.subscribe("#", qos=1) == [1]
     for topic in topics.values():
-        b.router.streams.publish(topic, b"{}", True, b.now)
+        b.router.port(StreamPort).publish(topic, b"{}", True, b.now)
     b.pump()
     later.subscribe("site/#", qos=1)
     for reader in (live, later):

@@ -5,11 +5,14 @@ from unittest.mock import AsyncMock, Mock, call
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.decoded.decoder import Decoder, Output, Result
 from gateway.broker.services.decoded.publisher import ACKNOWLEDGE_S, CHECKPOINT_MS, IDLE_S, Decoding
 from gateway.broker.services.stream import Batch
 from gateway.common.settings.table import Settings
 from sparkplug._cache.stored_message import Record
+from tests.support.core.ports import replace_ports
 
 
 @pytest.fixture
@@ -32,8 +35,8 @@ def decoding(monkeypatch):
     monkeypatch.setattr(Decoder, "decode", lambda _, message: results[message.offset])
     context = Mock(utc=int)
     context.turn.now.side_effect = itertools.count(0, CHECKPOINT_MS)
-    context.turn.router.bridge.node.return_value = None
-    context.turn.router.streams = Mock(end=lambda: 9, lost=lambda _: 0, row=lambda *_: None)
+    context.turn.router.port(BridgePort).node.return_value = None
+    replace_ports(context.turn.router, {StreamPort: Mock(end=lambda: 9, lost=lambda _: 0, row=lambda *_: None)})
     return Decoding(context, Settings(decoded_retain=True), 1)
 
 
@@ -55,9 +58,9 @@ async def test_messages_are_released_after_their_output_and_then_their_position_
     stream, router = decoding.stream, decoding.context.turn.router
     confirmation = stream.publish() if slow == "output" else stream.dead_letter()[0]
     for durable, is_stored, saves, released in ((False, True, 0, 1), (True, False, 1, 1), (True, True, 1, 3)):
-        confirmation.durable, router.streams.is_stored.return_value = durable, is_stored
+        confirmation.durable, router.port(StreamPort).is_stored.return_value = durable, is_stored
         await steps(decoding)
-        assert (router.bridge.keep.call_count, stream.release.call_args) == (saves, call(released))
+        assert (router.port(BridgePort).keep.call_count, stream.release.call_args) == (saves, call(released))
 
 
 @pytest.mark.parametrize(("has_room", "position"), [(True, 3), (False, 1)])
@@ -76,7 +79,7 @@ async def test_a_message_that_was_dropped_since_it_was_read_is_not_published(dec
 
 async def test_what_is_known_of_the_nodes_is_forgotten_once_after_a_drop_or_a_new_selection(decoding, monkeypatch):
     monkeypatch.setattr(Decoder, "forget", Mock())
-    decoding.context.turn.router.streams.lost = lambda _: 1
+    decoding.context.turn.router.port(StreamPort).lost = lambda _: 1
     await steps(decoding)
     for _ in range(2):
         decoding.configure(Settings(decoded_nodes=("g",)))
@@ -132,7 +135,7 @@ async def test_only_plain_data_is_spared_its_write_once_its_output_is_durable(
 async def test_position_is_not_written_while_no_message_is(decoding):
     decoding.stream.live.has_written.return_value = False
     await steps(decoding)
-    decoding.context.turn.router.bridge.keep.assert_not_called()
+    decoding.context.turn.router.port(BridgePort).keep.assert_not_called()
 
 
 async def test_backlog_is_read_without_a_pause(decoding):
@@ -142,6 +145,6 @@ async def test_backlog_is_read_without_a_pause(decoding):
 
 async def test_removed_session_is_opened_again(decoding):
     decoding.stream.open.reset_mock()
-    decoding.context.turn.router.streams.exists.side_effect = [True, False, True, True]
+    decoding.context.turn.router.port(StreamPort).exists.side_effect = [True, False, True, True]
     await steps(decoding)
     decoding.stream.open.assert_called_once()

@@ -4,6 +4,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.decoded import service as module
 from gateway.broker.services.decoded.publisher import POSITION_KEY, PREFIX_KEY
 from gateway.broker.services.decoded.service import DecodedTopics
@@ -28,7 +29,7 @@ def test_retained_values_that_are_no_longer_updated_are_cleared_once(monkeypatch
     service = DecodedTopics(context, settings)
     for _ in range(2):
         service.configure(settings)
-    assert context.turn.router.streams.clear_retained.mock_calls == [call("uns/#")] * is_cleared
+    assert context.turn.router.port(StreamPort).clear_retained.mock_calls == [call("uns/#")] * is_cleared
     assert module.Decoding().start.called == (settings.bridge_enabled and not held)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.engine import driver
 from gateway.broker.services.engine.driver import Driver
@@ -37,7 +38,7 @@ class EngineGateway:
             return self.engine
 
         monkeypatch.setattr(driver, "make", made)
-        self.broker.router.engine.configure(True, ["plant/#"], self.broker.now)
+        self.broker.router.port(EnginePort).configure(True, ["plant/#"], self.broker.now)
         self.driver = Driver(load(Sources(), {}), self.turn, self.log)
         self.broker.pump()
 

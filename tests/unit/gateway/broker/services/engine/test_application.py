@@ -8,7 +8,8 @@ from unittest.mock import AsyncMock, Mock, call
 
 import pytest
 
-from gateway.broker.core.model.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
+from gateway.broker.core.client.engine_state import CLOSED, ENDED, OPENED, Arrived, EngineEvent
+from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.services.engine import application, driver
 from gateway.broker.services.engine.base.protocol import CursorTaken, EngineDown, EngineRefused, Entry, Record
 from gateway.common.util.log import Log
@@ -247,7 +248,7 @@ class Mocked:
 
     def __init__(self):
         self.engine, turn, self.batches = AsyncMock(), Mock(now=lambda: 700), asyncio.Queue()
-        self.port, self.cursor = turn.router.engine, self.engine.open.return_value
+        self.port, self.cursor = turn.router.port(EnginePort), self.engine.open.return_value
         self.port.room.return_value, self.port.drain_rate.return_value = application.UNSETTLED_MAX, 0
         self.cursor.configure_mock(
             before=(), ack=Mock(), at_end=Mock(), read=Mock(side_effect=lambda *_: self.batches.get())

@@ -7,6 +7,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.engine_port import EnginePort
 from gateway.broker.services.engine import driver
 from gateway.broker.services.engine.base.protocol import EngineDown, Record, Rejected
 from gateway.common.base.destinations import ENGINE_ID
@@ -71,7 +73,7 @@ async def test_lost_connection_is_detected_while_idle(gateway: EngineGateway) ->
     await gateway.until(lambda: gateway.state == "up")
     gateway.engine.fall()
     await gateway.until(lambda: gateway.state == "down")
-    assert not gateway.broker.router.engine.attached
+    assert not gateway.broker.router.port(EnginePort).attached
     gateway.engine.up = True
     await gateway.until(lambda: gateway.state == "up")
 
@@ -114,7 +116,7 @@ async def test_qos_0_message_is_appended_to_the_engine(gateway: EngineGateway) -
 
 
 def drops(gateway: EngineGateway) -> dict[str, int]:
-    row = gateway.broker.router.engine.row(gateway.broker.now)
+    row = gateway.broker.router.port(EnginePort).row(gateway.broker.now)
     assert row is not None
     return row["drops"]
 
@@ -316,7 +318,11 @@ async def test_record_that_missed_an_application_is_a_dead_letter(gateway):
         publisher(gateway).publish("plant/a", b"1")
     await spin(gateway)
     view = gateway.driver.view(0)
-    assert (view["dead_letters"], view["in_flight"], gateway.broker.router.dead_letters.count(ENGINE_ID)) == (1, 0, 1)
+    assert (view["dead_letters"], view["in_flight"], gateway.broker.router.port(DeadLetterPort).count(ENGINE_ID)) == (
+        1,
+        0,
+        1,
+    )
 
 
 async def test_losses_and_refused_topics_are_reported_although_trimming_fails(monkeypatch):

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 
 import pytest
 
+from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.services.engine import application, driver
 from gateway.broker.services.engine.base.protocol import EngineDown, Entry, Record, Rejected, Unconfirmed
 from gateway.common.base.destinations import ENGINE_ID
@@ -43,7 +44,7 @@ def stored(gateway: EngineGateway) -> list[int]:
 
 
 def dead(gateway: EngineGateway) -> int:
-    return gateway.broker.router.dead_letters.count(ENGINE_ID)
+    return gateway.broker.router.port(DeadLetterPort).count(ENGINE_ID)
 
 
 async def until(gateway: EngineGateway, true: Callable[[], object]) -> None:

@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock, call
 
 import pytest
 
+from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.inputs import service as module
 from gateway.broker.services.inputs.service import Inputs
@@ -33,7 +34,7 @@ class Supervised:
         self.now, self.settings = 1000, Settings(data_dir=folder)
         self.recorder = Mock(lapses=list)
         self.context = Mock(recorder=self.recorder, utc=lambda: UTC + self.now, turn=Mock(now=lambda: self.now))
-        self.context.turn.router.arrivals.clock_wait_ms.return_value = 0
+        self.context.turn.router.port(ArrivalPort).clock_wait_ms.return_value = 0
         self.inputs = Inputs(self.context, self.settings)
 
     async def declare(self, scheme="modbus", **keys):
@@ -104,7 +105,7 @@ async def test_a_process_is_told_since_when_its_own_input_has_been_offline(rig):
 
 @pytest.mark.parametrize(("scheme", "wait_ms", "until"), [("modbus", 500, 570), ("modbus", 0, 0), ("opc.tcp", 500, 0)])
 async def test_only_a_polled_input_waits_for_the_gateways_clock(rig, scheme, wait_ms, until):
-    rig.context.turn.router.arrivals.clock_wait_ms.return_value = wait_ms
+    rig.context.turn.router.port(ArrivalPort).clock_wait_ms.return_value = wait_ms
     assert (await rig.declare(scheme)).job.clock_unset_until == until
     assert rig.recorder.undated_topics == [TOPIC] * bool(until)
 

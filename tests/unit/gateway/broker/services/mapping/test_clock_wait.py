@@ -5,6 +5,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.services.mapping.clock_wait import CHECK_MS, ClockWait
 from gateway.common.base.destinations import ENGINE_ID, MAPPING_ID
 
@@ -20,7 +21,7 @@ def session(name="collector", topic="spBv1.0/#", online=False, browses=False):
 def waiting(sessions, replay="disconnected", time_fields=("", "ts"), booting=False):
     context = Mock(service_status=lambda _: [{"session": REPLAY, "state": replay}])
     context.turn.now.return_value, context.turn.router.all_sessions = 0, lambda: sessions
-    context.turn.router.arrivals.waits_for_clock = lambda: booting
+    context.turn.router.port(ArrivalPort).waits_for_clock = lambda: booting
     wait = ClockWait(context)
     wait.configure([SimpleNamespace(group="g", node="n{2}", time_field=field) for field in time_fields], "uns")
     return wait, context.turn
@@ -62,4 +63,4 @@ def test_only_values_without_their_own_time_wait_after_a_boot_and_only_once(time
     assert wait.check() == waits
     wait.end([7])
     assert not wait.check()
-    assert turn.router.arrivals.note_dated_by.call_args_list == [call(MAPPING_ID, 7)] * waits
+    assert turn.router.port(ArrivalPort).note_dated_by.call_args_list == [call(MAPPING_ID, 7)] * waits

@@ -6,6 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context
 from gateway.broker.services.mapping import reader
@@ -85,7 +87,7 @@ class Rig:
         self.broker.advance(ms)
         for _ in range(4):
             finish(self.reader.step())
-            self.broker.router.streams.hurry(self.broker.now)
+            self.broker.router.port(StreamPort).hurry(self.broker.now)
             self.broker.pump()
         self.context.log.defect.assert_not_called()
         self.got = [packet for packet in self.peer.receive() if b"CMD" not in packet.topic]
@@ -165,7 +167,7 @@ def test_last_value_is_in_the_birth_after_a_crash_before_or_after_its_release(wa
     rig = Rig()
     assert rig.put(b"7") == ["DDATA"]
     rig.step(wait_ms)
-    assert bool(rig.broker.router.streams.queued(STREAM)) == queued
+    assert bool(rig.broker.router.port(StreamPort).queued(STREAM)) == queued
     rig.broker.crash()
     rig.start()
     assert [kind for kind in rig.step() if kind != "NDEATH"] == ["NBIRTH", "DBIRTH"]
@@ -177,10 +179,10 @@ def test_messages_are_not_released_before_their_values_are_on_disk():
     rig.put(b"7")
     rig.broker.hold()
     rig.step(SAVE_MS)
-    assert rig.broker.router.streams.queued(STREAM) > 0
+    assert rig.broker.router.port(StreamPort).queued(STREAM) > 0
     rig.broker.release()
     rig.step()
-    assert rig.broker.router.streams.queued(STREAM) == 0
+    assert rig.broker.router.port(StreamPort).queued(STREAM) == 0
 
 
 def test_silent_node_dies_without_further_messages_and_can_be_forgotten_by_its_age():
@@ -225,7 +227,7 @@ def test_only_cyclic_values_stay_unwritten_and_the_last_one_is_saved_at_a_stop()
     rig.reader._stopped()
     rig.broker.advance(2000)
     rig.broker.crash()
-    rig.broker.router.bridge.set_utc(rig.context.utc(), True, rig.broker.now)
+    rig.broker.router.port(BridgePort).set_utc(rig.context.utc(), True, rig.broker.now)
     rig.start()
     rig.step()
     assert Pb.FromString(rig.got[-1].payload).metrics[0].long_value == 8
@@ -270,7 +272,7 @@ def test_values_that_are_saved_in_several_steps_all_survive_a_crash(monkeypatch)
     for payload, device in [(b"1", "b"), (b"7", "a"), (b"8", "b")]:
         rig.put(payload, f"line/{device}")
     rig.step(SAVE_MS)
-    assert rig.broker.router.streams.queued(STREAM) == 0
+    assert rig.broker.router.port(StreamPort).queued(STREAM) == 0
     rig.broker.crash()
     rig.start()
     rig.step()

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY, NODES_MAX
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes import bridge as module
 from gateway.broker.services.nodes.bridge import COUNTERS_MS, LOOKING_MS, SWITCH_MS, Bridge, BridgeError, write_command
 from gateway.broker.services.nodes.facts import NodeFacts
@@ -31,7 +32,7 @@ class Bridged(SparkplugRig):
     def made(self) -> Bridge:
         alive = self.broker.store.meta.get(ALIVE_KEY, 0)
         assert isinstance(alive, int)
-        bridge = Bridge(self.broker.router.bridge, list(self.broker.store.bridge.items()), alive)
+        bridge = Bridge(self.broker.router.port(BridgePort), list(self.broker.store.bridge.items()), alive)
         bridge.configure(Settings(), self.broker.now)
         return bridge
 
@@ -278,7 +279,7 @@ def test_a_node_that_was_connected_is_interrupted_from_the_restart_by_the_correc
     plant.say("NBIRTH", nbirth(0))
     plant.pass_on(3)
     plant.broker.crash()
-    bridge = Bridge(plant.broker.router.bridge, plant.broker.store.bridge.items(), 9000, recorder)
+    bridge = Bridge(plant.broker.router.port(BridgePort), plant.broker.store.bridge.items(), 9000, recorder)
     recorder.node_away.assert_called_once_with("g/e", 8000)
     recorder.on_step(Step(500, 0, 9000, 0, 0))
     assert next(bridge.nodes())["loss_open"] == {"from_ms": 8500, "why": "restart"}

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.host_state import KEY, HostState
 from gateway.common.settings.groups.bridge import state_topics
 from tests.conformance.client import Client, Got
@@ -19,7 +20,7 @@ class Station:
 
     def __init__(self) -> None:
         self.broker: MemoryBroker = broker(own_topics=state_topics("forebay"), error_hold_ms=600_000)
-        self.host = HostState(self.broker.router.bridge, "")
+        self.host = HostState(self.broker.router.port(BridgePort), "")
         self.host.configure("forebay", self.broker.now)
 
     def tick(self) -> None:
@@ -37,7 +38,7 @@ class Station:
         known = self.broker.store.bridge.get(KEY, b"").decode()
         self.broker.limits.own_topics = state_topics(host_id)
         self.broker.crash()
-        self.host = HostState(self.broker.router.bridge, known)
+        self.host = HostState(self.broker.router.port(BridgePort), known)
         self.host.configure(host_id, self.broker.now)
         self.tick()
 
@@ -135,7 +136,7 @@ def test_changing_the_host_id_sets_the_previous_id_offline() -> None:
 
 def test_no_state_is_published_without_a_host_id() -> None:
     b = broker()
-    host = HostState(b.router.bridge, "")
+    host = HostState(b.router.port(BridgePort), "")
     host.configure("", b.now)
     host.tick(b.now)
     host.stop(b.now)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from gateway.broker.core.model.metric_naming import Unnamed
 from gateway.broker.core.model.recent_births import RecentBirths
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
+from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.services.nodes.interpreter import NO_METRICS, Interpreter
 from gateway.broker.services.nodes.parsed_births import BirthCache
 from gateway.common.base.carried_decisions import definitions_in, with_definitions

@@ -2,8 +2,9 @@
 
 import pytest
 
-from gateway.broker.core.model.metric_naming import node_with
 from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth
+from gateway.broker.core.model.unnamed import node_with
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.next_birth import with_next_birth
 from sparkplug._cache.stored_message import FIRST_BIRTH_MS, Origin, Record
 from tests.property.sparkplug.model.peer import Peer
@@ -25,7 +26,7 @@ class NextBirthRig:
         return Record(-1, *message, self.broker.now + UTC_OFFSET_MS, True, Origin.UNSURE)
 
     def read(self, record):
-        return with_next_birth(self.broker.router.bridge.node, record, 0, self.broker.now + UTC_OFFSET_MS)
+        return with_next_birth(self.broker.router.port(BridgePort).node, record, 0, self.broker.now + UTC_OFFSET_MS)
 
 
 @pytest.mark.parametrize(("delay_ms", "named"), [(FIRST_BIRTH_MS, True), (FIRST_BIRTH_MS + 1, False)])

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY, Node
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.observer import RESTART_MARGIN_MS, Observer
 from tests.support.core.core_rig import connect
 from tests.support.core.memory import UTC_OFFSET_MS
@@ -23,7 +24,7 @@ class Watched(SparkplugRig):
         self.observer = Observer()
 
     def tell(self) -> dict[str, Any]:
-        for event in self.broker.router.bridge.take_events():
+        for event in self.broker.router.port(BridgePort).take_events():
             self.observer.event(event)
         return self.observer.report(self.node)
 
@@ -34,7 +35,7 @@ class Watched(SparkplugRig):
     def restart(self) -> None:
         """Kill the gateway and restore the observer from the stored rows."""
         self.tell()
-        port = self.broker.router.bridge
+        port = self.broker.router.port(BridgePort)
         for key in self.observer.changed:
             node = port.node(key)
             assert node is not None

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import DOUBT, Event, Node
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.observer import Observer
 from gateway.broker.services.nodes.rebirths import RebirthScheduler, can_rebirth
 from sparkplug.payload import decode
@@ -29,7 +30,7 @@ class Asked(SparkplugRig):
     def __init__(self, per_minute: int = 60, **limits: Any) -> None:
         super().__init__(**limits)
         self.observer = Observer()
-        self.asking = RebirthScheduler(self.broker.router.bridge, self.observer)
+        self.asking = RebirthScheduler(self.broker.router.port(BridgePort), self.observer)
         self.asking.configure(2000, per_minute)
         self.edge.subscribe(TOPIC.format("NCMD"), qos=0)
 
@@ -37,7 +38,7 @@ class Asked(SparkplugRig):
         """Advance time, with a tick every half second."""
         left = round(seconds * 1000)
         while True:
-            for event in self.broker.router.bridge.take_events():
+            for event in self.broker.router.port(BridgePort).take_events():
                 self.observer.event(event)
                 self.asking.event(event, self.broker.now)
             self.asking.tick(self.broker.now)

@@ -4,6 +4,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.services.outputs.record import Loss, Record, unpack_record
 from gateway.broker.services.outputs.repair import NOTICE_MS, RETRY_MS, Repair
 
@@ -13,8 +14,8 @@ def context():
     """The log ends at 100, and the output has acknowledged what precedes 90."""
     context = Mock()
     context.utc.return_value, context.turn.now.return_value = 9000, 0
-    context.turn.router.resends.next_offset.return_value = 100
-    context.turn.router.resends.progress_of().unsettled_from = 90
+    context.turn.router.port(ResendPort).next_offset.return_value = 100
+    context.turn.router.port(ResendPort).progress_of().unsettled_from = 90
     context.recorder.lost_rows.start_of.return_value = 3
     context.service().job_of.return_value = None
     return context
@@ -58,7 +59,7 @@ def test_a_second_loss_includes_the_first_and_starts_over(context):
 def test_a_position_has_the_last_time_at_which_the_log_had_not_passed_it(context):
     repair, times = repair_of(context), []
     for end, utc in ((80, 1), (90, 2), (91, 3)):
-        context.turn.router.resends.next_offset.return_value, context.utc.return_value = end, utc
+        context.turn.router.port(ResendPort).next_offset.return_value, context.utc.return_value = end, utc
         times.append(repair.position().utc)
     assert times == [1, 2, 2]
 
@@ -85,7 +86,7 @@ def test_only_failures_in_a_row_end_a_repair(context):
 def test_expired_messages_and_earlier_holes_stay_a_gap_and_the_notice_passes(context, is_certain):
     repair = repair_of(context, Loss(40, 5, 9, is_certain, lacking=[[1, 2]]))
     context.service().job_of.return_value = job_with(messages=4, expired=1)
-    context.turn.router.resends.progress_of().unsettled_from = 100
+    context.turn.router.port(ResendPort).progress_of().unsettled_from = 100
     for _ in range(2):
         repair.advance(True, True)
     assert context.recorder.lost_rows.close.mock_calls == [call("db", 4, [(1, 2), (5, 9)])] * is_certain
@@ -103,7 +104,7 @@ def test_turning_the_repair_off_ends_its_resend(context):
 def test_a_running_resend_does_not_end_the_repair_although_the_output_keeps_up(context):
     repair = repair_of(context, Loss(40, 5, 9, True))
     context.service().job_of.return_value = job_with(done=False, messages=4)
-    context.turn.router.resends.progress_of().unsettled_from = 100
+    context.turn.router.port(ResendPort).progress_of().unsettled_from = 100
     for _ in range(3):
         repair.advance(True, True)
     assert repair.record.loss == Loss(40, 5, 9, True)

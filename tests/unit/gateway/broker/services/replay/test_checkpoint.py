@@ -4,11 +4,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.replay import checkpoint
 from gateway.broker.services.replay.checkpoint import INTERVAL_MS, Checkpoints
 from sparkplug._cache.stored_message import Record
 from sparkplug._replay.stream_replay import Replay
 from sparkplug.topic import NodeId
+from tests.support.core.ports import router_with
 from tests.support.sparkplug.messages import ID, T0, data, nbirth
 
 OTHER = NodeId("g", "other")
@@ -24,7 +27,7 @@ class Rig:
         )
         bridge = SimpleNamespace(keep=lambda key, row, now: self.uncommitted.update({key: row}))
         turn = SimpleNamespace(
-            router=SimpleNamespace(streams=streams, bridge=bridge), now=lambda: 0, touch=lambda: None
+            router=router_with({StreamPort: streams, BridgePort: bridge}), now=lambda: 0, touch=lambda: None
         )
         self.replay = Replay(False, 1000)
         self.checkpoints = Checkpoints(turn, name, self.replay)

@@ -7,6 +7,8 @@ from unittest.mock import ANY, Mock, call
 
 import pytest
 
+from gateway.broker.features.host_port import HostPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.replay.direct import GAP_MS, NO_WILL, RETRY_MS, Direct
 from gateway.broker.services.replay.pump import Options, Pump
@@ -75,7 +77,7 @@ def test_late_message_is_stored_with_a_reference_to_its_birth(rig, qos):
         edge.publish(topic("NDATA"), data(1 + bd_seq, time=1001 + bd_seq), qos)
     broker.advance(1000)
     broker.crash()
-    streams = broker.router.streams
+    streams = broker.router.port(StreamPort)
     read = streams.read("host", 0, 0, 100_000)
     broker.pump()
     streams.finish(read, broker.now)
@@ -95,7 +97,7 @@ class Mocked:
         self.host = Mock(
             congested=False, max_packet=1000, keep_alive_ms=0, last_packet_at=400, unsent_bytes=500, out=Mock(size=36)
         )
-        self.pump.replay.nodes, self.port = {self.node.id: self.node}, self.pump.context.turn.router.host
+        self.pump.replay.nodes, self.port = {self.node.id: self.node}, self.pump.context.turn.router.port(HostPort)
         self.pump.context.turn.now, self.pump.context.utc = lambda: self.now, lambda: UTC + self.now
         self.port.configure_mock(client=lambda: self.host, take_requests=list, store_fails=lambda: False)
         self.direct = Direct(self.pump, "h", False)

@@ -8,6 +8,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.host_port import HostPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.replay.direct import GAP_MS, RETRY_MS, SUBSCRIBE_MS, Direct
 from gateway.broker.services.replay.pump import Options, Pump
@@ -16,6 +18,7 @@ from sparkplug._cache.last_values import NodeCache
 from sparkplug._cache.stored_message import Record
 from sparkplug.topic import NodeId
 from tests.support.core.core_rig import broker, connect
+from tests.support.core.ports import port_lookup
 from tests.support.sparkplug.messages import T0
 from tests.support.sparkplug.replay_rig import Source, StrictHost
 
@@ -61,7 +64,7 @@ async def test_deselected_node_goes_offline_at_the_host(rig: PumpRig) -> None:
 
 
 async def test_re_enabled_replay_recovers_the_births_that_it_missed(rig: PumpRig) -> None:
-    assert not rig.router.streams.retire("host", rig.broker.now)
+    assert not rig.router.port(StreamPort).retire("host", rig.broker.now)
     rig.source.layout["plc"] = {"b": 2, "a": 3}
     rig.source.births()
     rig.pump.configure(rig.pump.options)
@@ -72,11 +75,11 @@ async def test_re_enabled_replay_recovers_the_births_that_it_missed(rig: PumpRig
 async def test_replay_stream_still_captures_births_after_a_restart(rig: PumpRig) -> None:
     rig.broker.crash()
     assert rig.broker.router is not rig.router
-    assert rig.broker.router.streams.takes("host", "spBv1.0/g/NBIRTH/n")
+    assert rig.broker.router.port(StreamPort).takes("host", "spBv1.0/g/NBIRTH/n")
 
 
 async def test_releasing_all_messages_empties_the_stream(rig: PumpRig) -> None:
-    streams = rig.router.streams
+    streams = rig.router.port(StreamPort)
     streams.release("host", streams.end(), rig.broker.now)
     assert streams.retire("host", rig.broker.now)
 
@@ -261,7 +264,8 @@ async def test_dropped_queue_causes_one_rebirth_request_only_if_values_were_unre
 async def test_selected_node_counts_as_dead_after_ten_seconds_of_failing_writes(selection):
     rig = Stepped(nodes=(selection,))
     await rig.step(20_000)
-    rig.context.turn.router = Mock(wraps=rig.router, host=Mock(store_fails=lambda: True))
+    failing = {HostPort: Mock(store_fails=lambda: True)}
+    rig.context.turn.router = Mock(wraps=rig.router, port=port_lookup(failing, rig.router.port))
     assert [(await rig.step(ms))["nodes_alive"] for ms in (10_000, 250)] == [1, 0]
 
 

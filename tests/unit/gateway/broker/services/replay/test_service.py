@@ -6,6 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.replay import upstream
 from gateway.broker.services.replay.pump import Options, Pump
@@ -18,6 +20,7 @@ from gateway.common.util.log import Log
 from sparkplug.topic import NodeId
 from tests.property.sparkplug.model.peer import Peer
 from tests.support.core.memory import MemoryBroker
+from tests.support.core.ports import port_lookup
 from tests.support.sparkplug.spb_bytes import nbirth
 
 
@@ -48,8 +51,8 @@ class Rig:
         return list(self.replays._pumps.values())
 
     def local_state(self):
-        found = json.loads(self.broker.router.bridge.retained("spBv1.0/STATE/h"))
-        assert self.broker.router.bridge.retained("STATE/h") == (b"ONLINE" if found["online"] else b"OFFLINE")
+        found = json.loads(self.broker.router.port(BridgePort).retained("spBv1.0/STATE/h"))
+        assert self.broker.router.port(BridgePort).retained("STATE/h") == (b"ONLINE" if found["online"] else b"OFFLINE")
         return found["online"], found["timestamp"]
 
 
@@ -115,9 +118,8 @@ async def test_stand_in_goes_offline_when_it_can_no_longer_store(rig, end, is_di
         rig.configure()
     else:
         router = rig.broker.router
-        rig.context.turn.router = SimpleNamespace(
-            host=router.host, streams=router.streams, bridge=Mock(wraps=router.bridge, healthy=lambda: False)
-        )
+        unhealthy = {BridgePort: Mock(wraps=router.port(BridgePort), healthy=lambda: False)}
+        rig.context.turn.router = SimpleNamespace(port=port_lookup(unhealthy, router.port))
         rig.replays.configure(settings)
     assert rig.local_state() == (False, rig.context.utc())
 
@@ -150,7 +152,7 @@ async def test_replay_that_returns_continues_unless_its_queue_was_removed(rig, r
         rig.configure()
     [pump] = rig.configure(uplink())
     assert pump.checkpoints.next_bd_seq(NodeId("g", "e")) == bd_seq
-    assert broker.router.streams.takes("uplink/a", "spBv1.0/g/NDATA/e")
+    assert broker.router.port(StreamPort).takes("uplink/a", "spBv1.0/g/NDATA/e")
 
 
 @pytest.mark.parametrize("payload", [b"OFFLINE", b"nonsense"])

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.replay import edge_session, upstream
 from gateway.broker.services.replay.link import Link
 from gateway.broker.services.uplink.connect import DialError
@@ -172,7 +173,7 @@ async def test_only_a_fresh_command_for_this_node_is_passed_on_and_others_are_co
     rig.now, rig.upstream.sparkplug.commands = age_ms, allowed
     rig.receive(name, b"write", retain)
     view = rig.upstream.view()
-    assert rig.pump.context.turn.router.bridge.command.call_count == view["commands"] == passed
+    assert rig.pump.context.turn.router.port(BridgePort).command.call_count == view["commands"] == passed
     assert view["commands_dropped"] == 1 - passed
 
 
@@ -232,7 +233,7 @@ async def test_error_of_a_node_is_not_shown_once_it_is_connected_or_unwanted(rig
 
 
 async def test_command_that_the_node_cannot_get_is_counted_as_dropped(rig):
-    rig.pump.context.turn.router.bridge.command.return_value = False
+    rig.pump.context.turn.router.port(BridgePort).command.return_value = False
     rig.upstream.command(rig.node, topic("NCMD"), b"", 0)
     assert (rig.upstream.view()["commands"], rig.upstream.view()["commands_dropped"]) == (0, 1)
 
@@ -284,4 +285,4 @@ async def test_command_for_the_gateway_itself_never_reaches_the_node(rig, next_s
     rig.upstream.command(rig.node, topic("NCMD"), b"", 0)
     assert (rig.upstream.view()["commands"], rig.upstream.view()["commands_dropped"]) == counts
     assert rig.watch.try_next_address.called == (next_server and allowed)
-    rig.pump.context.turn.router.bridge.command.assert_not_called()
+    rig.pump.context.turn.router.port(BridgePort).command.assert_not_called()

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.core.model.outcomes import LATE_MS, Ended
-from gateway.broker.core.status.outcome_port import Subscriber
+from gateway.broker.features.outcome_port import Subscriber
 from gateway.broker.services.report.destinations import CAUGHT_UP_MS, REMOVAL_MS, TAKEN_MAX, Destinations
 from gateway.broker.services.report.records import Step
 from gateway.broker.services.report.state import Destination, OpenGap, Taken, pack, stored_destinations

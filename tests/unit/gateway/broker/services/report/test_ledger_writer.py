@@ -2,6 +2,7 @@
 
 import pytest
 
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.report import ledger_writer as module
 from gateway.common.base.acl import READ, Acl, Rule
 from tests.support.core.core_rig import session_of
@@ -44,8 +45,8 @@ def test_an_early_arrival_follows_the_clock_and_is_stored_while_its_queue_has_me
     site = ReportRig()
     site.collector().disconnect()
     site.put(count=int(is_queued))
-    site.b.router.outcomes.state.backdated[session_of(site.b, "historian").sid] = (5, 9)
+    site.b.router.port(OutcomePort).state.backdated[session_of(site.b, "historian").sid] = (5, 9)
     site.b.utc_offset_ms += 1000
     site.tick()
     site.restart()
-    assert list(site.b.router.outcomes.state.backdated.values()) == [(5, 1009)] * is_queued
+    assert list(site.b.router.port(OutcomePort).state.backdated.values()) == [(5, 1009)] * is_queued

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from gateway.broker.core.model.unset_clock import WAIT_MS
+from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.services.report.closures import Entry
 from gateway.broker.services.report.misdated import ERRORS_MAX, record_deliveries
 from gateway.broker.services.report.state import ClockError, Destination, State
@@ -184,7 +185,7 @@ async def test_polled_values_wait_for_the_clock(site, monkeypatch, raw_qos, is_m
     if raw_qos is not None:
         site.collector("raw", qos=raw_qos)
     site.recorder.polled_topics = site.recorder.undated_topics = ["line/plc"]
-    until = boottime_ms() + site.b.router.arrivals.clock_wait_ms(site.b.now)
+    until = boottime_ms() + site.b.router.port(ArrivalPort).clock_wait_ms(site.b.now)
     await BrokerLink(row_of("plc", "modbus://plc", ""), until).publish([Sample("t", 1, site.utc, GOOD, "")])
     site.wait(2000)
     assert times(collector) == []

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.report import sources, summary, witness
 from gateway.broker.services.report.archive import Archive
 from gateway.broker.services.report.closures import entry_of
@@ -177,7 +178,7 @@ def test_a_denied_publish_that_nobody_subscribes_to_does_not_count():
 
 
 def test_a_mappings_backlog_and_gaps_count_only_for_the_readers_of_its_output(site):
-    site.b.router.streams.open("mapping", ["cell/#"], 0, 0, site.b.now)
+    site.b.router.port(StreamPort).open("mapping", ["cell/#"], 0, 0, site.b.now)
     site.collector("plain", "cell/#")
     site.collector("host", "spBv1.0/#")
     site.put("cell/1")

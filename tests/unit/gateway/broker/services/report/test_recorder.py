@@ -4,6 +4,11 @@ import pytest
 
 from gateway.broker.core.model.outcomes import SOURCES_MAX
 from gateway.broker.core.model.sparkplug_nodes import BORN, DIED, FORGOTTEN, LEFT, Event, Node
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.dead_letter_port import DeadLetterPort
+from gateway.broker.features.engine_port import EnginePort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.broker.services.report.state import SAVE_MS
 from gateway.broker.services.report.summary import Declared, UnknownDestinationError
@@ -229,7 +234,7 @@ def test_a_requeued_dead_letter_is_pending_and_then_closes_its_gap():
     report = site.report(destination="up")
     assert gaps(report) == [("$uplink/up", "line/t", "refused", 1)] and report["gaps"][0]["dead_lettered"]
     assert totals(report, "$uplink/up") == {"dead_lettered": 1}
-    site.b.router.dead_letters.requeue("$dead/up", None, site.b.now)
+    site.b.router.port(DeadLetterPort).requeue("$dead/up", None, site.b.now)
     site.wait(3000)
     site.restart()
     assert site.report(last=at + MINUTE)["verdict"] == "pending"
@@ -243,7 +248,7 @@ def test_a_requeued_dead_letter_is_pending_and_then_closes_its_gap():
 @pytest.mark.parametrize("qos", [0, 1])
 def test_a_crash_is_a_gap_for_a_mapping_that_takes_qos_0(qos):
     site = ReportRig()
-    site.b.router.streams.open("mapping", ["line/#"], 0, 0, site.b.now)
+    site.b.router.port(StreamPort).open("mapping", ["line/#"], 0, 0, site.b.now)
     site.wait(MINUTE)
     site.put(qos=qos)
     site.wait(2000)
@@ -622,7 +627,7 @@ def test_a_denied_publish_is_acknowledged_only_once_a_crash_cannot_hide_it():
 @pytest.mark.parametrize("when", ["before", "open", "stopped"])
 def test_a_sequence_gap_has_the_times_of_the_corrected_clock(step_ms, when):
     def start():
-        return Bridge(site.b.router.bridge, list(site.b.store.bridge.items()), 0, site.recorder)
+        return Bridge(site.b.router.port(BridgePort), list(site.b.store.bridge.items()), 0, site.recorder)
 
     def step():
         site.b.utc_offset_ms += step_ms
@@ -697,7 +702,7 @@ def test_a_queue_that_is_dropped_just_after_the_first_start_moves_with_the_clock
 @pytest.mark.parametrize(("how", "cause"), [("reload", "acl"), ("restart", "acl"), ("expiry", "no_session")])
 def test_a_gap_includes_the_backlog_that_a_service_has_yet_to_publish_there(how, cause, filter):
     site = ReportRig(acl=acl())
-    site.b.router.streams.open("mapping", ["line/#"], 0, 0, site.b.now)
+    site.b.router.port(StreamPort).open("mapping", ["line/#"], 0, 0, site.b.now)
     site.collector(filter=filter, expiry=1800 if how == "expiry" else 10**8).disconnect()
     at = site.put()
     site.wait(HOUR)
@@ -829,7 +834,7 @@ def test_a_downtime_ends_where_the_last_step_of_the_clock_puts_the_start(steps, 
 
 def test_a_gap_of_the_engine_concerns_only_the_sessions_that_have_read_from_it():
     site = ReportRig(client_types=[ClientRule("app", "", True)])
-    site.b.router.engine.configure(True, ["#"], site.b.now)
+    site.b.router.port(EnginePort).configure(True, ["#"], site.b.now)
     site.collector("app")
     site.collector("plain")
     site.wait(2000)
@@ -932,7 +937,7 @@ def test_a_lapse_keeps_its_start_and_is_ended_only_by_its_own_watch():
 
 
 def test_retiring_a_machine_drops_only_its_own_interruptions(plant):
-    plant.b.router.outcomes.state.cut_off = {
+    plant.b.router.port(OutcomePort).state.cut_off = {
         "press": (["x"], 5),
         "old": (["a/press"], 5),
         "both": (["a/press", "a/oven"], 5),
@@ -945,7 +950,7 @@ def test_retiring_a_machine_drops_only_its_own_interruptions(plant):
 
 def test_open_interruptions_follow_the_clock_and_outlast_a_restart(plant):
     since = plant.utc
-    plant.b.router.outcomes.state.cut_off = {"press": (["a"], since)}
+    plant.b.router.port(OutcomePort).state.cut_off = {"press": (["a"], since)}
     plant.recorder.node_away("g/n", since)
     plant.recorder.set_lapses({("b", "silence"): since}, [])
     plant.b.utc_offset_ms += HOUR

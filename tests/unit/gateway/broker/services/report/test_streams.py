@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.broker.core.log import retention
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.mapping.reader import Reader
 from gateway.broker.services.replay.pump import Options, Pump
@@ -73,10 +74,10 @@ def by_hour(site, name):
 
 def limit(site, name, filters, max_bytes):
     """Drop the oldest messages of a stream, without letting time pass."""
-    site.b.router.streams.open(name, filters, max_bytes, 0, site.b.now)
+    site.b.router.port(StreamPort).open(name, filters, max_bytes, 0, site.b.now)
     retention.trim(core_of(site.b), site.b.now)
     site.b.pump()
-    assert site.b.router.streams.lost(name)
+    assert site.b.router.port(StreamPort).lost(name)
 
 
 def test_history_that_is_dropped_after_it_was_read_is_either_sent_or_a_gap():
@@ -135,13 +136,13 @@ def test_messages_that_are_mapped_late_count_in_the_hour_of_their_arrival(max_by
     assert by_hour(site, HOST) == {hours[0]: {"queued": 6}, hours[1]: {"queued": 3}}  # the first makes two births
     if max_bytes:
         limit(site, "host", ["spBv1.0/#"], max_bytes)
-    lost = site.b.router.streams.lost("host")
+    lost = site.b.router.port(StreamPort).lost("host")
     expected = {hours[0]: {"sent": 6 - lost} | ({"dropped": lost} if lost else {}), hours[1]: {"sent": 3}}
     host.available = True
     for seconds in (2, 20):  # before and after their release
         host.run(seconds)
         assert by_hour(site, HOST) == expected
-    assert not site.b.router.streams.queued("host")
+    assert not site.b.router.port(StreamPort).queued("host")
     assert site.report(last=(hours[0] + 1) * HOUR - 1, destination=HOST)["verdict"] == (
         "incomplete" if lost else "sent"
     )
@@ -161,7 +162,7 @@ def test_a_dropped_message_stays_in_doubt_for_the_lengthened_window_of_its_node(
     limit(site, "host", ["spBv1.0/#"], 100)
     host.run(30)
     node.rewind(True)
-    assert [gap["messages"] for gap in site.report()["gaps"]] == [site.b.router.streams.lost("host")]
+    assert [gap["messages"] for gap in site.report()["gaps"]] == [site.b.router.port(StreamPort).lost("host")]
 
 
 def test_a_deleted_replay_is_forgotten():
@@ -172,13 +173,13 @@ def test_a_deleted_replay_is_forgotten():
 
 def test_refused_messages_are_not_lost_after_a_crash():
     site = ReportRig()
-    site.b.router.streams.open("mapping", ["line/+"], 0, 0, site.b.now)
+    site.b.router.port(StreamPort).open("mapping", ["line/+"], 0, 0, site.b.now)
     site.put()
-    site.b.router.streams.refused("mapping", "line/t", site.utc, is_dead_letter=True)
+    site.b.router.port(StreamPort).refused("mapping", "line/t", site.utc, is_dead_letter=True)
     site.wait(70_000)
     site.restart()
     assert site.b.router.drops(core_of(site.b).sessions[MAPPING].sid) == {"refused": 1}
-    assert site.b.router.streams.lost("mapping") == 0
+    assert site.b.router.port(StreamPort).lost("mapping") == 0
 
 
 def test_a_mapped_node_counts_the_messages_of_its_machine_and_not_the_births_of_the_gateway():

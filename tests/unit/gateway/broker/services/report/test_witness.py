@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.services.report.records import Records, Step
 from gateway.broker.services.report.witness import (
     FILE,
@@ -94,7 +95,7 @@ def test_many_gaps_fit_into_one_page_and_damage_differs_from_absence(marks, tmp_
 def resumed(witness):
     """Return the marks of a database with the mark 5, and the list of the witnesses that they write."""
     written = []
-    marks = Marks(broker().router.outcomes, Mark(5, first=50), written.append)
+    marks = Marks(broker().router.port(OutcomePort), Mark(5, first=50), written.append)
     marks.resume(witness, 100)
     return marks, written
 

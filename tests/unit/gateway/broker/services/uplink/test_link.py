@@ -5,6 +5,8 @@ import asyncio
 import pytest
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.common.base.limits import Limits
 from gateway.common.base.uplink_config import CONNECTED, LOST, OUT, Rule, Uplink
@@ -21,14 +23,14 @@ class Transport(asyncio.Transport):
 
 def turn() -> Turn:
     loop = asyncio.get_running_loop()
-    router = Router(Limits(), None, 1000, 1)
+    router = Router(Limits(), None, 1000, 1, FEATURES)
     faults: list[Exception] = []
     return Turn(router, lambda: 2000, loop.call_soon, lambda now: None, lambda peer, error: faults.append(error))
 
 
 async def test_connect_packet_is_sent_once_the_transport_is_attached() -> None:
     made = turn()
-    port = made.router.uplinks
+    port = made.router.port(UplinkPort)
     port.configure([Uplink("up", [Rule(OUT, "#")])], "g1", 8, 2000)
     came: asyncio.Queue[Connect] = asyncio.Queue()
 

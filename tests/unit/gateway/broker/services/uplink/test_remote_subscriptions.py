@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.uplink.former_addresses import VISITS_MAX, place_of
 from gateway.broker.services.uplink.link import Link
 from gateway.broker.services.uplink.remote_subscriptions import RemoteSubscriptions
@@ -33,7 +34,7 @@ class Rig:
     def connect(self, address=0, present=True, expiry_s=-1, **login):
         """Return the filters that the uplink unsubscribes from."""
         link, ended = link_to(address, **login), []
-        self.site.turn.router.uplinks.unsubscribe = lambda name, filters, now: ended.extend(filters)
+        self.site.turn.router.port(UplinkPort).unsubscribe = lambda name, filters, now: ended.extend(filters)
         event = Event(link.login, CONNECTED)
         event.present, event.expiry_s = present, expiry_s
         self.subscriptions.connected(link, event, 0)

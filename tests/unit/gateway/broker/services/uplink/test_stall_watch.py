@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.uplink.health import Traffic
 from gateway.broker.services.uplink.link import Link
 from gateway.broker.services.uplink.stall_watch import StallWatch
@@ -51,7 +52,7 @@ def test_only_a_heartbeat_of_this_process_ends_a_stall():
     rig.is_stalled_at(0)
     rig.watch.on_beat(rig.link, b"earlier 1")
     assert rig.is_stalled_at(10_000)
-    rig.watch.on_beat(rig.link, rig.site.turn.router.uplinks.beat.call_args.args[1])
+    rig.watch.on_beat(rig.link, rig.site.turn.router.port(UplinkPort).beat.call_args.args[1])
     assert not rig.is_stalled_at(11_000)
 
 

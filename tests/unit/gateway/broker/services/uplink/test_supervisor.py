@@ -13,6 +13,8 @@ from unittest.mock import Mock, call
 import pytest
 import trustme
 
+from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.uplink import state_machine
 from gateway.broker.services.uplink.health import Traffic
 from gateway.broker.services.uplink.saved_state import FILE, SavedState
@@ -206,7 +208,7 @@ async def test_messages_are_forwarded_to_the_remote_broker() -> None:
     async with FakeRemote() as remote, gateway() as here:
         here.begin([f"mqtt://127.0.0.1:{remote.port}"], heartbeat=0)
         await here.is_in(state_machine.CONNECTED)
-        here.router.bridge.publish("t/1", b"x", 1, False, here.now())
+        here.router.port(BridgePort).publish("t/1", b"x", 1, False, here.now())
         here.turn.touch()
         await here.until(lambda: remote.publishes, "the message")
         packet = remote.publishes[0]
@@ -221,7 +223,7 @@ async def test_uplink_connects_and_reconnects_over_a_websocket(ca: trustme.CA, t
         keys: dict[str, Any] = {"ca": str(tmp_path / "ca.pem")} if secure else {}
         here.begin([f"{scheme}://localhost:{remote.port}/mqtt"], **keys)
         await here.is_in(state_machine.FORWARDING)
-        here.router.bridge.publish("t/1", b"x" * 100_000, 1, False, here.now())
+        here.router.port(BridgePort).publish("t/1", b"x" * 100_000, 1, False, here.now())
         here.turn.touch()
         await here.until(lambda: remote.publishes[-1].topic == b"t/1", "the message")
         remote.cut()
@@ -251,7 +253,7 @@ class Scripted:
         self.site.turn.now, self.site.turn.touch, self.port = (
             lambda: self.now,
             lambda: None,
-            self.site.turn.router.uplinks,
+            self.site.turn.router.port(UplinkPort),
         )
         self.activity, self.counters = Activity(pongs=1), {"acknowledged": 0}
         self.port.configure_mock(activity=lambda _: self.activity, row=lambda *_: self.counters, beat=lambda *_: False)
@@ -293,7 +295,7 @@ class Scripted:
         return [row[key] for key in keys]
 
     def published(self):
-        return [sent.args[:2] for sent in self.site.turn.router.bridge.publish.call_args_list]
+        return [sent.args[:2] for sent in self.site.turn.router.port(BridgePort).publish.call_args_list]
 
 
 @pytest.fixture

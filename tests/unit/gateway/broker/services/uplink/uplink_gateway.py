@@ -6,6 +6,8 @@ from collections.abc import Callable
 from typing import Any
 
 from gateway.broker.core.router import Router
+from gateway.broker.features.builtin import FEATURES
+from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.uplink.core_config import uplink_of
 from gateway.broker.services.uplink.site import Site
@@ -25,7 +27,7 @@ class Gateway:
         self.text = io.StringIO()
         self.log = Log(self.text, "debug")
         self.faults: list[Exception] = []
-        self.router = Router(Limits(), None, self.now(), 1)
+        self.router = Router(Limits(), None, self.now(), 1, FEATURES)
         self.turn = Turn(self.router, self.now, loop.call_soon, self.after, lambda _, e: self.faults.append(e))
         self.site: Site
         self.supervisor: Supervisor | None = None
@@ -40,14 +42,14 @@ class Gateway:
 
     def after(self, now: int) -> None:
         self.commit(now)
-        for event in self.router.uplinks.take_events():
+        for event in self.router.port(UplinkPort).take_events():
             assert self.supervisor is not None
             self.supervisor.on_event(event)
 
     def begin(self, addresses: list[str], paused: bool = False, **keys: Any) -> Supervisor:
         rules = [{"direction": "out", "filter": "t/#"}]
         row = parsed({"name": "u", "addresses": addresses, "rules": rules, "status_topics": "local", **keys}, "")
-        self.router.uplinks.configure([uplink_of(row)], "gw", 8, self.now())
+        self.router.port(UplinkPort).configure([uplink_of(row)], "gw", 8, self.now())
         self.supervisor = Supervisor(row, self.site, paused)
         self.supervisor.start()
         return self.supervisor

@@ -1,0 +1,91 @@
+"""The broker's ``Converter``. core/model/converter.py says when the core calls each method."""
+
+from typing import final
+
+from mypy_extensions import i64
+
+from gateway.broker.core.model.backlog import Delivery
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.converter import Converter
+from gateway.broker.core.model.message import Message
+from gateway.broker.core.model.session import Connection, Route, Session
+from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, Source
+from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.features.conversion import (
+    clock_wait,
+    continuity,
+    plain_values,
+    point_limit,
+    sparkplug_births,
+    sparkplug_values,
+    stamping,
+    ties,
+    undefined_metrics,
+)
+from gateway.broker.features.conversion.state import conversion_of
+from gateway.common.base.store_batch import Snapshot
+
+
+@final
+class ValueConverter(Converter):
+    def __init__(self, core: Core) -> None:
+        self._core = core
+        self._state = conversion_of(core)
+
+    def restore(self, snapshot: Snapshot, now: int) -> None:
+        ties.restore(self._core, snapshot, now)
+
+    def configure(self, now: i64) -> None:
+        ties.configure_exact_times(self._core, self._core.nodes.utc_exact, now)
+
+    def decides_for(self, uplink_id: str) -> bool:
+        return self._state.exact_times.is_on(uplink_id)
+
+    def decide(self, connection: Connection | None, route: Route, message: Message, dup: bool, now: i64) -> None:
+        ties.decide_ties(self._core, connection, route, message, dup, now)
+
+    def must_queue(self, connection: Connection, message: Message, now: i64) -> bool:
+        return plain_values.must_queue(self._core, connection, message, now)
+
+    def is_large(self, connection: Connection, message: Message) -> bool:
+        return plain_values.is_large(connection, message)
+
+    def must_await_clock(self, connection: Connection, message: Message) -> bool:
+        return clock_wait.must_await_clock(self._core, connection, message)
+
+    def must_await_birth(self, session: Session, message: Message, now: i64) -> bool:
+        return sparkplug_values.must_await_birth(self._core, session, message, now)
+
+    def is_converting(self, session: Session, connection: Connection, delivery: Delivery, now: i64) -> bool:
+        return plain_values.is_converting(self._core, session, connection, delivery, now)
+
+    def converted(self, connection: Connection, delivery: Delivery, now: i64) -> list[Delivery | None]:
+        return stamping.variants(self._core, connection, delivery, now)
+
+    def note_omission(self, connection: Connection, delivery: Delivery) -> None:
+        stamping.note_omission(self._core, connection, delivery)
+
+    def first_part(self, session: Session, connection: Connection, delivery: Delivery, lines: Delivery) -> Delivery:
+        return point_limit.first_part(session, connection, delivery, lines)
+
+    def check_live_data(self, source: Source, payload: bytes, now: i64) -> None:
+        undefined_metrics.check_live_data(self._core, source, payload, now)
+
+    def check_late_data(self, source: Source, payload: bytes) -> None:
+        continuity.check_aliases(self._core, source, payload)
+
+    def awaits_birth(self, message: Message, now: i64) -> bool:
+        return sparkplug_births.awaits_birth(self._core, message, now)
+
+    def births_of(self, message: Message) -> list[KnownBirth]:
+        return sparkplug_births.births_of(self._core, message)
+
+    def add_births(self, message: Unnamed) -> None:
+        sparkplug_births.add_births(self._core, None, message)
+
+    def definitions_for(self, message: Unnamed) -> bytes:
+        excerpt = self._state.naming.excerpt
+        return b"" if excerpt is None else excerpt(message)
+
+    def forget_birth(self, birth: Birth) -> None:
+        self._state.naming.forget(birth)

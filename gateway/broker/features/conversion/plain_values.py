@@ -1,0 +1,231 @@
+"""Convert messages for a receiver of values, without holding up the other clients.
+
+A connection may do STEP_WORK of conversion at one time. Its queue then waits for the next tick, a millisecond later.
+A large message is converted in such steps while it is at the head of the queue, and sent when that is complete.
+
+A sender asks ``must_queue`` before it bypasses the queue, and ``is_converting`` before it takes the queue's head.
+``converted`` then finishes the work whatever the budget is. Whoever makes a message wait must call
+``Core.resume_soon``, since no acknowledgement may come to wake the session.
+
+Receivers share their readings of a payload, so the key in ``plain_reading`` must hold everything that affects the
+result. ``arrived`` is UTC ms, or 0 if it is unknown; ``now`` is monotonic ms.
+"""
+
+from typing import Final, cast
+
+from mypy_extensions import i64
+
+from gateway.broker.core.log.arrival import time_for_sending
+from gateway.broker.core.model.backlog import Delivery
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Message
+from gateway.broker.core.model.session import Connection, Session
+from gateway.broker.features.conversion.sparkplug_values import read_sparkplug
+from gateway.broker.features.conversion.state import conversion_of
+from gateway.common.base.carried_decisions import ties_in
+from gateway.common.base.stamp import LINE_VALUES, is_sparkplug
+from gateway.common.base.value_options import Options
+from gateway.values.checksum_ties import Origin
+from gateway.values.conversion import Conversion
+from gateway.values.forms import ChecksumPoints, ExactPoints, Points
+from gateway.values.model import STEP_WORK, SteppedReading
+from gateway.values.reader import Reading
+from gateway.values.ties.rules import Numbering
+
+LARGE_BYTES: Final = 2048  # a smaller payload is converted at once
+UNSENT_MAX: Final = 2  # conversions per connection; a message of a higher priority may overtake one
+
+
+def is_plain_data(core: Core, connection: Connection, message: Message) -> bool:
+    """Tell whether a payload is read as plain (not Sparkplug) values. An empty one only clears a retained message."""
+    if not message.payload or is_sparkplug(message.topic):
+        return False
+    prefix = core.limits.decoded_prefix
+    return (
+        connection.stamping.stamp.place == LINE_VALUES
+        or not prefix
+        or not message.topic.startswith(prefix.encode() + b"/")
+    )
+
+
+def must_queue(core: Core, connection: Connection, message: Message, now: i64) -> bool:
+    """Tell whether a message must go through the queue, which converts in steps."""
+    return (
+        connection.stamping.enabled
+        and connection.stamping.stamp.values is not None
+        and (is_large(connection, message) or _work_left(core, connection, now) <= 0)
+    )
+
+
+def names_metrics(connection: Connection, message: Message) -> bool:
+    """Tell whether a message is delivered as Sparkplug values."""
+    return (
+        connection.stamping.stamp.sparkplug
+        and len(message.payload) > 0
+        and message.topic.startswith((b"spBv1.0/", b"STATE/"))
+    )
+
+
+def is_large(connection: Connection, message: Message) -> bool:
+    return len(message.payload) > LARGE_BYTES and (
+        names_metrics(connection, message) or not is_sparkplug(message.topic)
+    )
+
+
+def is_converting(core: Core, session: Session, connection: Connection, delivery: Delivery, now: i64) -> bool:
+    """Work on the delivery that is next, and tell whether it must still wait. A tick then tries again."""
+    if not connection.stamping.enabled:
+        return False
+    receiver_options = connection.stamping.stamp.values
+    if receiver_options is None:
+        return False
+    message = delivery.message
+    work_left = _work_left(core, connection, now)
+    if work_left > 0:
+        if not is_large(connection, message):
+            return False
+        if not names_metrics(connection, message) and not is_plain_data(core, connection, message):
+            return False
+        if message.clock_state == NO_TIME and message.offset == 0:
+            core.arrivals.date(message, now)
+        utc_ms, clock = time_for_sending(core, delivery.backlog, message)
+        conversion = _take_or_begin(
+            core, connection, message, receiver_options, 0 if clock == UNDATED else utc_ms, clock == SYNCHRONISED
+        )
+        unsent = connection.stamping.conversions
+        if len(unsent) >= UNSENT_MAX:
+            del unsent[next(iter(unsent))]
+        unsent[message] = conversion
+        if _advance(core, connection, conversion, work_left, now):
+            return False
+    core.resume_soon(session, now)
+    return True
+
+
+def converted(
+    core: Core,
+    connection: Connection,
+    message: Message,
+    receiver_options: Options,
+    arrived: int,
+    synchronised: bool,
+    now: i64,
+) -> Conversion:
+    """Return the complete conversion of a message that is being sent."""
+    conversion = _take_or_begin(core, connection, message, receiver_options, arrived, synchronised)
+    while not _advance(core, connection, conversion, STEP_WORK, now):
+        pass
+    if not names_metrics(connection, message):
+        conversion_of(core).value_samples.offer(
+            message.topic.decode(), message.payload, arrived, synchronised, receiver_options, now, conversion.error
+        )
+    return conversion
+
+
+def points_for(core: Core, connection: Connection, message: Message, arrived: int) -> Points:
+    """Prepare a message's line protocol, with the nanoseconds that tell readings of one millisecond apart."""
+    session = connection.session
+    original = message.original()
+    state = conversion_of(core)
+    state.exact_times.latest_arrival = max(state.exact_times.latest_arrival, arrived)
+    if state.exact_times.applies(connection.stamping.stamp.receiver, arrived):
+        numbering = Numbering(state.exact_times.memory, original.offset, arrived, is_arriving=False)
+        return ExactPoints(ties_in(message.props), numbering)
+    return ChecksumPoints(
+        message.serial(),
+        state.checksum_ties,
+        Origin("" if session is None else session.client_id, original.offset, arrived, original.is_resent),
+        names_metrics(connection, message),
+    )
+
+
+def save_ties(core: Core, now: i64) -> None:
+    state = conversion_of(core)
+    if state.checksum_ties.unsaved:
+        _put_rows(core, state.checksum_ties.take_rows(), now)
+    if state.exact_times.memory.unsaved:
+        state.exact_times.rows_saved_at_delivery += 1
+        save_numbered_readings(core, now)
+
+
+def save_numbered_readings(core: Core, now: i64) -> None:
+    _put_rows(core, conversion_of(core).exact_times.saved_rows.take_changes(), now)
+
+
+def _put_rows(core: Core, rows: dict[str, bytes | None], now: i64) -> None:
+    for key, data in rows.items():
+        core.open_commit.put_state_row(key, data, 0 if data is None else len(data))
+    core.commit_lazily(now)
+
+
+def spend(connection: Connection, work: int, now: i64) -> None:
+    """Count conversion work against the connection's budget for this millisecond."""
+    if connection.stamping.worked_at != now:
+        connection.stamping.worked_at = now
+        connection.stamping.work = 0
+    connection.stamping.work += work
+
+
+def _work_left(core: Core, connection: Connection, now: i64) -> int:
+    """Return the work left in this step.
+
+    A step takes more than a millisecond, so without waiting for the tick, every event would begin another.
+    """
+    session = connection.session
+    awaits_tick = connection.stamping.work >= STEP_WORK and session is not None and session in core.periodic.resume_at
+    return STEP_WORK - connection.stamping.work if awaits_tick or connection.stamping.worked_at == now else STEP_WORK
+
+
+def _advance(core: Core, connection: Connection, conversion: Conversion, work: int, now: i64) -> bool:
+    before = conversion.work
+    is_complete = conversion.advance(work)
+    save_ties(core, now)
+    spend(connection, conversion.work - before, now)
+    conversion_of(core).shared_readings.count(conversion.work - before)
+    return is_complete
+
+
+def _take_or_begin(
+    core: Core, connection: Connection, message: Message, receiver_options: Options, arrived: int, synchronised: bool
+) -> Conversion:
+    """Take the conversion that was begun, unless a correction has outdated it, or else begin one."""
+    topic = message.topic.decode()
+    session = connection.session
+    permissions = None if session is None else session.permissions
+    is_named = names_metrics(connection, message)
+    options = core.limits.source_options.for_topic(topic, receiver_options)
+    if connection.stamping.conversions and message in connection.stamping.conversions:
+        begun = cast(Conversion, connection.stamping.conversions.pop(message))
+        has_same_time = begun.arrived == arrived and begun.synchronised == synchronised
+        if has_same_time and begun.options == options and begun.rights is permissions:
+            return begun
+    points = points_for(core, connection, message, arrived) if connection.stamping.stamp.place == LINE_VALUES else None
+    if is_named and session is not None:
+        reading = read_sparkplug(core, session, message, arrived, synchronised, options)
+    else:
+        is_named = False
+        reading = plain_reading(core, topic, message.payload, arrived, synchronised, options)
+    conversion = Conversion(
+        topic,
+        message.payload,
+        arrived=arrived,
+        synchronised=synchronised,
+        options=options,
+        points=points,
+        reading=reading,
+        is_sparkplug=is_named,
+    )
+    conversion.rights = permissions
+    return conversion
+
+
+def plain_reading(
+    core: Core, topic: str, payload: bytes, arrived: int, synchronised: bool, options: Options
+) -> SteppedReading:
+    inputs: object = (topic, payload, arrived, synchronised, options)
+    state = conversion_of(core)
+    reading = state.shared_readings.find(inputs)
+    if reading is None:
+        reading = Reading(topic, payload, arrived, synchronised, options)
+        state.shared_readings.add(inputs, reading, len(topic) + len(payload))
+    return reading

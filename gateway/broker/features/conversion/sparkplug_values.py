@@ -1,0 +1,218 @@
+"""Turn a queued Sparkplug message into values, named by the birth of its time.
+
+Scalar metrics that the birth in force defines are read here, in compiled code. Late backlogs, templates, arrays and
+faulty payloads go to the interpreter (services/nodes/interpreter.py). See docs/design/sparkplug.md.
+
+plain_values.py calls ``read_sparkplug`` at delivery, and advances the reading in steps. The fast reader is used only if
+exactly one birth can apply, since a wrong one would misname values. Both readers must give the same values, and
+``_apply_denials`` must follow either.
+
+For a late message, which is from a node's backlog, ``origin`` tells which births could define it: CURRENT only the
+current one, UNKNOWN whichever its timestamp shows, and from UNSURE on perhaps one that has yet to arrive. ``arrived``
+is UTC ms, or 0 if it is unknown.
+"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.message import Message
+from gateway.broker.core.model.session import Session
+from gateway.broker.core.model.sparkplug_nodes import DBIRTH, DDATA, NBIRTH, Birth, Source, parse
+from gateway.broker.core.model.unnamed import Unnamed
+from gateway.broker.features.conversion.sparkplug_births import (
+    add_births,
+    awaits_birth,
+    birth_in_force,
+    describe,
+    follows_current_birth,
+    is_hidden,
+    note_birth,
+)
+from gateway.broker.features.conversion.state import conversion_of
+from gateway.common.base.acl import covers
+from gateway.common.base.decoded_topics import source_topic
+from gateway.common.base.ingest_properties import UNKNOWN, is_late
+from gateway.common.base.topics import overlap
+from gateway.common.base.value_options import Options
+from gateway.values.model import STEP_WORK, Result, SteppedReading, Value
+from gateway.values.shared_readings import BYTES_PER_WORK
+from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
+from gateway.values.times import Clock
+
+BIRTH_POLL_MS: Final = 250
+
+
+def read_sparkplug(
+    core: Core, session: Session | None, queued_message: Message, arrived: int, synchronised: bool, options: Options
+) -> SteppedReading:
+    """Begin to read the values that the session may read. The result's ``error`` says why any others are missing.
+
+    Deaths, commands and STATE have no values. Without a session, no ACL applies.
+    """
+    topic = queued_message.topic.decode()
+    source = core.nodes.sources.get(topic)
+    found = parse(topic) if source is None else (source.kind, source.node.group, source.node.edge, source.device)
+    if found is None:
+        is_state = topic.startswith(("spBv1.0/STATE/", "STATE/"))
+        return NoValues("" if is_state else "the topic is no valid Sparkplug topic")
+    kind, group, edge, device = found
+    if kind > DDATA:  # a death or a command
+        return NoValues("")
+    limits = core.limits
+    base = source_topic(limits.series_prefix, group, edge, device or None)
+    layout = Layout(base, limits.series_per_metric, limits.max_topic_levels)
+    message = describe(core, queued_message, arrived)
+    reading = MetricReading(core, session, message, layout, arrived, synchronised, options)
+    reading.is_historical = is_late(queued_message.ingest_flags) and (
+        queued_message.is_copy or message.origin != UNKNOWN
+    )
+    definitions = _certain_definitions(core, session, message, kind, device, layout)
+    state = conversion_of(core)
+    if definitions is not None:
+        inputs: object = (
+            queued_message.payload,
+            definitions,
+            message.received,
+            arrived,
+            synchronised,
+            options,
+            reading.is_historical,
+        )
+        shared = state.shared_readings.find(inputs)
+        if isinstance(shared, UsualReader):
+            reading.usual = shared
+        else:
+            usual = UsualReader(queued_message.payload, definitions, message.received, arrived, synchronised, options)
+            state.shared_readings.add(inputs, usual, len(queued_message.payload))
+            reading.usual = usual
+    return reading
+
+
+@final
+class NoValues(SteppedReading):
+    def __init__(self, error: str) -> None:
+        super().__init__()
+        self.result.error = error
+
+    def advance(self, work: int = STEP_WORK) -> bool:
+        return True
+
+
+@final
+class MetricReading(SteppedReading):
+    """Reads with ``usual`` in steps. Without it, or if it fails, the interpreter reads the message at once.
+
+    Other receivers may share ``usual``, so what depends on the session goes only into this reading's own result.
+    """
+
+    def __init__(
+        self,
+        core: Core,
+        session: Session | None,
+        message: Unnamed,
+        layout: Layout,
+        arrived: int,
+        synchronised: bool,
+        options: Options,
+    ) -> None:
+        super().__init__()
+        self.usual: UsualReader | None = None
+        self.is_historical: bool = False
+        self._core = core
+        self._session = session
+        self._message = message
+        self._layout = layout
+        self._arrived = arrived
+        self._synchronised = synchronised
+        self._options = options
+
+    def advance(self, work: int = STEP_WORK) -> bool:
+        usual = self.usual
+        if usual is not None:
+            before = usual.result.work
+            is_read = usual.advance(work)
+            self.result.work += usual.result.work - before
+            if not is_read:
+                return False
+        if usual is not None and not usual.has_failed:
+            self.result.values = usual.result.values
+            self.result.rejected_times = usual.result.rejected_times
+        else:
+            spent = self.result.work
+            self.result = Result()
+            self.result.work = spent
+            clock = Clock(self._arrived, self._synchronised, self._options, self.result)
+            _decode_in_full(self._core, self._session, self._message, self._layout, clock, self.result)
+        for value in self.result.values:
+            value.time = value.time or self._arrived
+            value.historical = value.historical or self.is_historical
+        _apply_denials(self._session, self._layout.base, self.result)
+        return True
+
+
+def must_await_birth(core: Core, session: Session, message: Message, now: i64) -> bool:
+    """Tell whether a late message must wait for a birth that may be about to arrive. A tick then tries again."""
+    if not awaits_birth(core, message, now):
+        return False
+    core.periodic.resume_at[session] = now + BIRTH_POLL_MS
+    core.wake(now + BIRTH_POLL_MS)
+    return True
+
+
+def _certain_definitions(
+    core: Core, session: Session | None, message: Unnamed, kind: int, device: str, layout: Layout
+) -> Definitions | None:
+    """Return the definitions of the birth that names a message, if no other birth can apply."""
+    node = message.node
+    source: Source | None = None if node is None else node.birth_sources.get(device)
+    if kind == NBIRTH or kind == DBIRTH:
+        if session is not None and source is not None and not message.late:
+            note_birth(core, session, source, Birth(message.offset, message.received, message.payload))
+        return Definitions(message.payload, kind == NBIRTH, layout)
+    if is_hidden(session, message.topic):
+        return None
+    carried = message.definitions
+    if carried is not None:
+        return Definitions(carried, not device, layout)
+    if source is None or not follows_current_birth(message):
+        return None
+    birth = birth_in_force(core, session, source, message.offset)
+    if birth is None:
+        return None
+    state = conversion_of(core)
+    definitions = state.naming.definitions_of(birth, core.limits)
+    if definitions is None:
+        definitions = Definitions(birth.payload, not device, layout)
+        state.naming.remember(birth, definitions)
+        state.shared_readings.count(definitions.size // BYTES_PER_WORK)  # readings hold them after the cache drops them
+    return definitions
+
+
+def _decode_in_full(
+    core: Core, session: Session | None, message: Unnamed, layout: Layout, clock: Clock, result: Result
+) -> None:
+    decode = conversion_of(core).naming.decode
+    if decode is None:
+        result.error = "the Sparkplug decoder is not running"
+        return
+    add_births(core, session, message)
+    named = decode(message)
+    read_rows(named.rows, layout, clock, result)
+    result.error = named.fault or result.error
+
+
+def _apply_denials(session: Session | None, base: str, result: Result) -> None:
+    """Leave out the values whose decoded topics the ACL denies, and the payload that could contain such a value."""
+    permissions = None if session is None else session.permissions
+    if permissions is None or not permissions.unreadable:
+        return
+    denials = [denied for denied in permissions.unreadable if overlap(denied, base + "/#")]
+    if denials:
+        result.values = [value for value in result.values if not _is_denied(value, denials)]
+        result.withholds_payload = True
+
+
+def _is_denied(value: Value, denials: list[str]) -> bool:
+    return any(covers(denied, value.topic) for denied in denials)

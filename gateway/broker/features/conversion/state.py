@@ -1,0 +1,24 @@
+"""What the converter remembers between messages. The state of one connection is in ``connection.stamping``."""
+
+from typing import final
+
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.features.conversion.exact_times import ExactTimes
+from gateway.broker.features.conversion.metric_naming import MetricNaming
+from gateway.values.checksum_ties import ChecksumTies
+from gateway.values.samples import Samples
+from gateway.values.shared_readings import SharedReadings
+
+
+@final
+class ConversionState:
+    def __init__(self) -> None:
+        self.naming = MetricNaming()  # names Sparkplug metrics for destinations of values
+        self.shared_readings = SharedReadings()  # of the last messages, for several destinations of values
+        self.checksum_ties = ChecksumTies()  # for receivers without exact times
+        self.exact_times = ExactTimes()
+        self.value_samples = Samples()  # a recent message of each topic, for doctor and the alarms
+
+
+def conversion_of(core: Core) -> ConversionState:
+    return core.state(ConversionState)

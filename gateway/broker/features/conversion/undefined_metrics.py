@@ -1,0 +1,81 @@
+"""Notice at arrival that a node sends a metric which its current births lack.
+
+Such values cannot be named, and only a rebirth ends that. A destination that is away would notice too late.
+
+The ingest calls ``check_live_data`` for each live data message that is stored. The node service collects
+``core.nodes.undefined`` once a second, and asks once for each label. The full decoder reports the same metrics again at
+delivery, so the labels here must equal its own, or the node is asked twice. Compressed payloads are left to it.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.sparkplug_nodes import Birth, Source
+from gateway.broker.features.conversion.state import conversion_of
+from gateway.values.sparkplug_wire import ABSENT, Cursor, UnusualError
+
+LABELS_MAX: Final = 4096  # that wait for the node service; a later message reports the others
+REREAD_MS: Final = 10_000  # a birth that the cache has no room for is read at most so often
+_SESSION_METRICS: Final = ("bdSeq", "Node Control/Rebirth")  # they need no definition
+
+
+def check_live_data(core: Core, source: Source, payload: bytes, now: i64) -> None:
+    """Check an NDATA or DDATA message, before it takes the next log offset."""
+    birth_source = source.node.birth_sources.get(source.device)
+    if birth_source is None or len(birth_source.births) == 0:
+        _note(core, source, "")
+        return
+    birth = birth_source.births[-1]
+    defined = conversion_of(core).naming.metric_keys_of(birth)
+    try:
+        if defined is None and now >= birth.may_reread_at:
+            birth.may_reread_at = now + REREAD_MS
+            defined = metric_keys(core, birth)
+        if defined is not None and len(defined) > 0:  # a compressed birth shows no metrics
+            _check_metrics(core, source, payload, defined)
+    except UnusualError:
+        return  # the readers report a payload that cannot be decoded
+
+
+def _check_metrics(core: Core, source: Source, payload: bytes, defined: set[int]) -> None:
+    metric = Cursor(payload)
+    while metric.next_metric():
+        if metric.alias != ABSENT and metric.alias in defined:
+            continue
+        if metric.has_name():
+            if metric.datatype != 0:
+                continue  # it describes itself, so its value is not lost
+            name = metric.name()
+            if _name_key(name) not in defined and name not in _SESSION_METRICS:
+                _note(core, source, "metric " + repr(name)[:80])
+        elif metric.alias != ABSENT:
+            _note(core, source, f"alias {metric.alias}")
+
+
+def _note(core: Core, source: Source, metric_label: str) -> None:
+    """An empty label stands for the whole node or device."""
+    if len(core.nodes.undefined) < LABELS_MAX:
+        core.nodes.undefined[source.node.key, f"{source.device}/{metric_label}"] = core.log.next_offset
+
+
+def metric_keys(core: Core, birth: Birth) -> set[int]:
+    """Return a birth's aliases, and a negative number for each of its names. Raises UnusualError."""
+    state = conversion_of(core)
+    cached = state.naming.metric_keys_of(birth)
+    if cached is not None:
+        return cached
+    keys: set[int] = set()
+    metric = Cursor(birth.payload)
+    while metric.next_metric():
+        keys.add(_name_key(metric.name()))
+        if metric.alias != ABSENT:
+            keys.add(metric.alias)
+    state.naming.remember_metric_keys(birth, keys)
+    return keys
+
+
+def _name_key(name: str) -> int:
+    """Return a number below ABSENT, and so below every alias. It takes less RAM than the name."""
+    return ABSENT - 1 - (hash(name) & 0xFFFF_FFFF_FFFF)

@@ -1,0 +1,257 @@
+"""A receiver with exact times gets each reading at its millisecond, with the tie that was decided at its arrival."""
+
+import json
+
+import pytest
+
+from gateway.broker.core.model.history_record import NEAR_MS
+from gateway.broker.core.routing.history_intake import take_records
+from gateway.broker.core.routing.route_cache import route_of
+from gateway.broker.features.conversion import exact_times, ties
+from gateway.broker.features.conversion.state import conversion_of
+from gateway.broker.features.conversion.ties import decide_ties
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.common.base.carried_decisions import SUPPORTS_DECISIONS
+from gateway.common.base.limits import Collector
+from gateway.common.base.stamp import line_values
+from gateway.common.base.store_batch import FROM_BACKUP
+from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions
+from gateway.manage.doctor.doubts import check_ties
+from gateway.values.model import GOOD, Value
+from gateway.values.ties.carried import pack_ties
+from gateway.values.ties.memory import TieMemory
+from tests.support.core.core_rig import broker, connect, core_of
+from tests.support.sparkplug.messages import T0, data, metric, nbirth
+from tests.support.sparkplug.value_rig import install
+from tests.unit.gateway.broker.core.known_state import START, dated_message
+
+STOPPED = T0 - 3_600_000
+
+
+def declared(is_exact):
+    return [Collector("db", "db", (), stamp=line_values(DEFAULTS, "db", is_exact))]
+
+
+class Plant:
+    def __init__(self, is_exact=True, **limits):
+        self.b = b = broker(declared=declared(is_exact), **limits)
+        b.utc_offset_ms, b.era, b.stores_times = T0 - b.now, "boot 1", True
+        self.restart()
+        collector = self.collector()
+        collector.subscribe("#", qos=1)
+        collector.disconnect()
+
+    def restart(self):
+        self.b.crash()
+        install(self.b)
+        self.plc = connect(self.b, "plc", clean=True, expiry=0)
+
+    def collector(self):
+        return connect(self.b, "db", expiry=10**6)
+
+    def send(self, *states, time=STOPPED, **options):
+        for state in states:
+            self.plc.put("press", json.dumps({"state": state, "timestamp": time}).encode(), **options)
+            self.b.advance(5)
+
+    def keys(self):
+        collector = self.collector()
+        lines = b"".join(packet.payload for packet in collector.take_all()).splitlines()
+        collector.disconnect()
+        return [divmod(int(line.split()[-1]), 10**6) for line in lines]
+
+    def ties(self):
+        return [tie for _, tie in self.keys()]
+
+
+def test_the_tags_of_a_message_have_exactly_its_time():
+    plant = Plant()
+    plant.plc.put("meter", json.dumps({"volts": 230, "amperes": 4, "timestamp": T0 - 7}).encode())
+    assert plant.keys() == [(T0 - 7, 0)] * 2
+
+
+def test_undated_readings_of_one_millisecond_count_up_even_if_they_are_equal():
+    plant = Plant()
+    for _ in range(3):
+        plant.plc.put("pulse", b"1")
+    now = plant.b.now + plant.b.utc_offset_ms
+    plant.restart()
+    assert plant.keys() == [(now, 0), (now, 1), (now, 2)]
+
+
+def test_a_stopped_clock_counts_on_after_a_crash():
+    plant = Plant()
+    plant.send(0, 1, 0)
+    plant.restart()
+    plant.send(0, 1)
+    assert plant.keys() == [(STOPPED, tie) for tie in (0, 1, 2, 2, 3)]
+
+
+@pytest.mark.parametrize("crashes_again", [False, True])
+def test_a_stopped_clock_skips_ahead_after_a_restore_and_queued_readings_keep_their_ties(crashes_again):
+    plant = Plant()
+    plant.send(0, 1, 2)
+    plant.b.store.meta[FROM_BACKUP] = 1
+    plant.restart()
+    plant.b.store.meta[FROM_BACKUP] = 0
+    if crashes_again:
+        plant.plc.put("other", b"")  # causes a commit
+        plant.restart()
+    plant.send(2, 3, 4)
+    assert plant.ties() == [0, 1, 2, 2, 500_002, 500_003]
+
+
+def test_sparkplug_is_numbered_by_name_across_a_change_of_aliases():
+    plant = Plant()
+    for alias, first in ((1, 10), (2, 20)):
+        plant.plc.put(*nbirth(T0, bd_seq=alias, metrics=[metric("Force", alias, first)]))
+        plant.plc.put(*data(T0, 1, first + 1, alias=alias))
+    assert conversion_of(core_of(plant.b)).exact_times.memory.count == 4
+    assert plant.keys() == [(T0, tie) for tie in range(4)]
+
+
+def test_a_tie_is_not_delivered_before_it_is_on_disk():
+    plant = Plant(commit_window_ms=100)
+    collector = plant.collector()
+    for state in (0, 1):
+        plant.plc.publish("press", json.dumps({"state": state, "timestamp": STOPPED}).encode(), qos=1)
+        assert collector.take().payload.endswith(b"00000%d\n" % state)
+    plant.restart()
+    plant.send(2)
+    assert plant.ties()[-1] == 2
+
+
+def test_a_retained_message_is_sent_again_with_its_tie():
+    plant = Plant()
+    plant.send(0, 1, 0, retain=True)
+    assert plant.ties() == [0, 1, 2]
+    collector = plant.collector()
+    collector.subscribe("press", qos=1)
+    assert collector.take().payload.endswith(b"000002\n")
+
+
+def test_a_large_message_is_numbered_at_delivery():
+    plant = Plant()
+    for state in (1, 2):
+        plant.plc.put("press", json.dumps({"state": state, "timestamp": T0}).encode().ljust(ties.PAYLOAD_BYTES_MAX + 1))
+    assert conversion_of(core_of(plant.b)).exact_times.memory.count == 0
+    assert plant.ties() == [0, 1]
+    assert plant.b.router.port(OutcomePort).last_tie_row() == 1
+
+
+@pytest.mark.parametrize(("tags", "decided"), [(3000, 3000), (ties.VALUES_MAX + 1, 0)])
+def test_thousands_of_tags_are_numbered_at_arrival_up_to_a_limit(tags, decided):
+    plant = Plant()
+    plant.plc.put("press", json.dumps({"timestamp": T0} | {f"tag{n}": n for n in range(tags)}).encode())
+    assert conversion_of(core_of(plant.b)).exact_times.memory.count == decided
+
+
+def test_a_device_cannot_choose_its_ties_and_a_subscriber_does_not_see_them():
+    plant = Plant()
+    watcher = connect(plant.b, "watcher")
+    watcher.subscribe("#", qos=1)
+    plant.send(0, 1)
+    assert [packet.props for packet in watcher.take_all()] == [{}, {}]
+    claim = [("forebay-carried-ties", pack_ties([Value("state", 2, STOPPED, GOOD, "")], [77]).decode())]
+    plant.send(2, user_property=claim)
+    assert plant.ties() == [0, 1, 2]
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_messages_from_before_the_switch_keep_their_checksums(is_running):
+    plant, unchanged = Plant(is_exact=False), Plant(is_exact=False)
+    for each in (plant, unchanged):
+        each.send(1)
+    plant.b.limits.declared = declared(True)
+    if is_running:
+        plant.b.router.reload(plant.b.limits, plant.b.now)
+        plant.b.advance(5)
+    plant.restart()
+    plant.b.advance(5)
+    plant.send(2, time=T0)
+    (before,) = unchanged.keys()
+    assert before[1] != 0 and plant.keys() == [before, (T0, 0)]
+
+
+def test_switches_are_bounded_and_a_session_of_an_earlier_release_begins_with_checksums():
+    times = exact_times.ExactTimes()
+    times.configure("old", True, True, 500)
+    assert [times.applies("old", arrived) for arrived in (500, 501)] == [False, True]
+    for n in range(exact_times.DESTINATIONS_MAX + 1):
+        times.configure(f"removed {n}", True, False, 600)
+        times.configure("old", n % 2 == 0, True, 1000 + n)
+    stored = json.loads(times.pack())
+    assert len(stored) == exact_times.DESTINATIONS_MAX and len(stored["old"]) <= exact_times.SWITCHES_MAX
+    assert times.applies("old", 5000)
+
+
+def test_rows_of_a_line_gateway_whose_clock_is_ahead_keep_their_keys_across_the_switch():
+    plant = Plant(is_exact=False, trusted_time_users=["line"])
+    plant.plc = connect(plant.b, "line", username="line")
+    ahead = [("forebay-received", str(T0 + 600_000))]
+    plant.send(1, user_property=ahead)
+    before = plant.keys()
+    plant.b.limits.declared = declared(True)
+    plant.b.router.reload(plant.b.limits, plant.b.now)
+    plant.send(1, user_property=ahead)
+    assert plant.keys() == before
+
+
+def test_a_switch_follows_the_last_run_under_an_unset_clock_and_no_sender_postpones_it_for_long():
+    times = exact_times.ExactTimes()
+    times.last_run_end = T0
+    assert [times.delivered_until(5000, is_synchronised) for is_synchronised in (False, True)] == [T0, 5000]
+    times.latest_arrival = 2 * T0
+    assert times.delivered_until(T0, True) == T0 + exact_times.LEAD_MS_MAX
+
+
+def test_guessed_ties_are_counted():
+    plant = Plant()
+    conversion_of(core_of(plant.b)).exact_times.memory = TieMemory(series_max=1)
+    plant.plc.put("meter", json.dumps({"volts": 230, "amperes": 4, "watts": 920, "timestamp": T0}).encode())
+    assert core_of(plant.b).counters.ties_guessed == 2
+    (note,) = check_ties(conversion_of(core_of(plant.b)).exact_times.last_guessed_topic)
+    assert (note.code, note.severity, note.topic) == ("ties_guessed", "note", "meter")
+    assert list(check_ties(conversion_of(core_of(Plant().b)).exact_times.last_guessed_topic)) == []
+
+
+@pytest.mark.parametrize(
+    ("age_ms", "is_timely"),
+    [(NEAR_MS, True), (-NEAR_MS, True), (NEAR_MS + 1, False), (-NEAR_MS - 1, False), (10**12, False)],
+)
+def test_the_history_learns_whether_all_values_are_dated_near_their_arrival(age_ms, is_timely):
+    plant = Plant()
+    plant.plc.put(*nbirth(metrics=[metric("a", 1, 1)]))
+    core, now = core_of(plant.b), plant.b.now + plant.b.utc_offset_ms
+    core.log.history.on = True
+    plant.plc.put(*data(now - age_ms, 1, 5))
+    tags = [{"name": "a", "value": 1, "timestamp": now}, {"name": "b", "value": 2, "timestamp": now - age_ms}]
+    plant.plc.put("press", json.dumps(tags).encode())
+    assert [record.is_timely for record in take_records(core, plant.b.now, takes_all=True)] == [is_timely] * 2
+
+
+def test_equal_readings_that_a_trusted_sender_has_not_dated_stay_apart():
+    plant = Plant(trusted_time_users=["line"])
+    line = connect(plant.b, "line", username="line")
+    for _ in range(2):
+        line.put("pulse", b"1")
+    assert plant.ties() == [0, 1]
+
+
+def test_ties_are_not_decided_again_behind_a_gateway_that_sends_them():
+    plant = Plant(trusted_time_users=["line"])
+    line = connect(plant.b, "line", username="line", user_property=[SUPPORTS_DECISIONS]).link.client
+    core = core_of(plant.b)
+    for connection, is_decided in ((line, False), (plant.plc.link.client, True)):
+        message = dated_message(T0)
+        decide_ties(core, connection, route_of(core, "t"), message, False, plant.b.now)
+        assert message.is_timely == is_decided
+
+
+def test_history_must_read_a_message_again_that_was_dated_by_other_options():
+    core, message = (
+        core_of(Plant(source_options=SourceOptions([("t", Options(arrival_time=True))])).b),
+        dated_message(T0),
+    )
+    decide_ties(core, None, route_of(core, "t"), message, False, START)
+    assert not message.is_timely
