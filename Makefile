@@ -1,4 +1,4 @@
-.PHONY: help run compile draft test test-slow test-all keys image container release soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill docs lock clean
+.PHONY: help run compile draft test test-slow test-all keys image container package release-plan release-part release publish soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST = PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= $(NICE) .venv/bin/pytest
@@ -45,9 +45,23 @@ image: $(if $(filter inputs pair,$(TASK)),.venv/.peers) $(if $(filter test journ
 container: $(if $(filter test,$(TASK)),.venv/.peers .venv/.installed)  ## build the container image of each ARCH (amd64, arm64) on the image BASE; TASK=test tests it with podman
 	@BASE=$(BASE) tools/container $(or $(TASK),build) $(or $(ARCH),amd64 arm64)
 
-release: .venv/.dev  ## gather the pure and compiled wheels, the sdist and the packages, containers and images that were built in dist/, with signed checksums
-	@tools/setup compile
-	PYTHONPATH=. .venv/bin/python tools/release.py
+package:  ## build the Debian package of DEBIAN (bookworm, trixie) and ARCH (amd64, arm64) into build/deb
+	@tools/package $(or $(DEBIAN),trixie) $(or $(ARCH),$$(dpkg --print-architecture))
+
+# TAG, if it is set, must match the version.
+RELEASE = PYTHONPATH='$(CURDIR)' build/release/bin/python tools/release.py
+
+release-plan: build/release/.installed  ## list the parts of a release
+	@$(RELEASE) plan
+
+release-part: build/release/.installed  ## build the part PART of a release into dist/parts; WHEEL=FILE repairs a compiled wheel instead of running cibuildwheel
+	@$(RELEASE) part --part '$(PART)' $(if $(WHEEL),--wheel '$(WHEEL)')
+
+release: build/release/.installed  ## join the parts in dist/, with third-party sources and signed checksums; fails if a file is missing, unless PARTIAL=1
+	@$(RELEASE) assemble $(if $(PARTIAL),--partial)
+
+publish: build/release/.installed  ## upload the complete release of TAG to GitHub, and its container to CONTAINER_REGISTRY
+	@$(RELEASE) publish
 
 soak: .venv/.dev compile  ## soak-test a full store in 256 MiB with injected faults, for ten minutes or SOAK_S seconds
 	PYTHONSAFEPATH=1 .venv/bin/python tests/campaigns/soak $(if $(SOAK_S),--seconds $(SOAK_S)) $(SOAK_ARGS)
@@ -108,6 +122,7 @@ lock:  ## update the pinned dependencies (needs uv)
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra image --group compile -c requirements/run.txt pyproject.toml -o requirements/builder.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra inputs --extra postgresql --extra image --group compile --group dev pyproject.toml -o requirements/dev.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra inputs --extra postgresql --no-emit-package pip -c requirements/run.txt -c requirements/dev.txt pyproject.toml -o requirements/deb.txt
+	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url -c requirements/builder.txt requirements/release.in -o requirements/release.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-pysparkplug -o requirements/peer-pysparkplug.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-tahu -o requirements/peer-tahu.txt
 	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-snap7 -o requirements/peer-snap7.txt
@@ -117,6 +132,11 @@ clean:  ## remove build output; keeps ./var
 
 .venv/.dev: requirements/dev.txt tools/setup
 	@tools/setup dev
+
+build/release/.installed: requirements/release.txt
+	@rm -rf build/release && $(or $(PYTHON),python3) -m venv build/release >&2
+	@build/release/bin/pip --quiet --disable-pip-version-check install --require-hashes --no-deps --no-compile -r $< >&2
+	@touch $@
 
 .venv/.peers: .venv/.dev $(wildcard requirements/peer-* tests/system/*/pom.xml tests/system/node/package.json)
 	@tools/setup peers

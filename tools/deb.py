@@ -35,7 +35,8 @@ PARTS: Final = (
     "tools/build_hook.py",
 )
 LIBRARIES: Final = """The Python libraries in /opt/forebay have their own licences, in their .dist-info folders.
-Among them, asyncua and psycopg are under the LGPL-3.0-or-later: see /usr/share/common-licenses/LGPL-3.
+Among them, asyncua is under the LGPL-3.0-or-later, and psycopg under the LGPL-3.0-only:
+see /usr/share/common-licenses/LGPL-3.
 
 Forebay itself is under this licence:
 
@@ -43,7 +44,7 @@ Forebay itself is under this licence:
 PINS: Final = ROOT / "requirements" / "deb.txt"
 BUILD_PINS: Final = ROOT / "requirements" / "builder.txt"
 SCRIPTS: Final = ROOT / "images" / "deb"
-MAINTAINER: Final = "Forebay <forebay@localhost>"
+MAINTAINER: Final = os.environ.get("FOREBAY_MAINTAINER") or "Forebay <forebay@localhost>"
 MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64"}  # as Debian and as Python call them
 COMPLETIONS: Final = {  # where the shells look for them
     "bash": "usr/share/bash-completion/completions/forebay",
@@ -369,7 +370,7 @@ def _package(tree: Path, debian: str, version: str, output: Path, target: Target
     _write(
         control / "control",
         f"Package: forebay\nVersion: {version}\nArchitecture: {target.architecture}\nMaintainer: {MAINTAINER}\n"
-        f"Installed-Size: {installed}\nSection: net\nPriority: optional\n"
+        f"Installed-Size: {installed}\nSection: net\nPriority: optional\n{_homepage()}"
         f"Depends: python3 (>= {at_least}), python3 (<< {below}), python{at_least}, systemd, init-system-helpers,"
         " debconf (>= 0.5) | debconf-2.0\n"
         "Description: store-and-forward MQTT gateway\n"
@@ -388,6 +389,12 @@ def _package(tree: Path, debian: str, version: str, output: Path, target: Target
     env = {**os.environ, "SOURCE_DATE_EPOCH": str(epoch)}
     run("dpkg-deb", "--root-owner-group", "-Zzstd", "-z12", "--threads-max=1", "--build", tree, package, env=env)
     return package
+
+
+def _homepage() -> str:
+    """Return the control file's line with the repository's address, if the environment has it."""
+    server, name = os.environ.get("GITHUB_SERVER_URL"), os.environ.get("GITHUB_REPOSITORY")
+    return f"Homepage: {server}/{name}\n" if server and name else ""
 
 
 def _write(path: Path, text: str, mode: int = 0o644) -> None:

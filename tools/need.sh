@@ -12,13 +12,15 @@ need() {  # need PROGRAM:PACKAGE...
     tools/apt $missing
 }
 
-package_for() {  # package_for ARCH: print the path of the Debian 13 package, which is built unless FOREBAY_DEB names it
+package_for() {  # package_for ARCH [RELEASE]: print the path of the Debian package, which is built unless FOREBAY_DEB names it
+    release=${2:-trixie}
     need mmdebstrap:mmdebstrap /usr/bin/python3:python3
     /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need ensurepip:python3-venv
-    compiles=  # on Debian 12 a chroot has the compiler
-    if [ -z "${FOREBAY_DEB:-}${FOREBAY_INTERPRETED:-}" ] && grep -q '^VERSION_CODENAME=trixie' /etc/os-release; then
+    compiles=  # for another release than this machine's, a chroot has the compiler
+    if [ -z "${FOREBAY_DEB:-}${FOREBAY_INTERPRETED:-}" ] && grep -q "^VERSION_CODENAME=$release" /etc/os-release; then
         compiles=yes
         need gcc:gcc /usr/bin/python3-config:python3-dev
+        [ -e /usr/include/stdio.h ] || need stdio.h:libc6-dev
     fi
     if [ "$1" != "$(dpkg --print-architecture)" ]; then
         need qemu-aarch64-static:qemu-user-static arch-test:arch-test
@@ -27,6 +29,6 @@ package_for() {  # package_for ARCH: print the path of the Debian 13 package, wh
             [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || need stdio.h:libc6-dev-arm64-cross
         fi
     fi
-    built=${FOREBAY_DEB:-$(/usr/bin/python3 tools/deb.py --release trixie --architecture "$1" ${FOREBAY_INTERPRETED:+--interpreted})} || exit
+    built=${FOREBAY_DEB:-$(/usr/bin/python3 tools/deb.py --release "$release" --architecture "$1" ${FOREBAY_INTERPRETED:+--interpreted})} || exit
     echo "$built" | tail -n 1
 }

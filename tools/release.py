@@ -1,83 +1,91 @@
-"""Gather a release in dist/, with signed checksums: ``make release``.
+"""Build and publish a release. The make targets call this; docs/how-to/release.md describes them.
 
-It builds the pure wheel and the sdist, and copies the compiled wheels, Debian packages, container archives, images and
-update bundles that were built from the current sources. The keys are those that sign the images.
+plan      check the tag, and print the parts as the workflow's job lists
+part      build one part into dist/parts
+assemble  join the parts in dist/forebay-VERSION, with signed checksums (the default)
+publish   upload that folder
 """
 
 import argparse
+import json
 import os
-import shutil
 import subprocess
 import sys
-from collections.abc import Iterable, Iterator
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from gateway import __version__
-from gateway.appliance.image.keys import find_signing
-from gateway.appliance.image.manifest import digest
+from gateway.appliance.image.keys import FOLDER_VARIABLE
 from gateway.appliance.image.plan import BuildError
-from gateway.appliance.image.signing import check, sign
+from tools.releasing import contents, repository
+from tools.releasing.assembly import assemble
+from tools.releasing.building import build_part
+from tools.releasing.contents import ROOT
+from tools.releasing.publishing import publish
 
-ROOT: Final = Path(__file__).resolve().parents[1]
-SOURCES: Final = ("gateway", "sparkplug", "firmware_profiles", "systemd", "images", "requirements", "pyproject.toml")
-SUMS: Final = "SHA256SUMS"
+KEY_VARIABLES: Final = {"CA_CERTIFICATE": "ca.crt", "SIGNER_CERTIFICATE": "signer.crt", "SIGNER_KEY": "signer.key"}
 
 
 def main() -> None:
-    asked = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    asked.add_argument("--output", type=Path, default=ROOT / "dist" / f"forebay-{__version__}")
-    asked.add_argument("--build", type=Path, default=ROOT / "build", help="the folder with wheel/, deb/, container/")
-    asked.add_argument("--images", type=Path, default=os.environ.get("FOREBAY_IMAGES", "/var/tmp/forebay-image"))
-    options = asked.parse_args()
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("step", nargs="?", choices=("plan", "part", "assemble", "publish"), default="assemble")
+    parser.add_argument("--part", default="", help="the part to build")
+    parser.add_argument("--wheel", type=Path, help="repair this compiled wheel instead of running cibuildwheel")
+    parser.add_argument("--tag", default=os.environ.get("TAG", ""), help="the git tag, which must match the version")
+    parser.add_argument("--partial", action="store_true", help="assemble what there is, and name what is missing")
+    parser.add_argument("--output", type=Path, default=ROOT / "dist" / contents.STEM)
+    parser.add_argument("--parts", type=Path, default=ROOT / "dist/parts")
+    parser.add_argument("--images", type=Path, default=os.environ.get("FOREBAY_IMAGES", "/var/tmp/forebay-image"))
     try:
-        gather(options.output, options.build, options.images)
+        with _keys_from_environment():
+            _run(parser.parse_args())
     except (BuildError, OSError, subprocess.CalledProcessError) as error:
         sys.exit(f"release: {error}")
-    print(*sorted(path.name for path in options.output.iterdir()), options.output, sep="\n")
 
 
-def gather(output: Path, build: Path, images: Path) -> None:
-    """Create the release folder, or replace an earlier one once the new one is complete."""
-    if output.exists() and any(output.iterdir()) and not (output / SUMS).is_file():
-        raise BuildError(f"{output}: is not a release: expected a new folder")
-    signing, folder = find_signing(None, images, print), output.with_name(output.name + ".new")
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir(parents=True)
-    # without the compiler, so that the one wheel installs on every system
-    line = [sys.executable, "-m", "hatchling", "build", "--directory", str(folder.absolute())]
-    subprocess.run(line, cwd=ROOT, env={**os.environ, "HATCH_BUILD_HOOKS_ENABLE": "0"}, check=True, stdout=sys.stderr)
-    for path in (*_current(_built(build, images)), ROOT / "images/container/compose.yaml"):
-        shutil.copyfile(path, folder / path.name)
-    shutil.copyfile(signing.authority, folder / "signing-ca.crt")
-    (folder / SUMS).write_text("".join(f"{digest(path)}  {path.name}\n" for path in sorted(folder.iterdir())))
-    sign(signing, folder / SUMS, folder / f"{SUMS}.sig")
-    check(folder / SUMS, folder / f"{SUMS}.sig", signing.authority)
-    shutil.rmtree(output, ignore_errors=True)
-    folder.rename(output)
+def _run(options: argparse.Namespace) -> None:
+    changelog = (ROOT / "CHANGELOG.md").read_text()
+    if options.tag:
+        repository.check_tag(options.tag, changelog)
+    if options.step == "plan":
+        _print_plan()
+    elif options.step == "part":
+        parts = {part.name: part for part in contents.parts()}
+        if options.part not in parts:
+            raise BuildError(f"PART={options.part}: expected one of {', '.join(parts)}")
+        build_part(parts[options.part], options.parts, options.images, options.wheel)
+    elif options.step == "assemble":
+        assemble(options.output, options.parts, options.images, options.partial)
+        print(*sorted(path.name for path in options.output.iterdir()), options.output, sep="\n")
+    elif options.tag:
+        publish(options.output.absolute(), changelog)
+    else:
+        raise BuildError(f"only a tag is published: set TAG={repository.TAG}")
 
 
-def _built(build: Path, images: Path) -> Iterator[Path]:
-    for folder in ("wheel", "deb/wheel/*/*", "deb/*/work/wheel/*/*"):  # of make compile, and of each package
-        yield from build.glob(f"{folder}/forebay-{__version__}-cp*.whl")
-    yield from build.glob(f"deb/forebay_{__version__}[+_]*.deb")
-    yield from build.glob(f"container/forebay-{__version__}-*.tar.zst")
-    yield from images.glob(f"*/forebay-{__version__}-*")
-    for index in images.glob("*/forebay-*.json"):  # the update index, which names the newest bundle
-        if index.stem == f"forebay-{index.parent.name}" and f"forebay-{__version__}-" in index.read_text():
-            yield index
+def _print_plan() -> None:
+    """Print NAME=JSON for each job of the workflow, in the format of $GITHUB_OUTPUT."""
+    jobs = {"python": ("python", "wheel"), "debian": ("deb", "container", "image")}
+    for job, kinds in jobs.items():
+        print(f"{job}={json.dumps([part.name for part in contents.parts() if part.kind in kinds])}")
 
 
-def _current(paths: Iterable[Path]) -> Iterator[Path]:
-    """Leave out the files that are older than the sources, since they have the same version in their names."""
-    tops = [ROOT / name for name in SOURCES]
-    files = (path for top in tops for path in (top, *top.rglob("*")) if path.is_file() and path.suffix != ".pyc")
-    changed = max(path.stat().st_mtime for path in files)
-    for path in paths:
-        if path.stat().st_mtime >= changed:
-            yield path
-        else:
-            print(f"release: {path} is left out: it is older than the sources", file=sys.stderr)
+@contextmanager
+def _keys_from_environment() -> Iterator[None]:
+    """Turn the workflow's variables into a temporary signing folder. Build tools do not inherit the variables."""
+    values = {name: os.environ.pop(name, "") for name in KEY_VARIABLES}
+    if not any(values.values()):
+        yield
+        return
+    with tempfile.TemporaryDirectory() as folder:
+        for name, file in KEY_VARIABLES.items():
+            if not values[name]:
+                raise BuildError(f"{name} is empty: expected the content of {file}; see docs/how-to/release.md")
+            Path(folder, file).write_text(values[name].strip() + "\n")
+        os.environ[FOLDER_VARIABLE] = folder
+        yield
 
 
 if __name__ == "__main__":

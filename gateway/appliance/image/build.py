@@ -21,11 +21,10 @@ from gateway.appliance.image.initrd import entries, newc
 from gateway.appliance.image.manifest import SIGNATURE, SUFFIX, describe
 from gateway.appliance.image.plan import MIB, SETTINGS_MIB, BuildError, Plan
 from gateway.appliance.image.root import bootstrap, finish, kernel_release, require_drivers, squash, trim_modules
-from gateway.appliance.image.sbom import debian, document, python
+from gateway.appliance.image.sbom import document, installed
 from gateway.appliance.image.signing import Signing, sign
 
 LABEL: Final = "FOREBAY"  # of the partition that people edit
-_SITES: Final = "opt/forebay/lib/python3*/site-packages"
 
 
 @final
@@ -87,7 +86,7 @@ def _build(order: BuildRequest, say: Callable[[str], None]) -> Path:
     say("packages")
     bootstrap(plan, find(order.apt, plan.components, backports=bool(plan.backports)), order.packages, root, order.epoch)
     say("root file system")
-    parts = [*debian((root / "var/lib/dpkg/status").read_text()), *python(sorted(root.glob(_SITES)))]
+    parts = installed(root)
     require_drivers(plan, root)
     trim_modules(plan, root, order.epoch)
     initrd = make_initrd(order, root)

@@ -1,51 +1,161 @@
-"""``make release``, and the apt wrapper of the build scripts."""
+"""``make release`` on stand-ins for the built parts, and the apt wrapper of the build scripts."""
 
+import json
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from cyclonedx.model.component import ComponentType
 
 from gateway import __version__
+from gateway.appliance.image import sbom
+from gateway.appliance.image.keys import create_signing
+from gateway.appliance.image.manifest import describe, digest
+from gateway.appliance.image.plan import BuildError, read_plan
+from gateway.appliance.image.signing import sign
+
+ROOT = Path(__file__).parents[3]
+sys.path.append(str(ROOT))  # tools is not installed
+
+from tools.releasing import assembly, contents, publishing, repository, sources  # noqa: E402
+from tools.releasing.contents import STEM  # noqa: E402
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parents[3]
+DOWNLOADS = f"https://git.example/Some/Where/releases/download/v{__version__}"
+SHIPPED = [
+    sbom.Part("libc6", "2.41", "pkg:deb/debian/libc6@2.41", sources=("glibc=2.41",)),
+    sbom.Part("psycopg_binary", "3.3", "pkg:pypi/psycopg-binary@3.3", "LGPL-3.0-only"),
+    sbom.Part("asyncua", "2.2", "pkg:pypi/asyncua@2.2", licence_names=("GNU Lesser General Public License v3",)),
+    sbom.Part("rich", "15", "pkg:pypi/rich@15", "MIT"),
+]
 
 
-@pytest.mark.exhaustive  # it tests a step of a release, before which make test-all runs
-def test_release_has_the_current_files_and_signed_checksums(tmp_path):
-    current = [
-        f"build/wheel/forebay-{__version__}-cp311-cp311-linux_x86_64.whl",
-        f"build/deb/trixie/work/wheel/arm64/0123/forebay-{__version__}-cp313-cp313-linux_aarch64.whl",
-        f"build/deb/forebay_{__version__}+deb13_amd64.deb",
-        f"build/container/forebay-{__version__}-container-amd64.tar.zst",
-        f"images/rpi/forebay-{__version__}-rpi.img.xz",
-        f"images/rpi/forebay-{__version__}-rpi.raucb",
-    ]
-    stale = f"build/deb/forebay_{__version__}+deb13_arm64.deb"
-    for name in (*current, stale, "images/rpi/forebay-0.1.0-rpi.raucb"):
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(name)
-    os.utime(tmp_path / stale, (0, 0))
-    line = [sys.executable, ROOT / "tools/release.py", "--output=out", "--build=build", "--images=images"]
-    done = subprocess.run(line, cwd=tmp_path, env={**os.environ, "PYTHONPATH": ROOT}, capture_output=True, text=True)
-    assert done.returncode == 0 and "arm64.deb is left out" in done.stderr, done
-    out = tmp_path / "out"
+@pytest.fixture
+def parts(tmp_path, monkeypatch):
+    """Every part, with signed manifests. The sources archive lists the sources instead of downloading them."""
+    keys = create_signing(tmp_path / "keys")
+    monkeypatch.setenv("FOREBAY_SIGNING", str(keys.folder))
+    monkeypatch.setenv("GITHUB_SERVER_URL", "https://git.example")
+    monkeypatch.setenv("GITHUB_REPOSITORY", "Some/Where")
+    monkeypatch.setenv("CONTAINER_REGISTRY", "registry.example")
+    monkeypatch.setattr(repository, "revision", lambda: "current")
+    monkeypatch.setattr(sources, "write_archive", lambda needed, archive: archive.write_text(json.dumps(needed)))
+    bill = sbom.bill(sbom.Subject("forebay", "", ComponentType.APPLICATION), __version__, SHIPPED)
+    (tmp_path / "disk").write_bytes(bytes(4096))
+    for part in contents.parts():
+        folder = tmp_path / "parts" / part.name
+        folder.mkdir(parents=True)
+        (folder / "revision").write_text("current")
+        for pattern in part.files:
+            (folder / pattern.replace("*", "_2_28")).write_text(bill if pattern.endswith(contents.BILL) else pattern)
+        if part.kind == "image":
+            plan, manifest = read_plan(ROOT / "images", part.variant), folder / f"{STEM}-{part.variant}.manifest.json"
+            manifest.write_text(describe(plan, __version__, 86_400, tmp_path / "disk", list(folder.glob("*.img.*"))))
+            sign(keys, manifest, manifest.with_suffix(".sig"))
+    return tmp_path / "parts"
+
+
+def assemble(parts, is_partial=False):
+    assembly.assemble(parts.parent / "out", parts, parts.parent / "images", is_partial)
+    return parts.parent / "out"
+
+
+def test_complete_release_passes_the_documented_check(parts):
+    out = assemble(parts)
+    names = {path.name for path in out.iterdir()}
+    assert names == {pattern.replace("*", "_2_28") for pattern in contents.expected_files()}
     listed = {row.split()[1] for row in (out / "SHA256SUMS").read_text().splitlines()}
-    assert listed == {path.name for path in out.iterdir()} - {"SHA256SUMS", "SHA256SUMS.sig"}
-    own = {f"forebay-{__version__}-py3-none-any.whl", f"forebay-{__version__}.tar.gz", "compose.yaml", "signing-ca.crt"}
-    assert listed == own | {Path(name).name for name in current}
+    assert listed == names - {"SHA256SUMS", "SHA256SUMS.sig"}
+    assert f"registry.example/some/where:{__version__}" in (out / "compose.yaml").read_text()
+    assert json.loads((out / contents.SOURCES).read_text()) == [["glibc=2.41"], ["asyncua==2.2", "psycopg-c==3.3"]]
+    publishing.require_complete(out)
 
     page = (ROOT / "docs/how-to/choose.md").read_text()
     verify = " && ".join(row for row in page.splitlines() if row.startswith(("    openssl", "    sha256sum")))
     assert "SHA256SUMS.sig" in verify and subprocess.run(verify, shell=True, cwd=out).returncode == 0
-    for name in (Path(current[0]).name, "SHA256SUMS"):
+    for name in (f"{STEM}-rpi.raucb", "SHA256SUMS"):
         original = (out / name).read_bytes()
         (out / name).write_bytes(original + b"\n")
         assert subprocess.run(verify, shell=True, cwd=out).returncode
+        with pytest.raises(BuildError):
+            publishing.require_complete(out)
         (out / name).write_bytes(original)
+
+
+def test_imager_list_describes_the_pi_images(parts, tmp_path):
+    out = assemble(parts)
+    listed = json.loads((out / contents.IMAGER_LIST).read_text())
+    pi, pi5 = listed["os_list"]
+    assert (pi["url"], pi["icon"]) == (f"{DOWNLOADS}/{STEM}-rpi.img.xz", f"{DOWNLOADS}/forebay.svg")
+    assert (pi["extract_size"], pi["extract_sha256"]) == (4096, digest(tmp_path / "disk"))
+    assert pi["image_download_size"] == (out / f"{STEM}-rpi.img.xz").stat().st_size
+    assert (pi["release_date"], pi["init_format"]) == ("1970-01-02", "none")
+    assert "preview" in pi5["name"] and "preview" not in pi["name"]
+    assert [device["tags"][0] for device in listed["imager"]["devices"]] == pi["devices"] + pi5["devices"]
+
+
+@pytest.mark.parametrize(
+    ("spoil", "cause"),
+    [
+        (shutil.rmtree, "image-rpi: not built"),
+        (lambda part: (part / f"{STEM}-rpi.raucb").unlink(), f"image-rpi: lacks {STEM}-rpi.raucb"),
+        (lambda part: (part / f"{STEM}-rpi.raucb").write_text(""), f"image-rpi: lacks {STEM}-rpi.raucb"),
+        (lambda part: (part / "revision").write_text("older"), "image-rpi: built from other sources"),
+    ],
+)
+def test_release_without_a_file_fails_and_a_partial_one_is_not_published(parts, spoil, cause, capsys):
+    spoil(parts / "image-rpi")
+    with pytest.raises(BuildError, match=cause):
+        assemble(parts)
+    assert not (parts.parent / "out").exists()
+    out = assemble(parts, is_partial=True)
+    assert cause in capsys.readouterr().err
+    with pytest.raises(BuildError, match=f"lacks .*{STEM}-rpi.raucb"):
+        publishing.publish(out, "")
+
+
+def test_image_of_another_ca_fails_the_release(parts, tmp_path, monkeypatch):
+    monkeypatch.setenv("FOREBAY_SIGNING", str(create_signing(tmp_path / "other").folder))
+    with pytest.raises(BuildError, match="signed under another CA"):
+        assemble(parts)
+
+
+def test_file_that_github_would_refuse_fails_the_release(parts, monkeypatch):
+    monkeypatch.setattr(assembly, "FILE_BYTES_MAX", 100)
+    with pytest.raises(BuildError, match="only files under 2 GiB"):
+        assemble(parts)
+
+
+def test_release_needs_the_address_of_its_repository(parts, monkeypatch):
+    monkeypatch.delenv("GITHUB_REPOSITORY")
+    with pytest.raises(BuildError, match="set GITHUB_SERVER_URL and GITHUB_REPOSITORY"):
+        assemble(parts)
+
+
+def test_tag_needs_the_version_and_its_notes(monkeypatch):
+    monkeypatch.setenv("GITHUB_SERVER_URL", "https://git.example")
+    monkeypatch.setenv("GITHUB_REPOSITORY", "a/b")
+    tag, changelog = f"v{__version__}", f"## {__version__}\n\n- [New](docs/new.md)\n\n## 0.0.1\n\n- Old\n"
+    repository.check_tag(tag, changelog)
+    assert repository.notes(changelog) == f"- [New](https://git.example/a/b/blob/{tag}/docs/new.md)\n"
+    with pytest.raises(BuildError, match=f"the tag is v0.0.1, .* expected {tag}"):
+        repository.check_tag("v0.0.1", changelog)
+    with pytest.raises(BuildError, match="unreleased"):
+        repository.check_tag(tag, changelog.replace(__version__, f"{__version__} (unreleased)"))
+
+
+@pytest.mark.parametrize(
+    ("variables", "cause"),
+    [({"TAG": "v0.0.1"}, "the tag is v0.0.1"), ({"CA_CERTIFICATE": "text"}, "SIGNER_CERTIFICATE is empty")],
+)
+def test_workflow_with_wrong_variables_stops_at_once(variables, cause):
+    env = {**os.environ, "PYTHONPATH": str(ROOT), **variables}
+    done = subprocess.run([sys.executable, ROOT / "tools/release.py", "plan"], env=env, capture_output=True, text=True)
+    assert (done.returncode, done.stdout) == (1, "") and cause in done.stderr
 
 
 def test_apt_wrapper_waits_for_a_busy_lock(tmp_path):

@@ -1,0 +1,1 @@
+"""The steps of ``tools/release.py``. Start with ``contents``, which lists what a release has."""
