@@ -24,7 +24,7 @@ GUESSES: Final = {
         "forebay device add NAME adds the login of a device; forebay source lists and retires them, and "
         "forebay input reads a PLC",
     ),
-    **dict.fromkeys(("plc", "opcua", "modbus", "s7"), "forebay input add reads a PLC"),
+    **dict.fromkeys(("plc", "opcua", "modbus", "s7", "enip"), "forebay input add reads a PLC"),
     **dict.fromkeys(("database", "db", "influxdb", "postgres"), "forebay output add writes to a database"),
     **dict.fromkeys(("gap", "gaps"), "forebay report lists the gaps, and forebay resend fills them"),
     "historian": "forebay collector add declares a historian, and forebay output add writes to a database",

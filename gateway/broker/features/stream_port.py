@@ -15,6 +15,7 @@ from mypy_extensions import i64
 from gateway.broker.core.log import outcomes, retention
 from gateway.broker.core.log.deferred_write import may_defer
 from gateway.broker.core.log.durable_queue import release_segment
+from gateway.broker.core.log.quota_shares import admits_retained
 from gateway.broker.core.log.readahead import count_damage, entries_for, target_of
 from gateway.broker.core.log.scan import has_unreadable, next_batch, rows_by_segment, schedule_read
 from gateway.broker.core.log.write_stall import no_room
@@ -305,6 +306,24 @@ class StreamPort:
         defer = message.commit_due_at != 0 and not retain and may_defer(core, route.durable_targets)
         fanout.deliver_all(core, route, message, session=None, defer=defer, now=now)
         return message
+
+    def publish_latest(self, topic: str, payload: bytes, now: int) -> None:
+        """Publish at QoS 1, and retain the message only in RAM. This is for values that come again after a restart."""
+        core = self._core
+        route = route_of(core, topic)
+        message = Message(route.topic, payload, 1, True)
+        core.arrivals.date(message, now)
+        message.cannot_refuse = True
+        message.commit_due_at = core.qos0_due(now)
+        if admits_retained(core, topic, message.size):
+            core.retained.set(topic, message)
+        else:
+            self.forget_latest(topic)
+        fanout.deliver_own(core, route, message, None, now)
+
+    def forget_latest(self, topic: str) -> None:
+        if self._core.retained.get(topic) is not None:
+            self._core.retained.remove(topic)
 
     def clear_retained(self, filter: str) -> None:
         for topic, _ in self._core.retained.match(filter):

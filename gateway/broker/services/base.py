@@ -46,6 +46,7 @@ class Request(TypedDict, total=False):
     own_times: bool
     folder: str
     progress: Progress
+    tag_values: dict[str, str]  # the payloads for the topics of an input's tags, by their names
     writing: Writing
     expected: dict[str, Any]  # this and the next five are from an output's ``LossWatch``
     assurance: Assurance

@@ -1,4 +1,4 @@
-"""``forebay input``: read PLCs over OPC UA, Modbus and S7."""
+"""``forebay input``: read PLCs over OPC UA, Modbus, S7 and EtherNet/IP."""
 
 import contextlib
 import ssl
@@ -20,14 +20,14 @@ from gateway.cli.inputs.delivery_text import delivery_rows, poll_text
 from gateway.cli.inputs.options import TagOptions, connection_options, input_options, password_key, tag_of
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.settings.groups.input import FIELDS
-from gateway.common.settings.plc.protocols import OPCUA
+from gateway.common.settings.plc.protocols import ENIP, OPCUA
 from gateway.common.settings.plc.tag_table import Tag, read_table, write_table
 from gateway.common.status.inputs import Node, Probe, TagValue, input_text
 from gateway.common.util.units import span
 from gateway.manage.operations import inputs
 from gateway.values.model import BAD, GOOD, UNCERTAIN
 
-app = typer.Typer(help="Read PLCs over OPC UA, Modbus and S7.", no_args_is_help=True)
+app = typer.Typer(help="Read PLCs over OPC UA, Modbus, S7 and EtherNet/IP.", no_args_is_help=True)
 
 VALUES_SHOWN: Final = 10  # after a change
 _QUALITIES: Final = {GOOD: "good", UNCERTAIN: "uncertain", BAD: "bad"}
@@ -48,6 +48,8 @@ def add(
 ) -> None:
     """Read a PLC, and publish its values on inputs/NAME. Nothing is ever written to it."""
     with _keys(cli, {"name": name, "address": address} | options, password_file, keep=True) as keys:
+        if address.lower().startswith(ENIP) and not (tag_options.tag or tag_options.tags or tag_options.folder):
+            tag_options.folder = ["/"]  # all tags of the controller
         _set_tags(keys, tag_options.all_tags(_browser(cli, "", keys), keys))
         if address.lower().startswith(OPCUA) and not keys.get("trust"):
             _trusting(keys, lambda: cli.call(inputs.try_, "", without_empty(keys) | {"tags": ""}))
@@ -159,12 +161,14 @@ def browse(
     options: Keys,
     cli: Invocation,
     plc: PlcArgument,
-    node: Annotated[str, typer.Argument(help="A node id, or a path below Objects.", show_default=False)] = "",
+    node: Annotated[
+        str, typer.Argument(help="A node id, a path below Objects, or a program or tag.", show_default=False)
+    ] = "",
     recursive: Annotated[bool, typer.Option("--recursive", "-r", help="Include all levels.")] = False,
     csv: Annotated[bool, typer.Option("--csv", help="Print the variables as a file for --tags.")] = False,
     password_file: PasswordFileOption = None,
 ) -> None:
-    """List the folders and variables of an OPC UA server."""
+    """List the folders and variables of an OPC UA server, or the tags of an Allen-Bradley controller."""
     name, given = _selected(plc)
     with _keys(cli, given | options, password_file) as keys:
         found = _browser(cli, name, keys, recursive)(node)

@@ -19,7 +19,7 @@ from gateway.manage.tag_import.register_addresses import completed
 from gateway.manage.tag_import.tag_import import BYTES_MAX, import_tags
 
 _TAGS: Final = "Tags"
-_TO_CONNECT: Final = ("timeout", "security", "trust", "user", "user_certificate", "user_key", "plain_password")
+_TO_CONNECT: Final = ("timeout", "security", "trust", "user", "user_certificate", "user_key", "plain_password", "slot")
 
 connection_options: Final = key_options({name: FIELDS[name] for name in _TO_CONNECT})  # all that browsing needs
 input_options: Final = key_options(FIELDS)
@@ -50,7 +50,7 @@ class TagOptions:
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="A CSV or xlsx file with names and addresses, or an S7 source or symbol table.",
+            help="A CSV or xlsx file with names and addresses, an S7 source or symbol table, or a Studio 5000 export.",
             rich_help_panel=_TAGS,
         ),
     ] = None
@@ -91,7 +91,7 @@ class TagOptions:
         list[Path] | None,
         typer.Option(
             metavar="FILE",
-            help="The source of S7 user types that the file lacks; may be repeated.",
+            help="The user types that the file lacks, as an S7 source or as L5X; may be repeated.",
             rich_help_panel=_TAGS,
             show_default=False,
         ),
@@ -110,7 +110,8 @@ class TagOptions:
         typer.Option(
             metavar="NODE",
             rich_help_panel=_TAGS,
-            help="All variables below this OPC UA node: a node id, or a path below Objects; may be repeated.",
+            help="All variables below an OPC UA node (a node id, or a path below Objects), or in an Allen-Bradley "
+            "program, structure or array (/ for all); may be repeated.",
         ),
     ] = None
 
@@ -145,7 +146,8 @@ class TagOptions:
 
 
 def tag_of(node: Node, prefix: str = "") -> Tag:
-    return Tag(prefix + node["name"], node["address"], unit=node.get("unit", ""))
+    is_whole_name = node["name"] == node["address"]
+    return Tag(node["name"] if is_whole_name else prefix + node["name"], node["address"], unit=node.get("unit", ""))
 
 
 def _content(file: Path) -> bytes:

@@ -149,6 +149,7 @@ class Settings(
         limits.own_topics = state_topics(self.bridge_host_id)
         limits.host_topics = state_topics(self.primary_host_id)
         limits.decoded_prefix = self.decoded_prefix if self.decoded_enabled else ""
+        limits.tag_topics = {topic: row.topic for row in self.input for topic in row.topics_of_tags().values()}
         limits.source_options = self.source_options
         limits.series_prefix = self.decoded_prefix
         limits.series_per_metric = self.decoded_format == PER_METRIC

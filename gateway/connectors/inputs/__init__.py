@@ -5,5 +5,5 @@ Start with ``runner``. Each protocol is a package, which implements ``model.Devi
 
 A ``row`` is the input's settings, with durations in ms. A tag is one named value of the PLC, a point is a tag with its
 address parsed, and a sample is one reading of it. A ``Sink`` takes the samples, and the gaps: periods whose values were
-missed. ``delivery`` judges whether enough good values arrive.
+missed. ``conditioning`` applies scales and deadbands, and ``delivery`` judges whether enough good values arrive.
 """

@@ -5,10 +5,11 @@ Neither is opened again. If one ends, so does the process, and the broker starts
 
 import asyncio
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, final
 
+from gateway.broker.net.control_path import LINE_BYTES_MAX
 from gateway.broker.net.control_stream import BrokerLostError, ControlStream, open_mqtt
 from gateway.broker.net.small_client import ClientError, RejectedError, SmallClient
 from gateway.common.settings.groups.input import InputRow
@@ -17,11 +18,13 @@ from gateway.common.status.report import INPUT_GAP
 from gateway.common.system.clock import boottime_ms
 from gateway.connectors.inputs.model import Sample
 from gateway.mqtt.packets import V5, Connect
+from gateway.values.model import BAD
 from gateway.values.reader import CLOCK_UNSET
 
 VALUES_MAX: Final = 20_000  # in a message; these two are within the limits of the payload reader
 BYTES_MAX: Final = 4_000_000
 _HEADER_BYTES: Final = 1024  # of a packet, which are left free for its topic and properties
+_TAG_BYTES_MAX: Final = LINE_BYTES_MAX - _HEADER_BYTES  # of the values for tag topics, in one report
 _RETRY_S: Final = 1.0
 _KEEP_ALIVE_S: Final = 60
 
@@ -78,6 +81,8 @@ class BrokerLink:
             await self._send(payload)
             self.values += len(samples)
             self.latest.update((sample.name, sample) for sample in samples)
+            for payloads in _tag_payloads(samples) if self._row.tag_topics else ():
+                await self._control.ask(cmd="input", name=self._row.name, tag_values=payloads)
         elif len(samples) == 1:
             await self.missed(INPUT_GAP, samples[0].time, samples[0].time)
         else:
@@ -100,12 +105,38 @@ class BrokerLink:
 
 def payload_of(samples: Sequence[Sample]) -> bytes:
     """Return a list of tags, with the field names of decoded topics."""
-    metrics = []
+    return _json({"metrics": [_metric_of(sample) for sample in samples]}).encode()
+
+
+def _tag_payloads(samples: Sequence[Sample]) -> Iterator[dict[str, str]]:
+    """Yield the payloads for the tags' own topics by their names, in parts that fit into a report."""
+    payloads: dict[str, str] = {}
+    total = 0
     for sample in samples:
-        metric = {"name": sample.name, "value": sample.value, "timestamp": sample.time, "quality": sample.quality}
-        if sample.unit:
-            metric["unit"] = sample.unit
-        if sample.is_repeat:
-            metric["repeat"] = True
-        metrics.append(metric)
-    return json.dumps({"metrics": metrics}, separators=(",", ":")).encode()
+        payload = _json(_metric_of(sample))
+        if _reported_bytes(sample.name, payload) > _TAG_BYTES_MAX:  # a large array
+            payload = _json(_metric_of(sample._replace(value=None, quality=BAD)))
+        size = _reported_bytes(sample.name, payload)
+        if sample.name in payloads or total + size > _TAG_BYTES_MAX:
+            yield payloads
+            payloads, total = {}, 0
+        payloads[sample.name] = payload
+        total += size
+    yield payloads
+
+
+def _reported_bytes(name: str, payload: str) -> int:
+    return len(json.dumps({name: payload}))
+
+
+def _metric_of(sample: Sample) -> dict[str, object]:
+    metric = {"name": sample.name, "value": sample.value, "timestamp": sample.time, "quality": sample.quality}
+    if sample.unit:
+        metric["unit"] = sample.unit
+    if sample.is_repeat:
+        metric["repeat"] = True
+    return metric
+
+
+def _json(document: dict[str, object]) -> str:
+    return json.dumps(document, separators=(",", ":"))

@@ -2,7 +2,7 @@
 
 import asyncio
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol, final
 
 from gateway.common.settings.groups.input import InputRow
@@ -14,6 +14,8 @@ from gateway.connectors.inputs.causes import Cause
 from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.connectors.inputs.model import InputError, MeasuredRead, Sample, Sink, failed_sample
 from gateway.connectors.inputs.poll_account import Poll, PollAccount
+
+Browse = Callable[[str, bool], Awaitable[list[Node]]]  # like ``Device.browse``
 
 
 class Reader(Protocol):
@@ -38,14 +40,13 @@ class PolledDevice:
     certificate_end: int | None = None
     clock_offset = 0
 
-    def __init__(self, row: InputRow, reader: Reader) -> None:
+    def __init__(self, row: InputRow, reader: Reader, browse: Browse | None = None) -> None:
         self.failures: dict[str, str] = {}
         self.meter = DeliveryMeter(reader.traffic)
-        self._row, self._reader = row, reader
+        self._row, self._reader, self._browse = row, reader, browse
         hours = row.source.hours
         self._account = PollAccount(row.interval, self.meter, is_irregular=hours is not None and not hours.shifts)
         self._is_marked_lost = False  # the last published values are the bad ones of a lost PLC
-        self._published: dict[str, Sample] = {}  # by name; only with ``changes_only``
         self._polled_at = 0  # monotonic ms
         self._reading = asyncio.Lock()  # a test shares the connection with the polls
 
@@ -57,7 +58,7 @@ class PolledDevice:
         await self._reader.disconnect()
 
     def repeat(self) -> None:
-        self._published.clear()
+        """Each poll reads all tags anyway."""
 
     def now(self) -> int:
         return utc_ms()
@@ -71,14 +72,16 @@ class PolledDevice:
             await self._publish_loss(sink, "the PLC cannot be reached")
 
     async def _publish_loss(self, sink: Sink, error: str) -> None:
-        await self._publish(sink, self._all_bad(error))
+        await sink.publish(self._all_bad(error))
         self._is_marked_lost = True
 
     def _all_bad(self, error: str) -> list[Sample]:
         return [failed_sample(tag.name, tag.unit, error) for tag in self._row.tags]
 
     async def browse(self, node: str, recursive: bool) -> list[Node]:
-        raise InputError("only an OPC UA server can list its tags: take them from the manual or the PLC's project")
+        if self._browse is None:
+            raise InputError("this protocol cannot list its tags: take them from the manual or the PLC's project")
+        return await self._browse(node, recursive)
 
     async def read(self) -> list[Sample]:
         async with self._reading:
@@ -116,7 +119,7 @@ class PolledDevice:
                 raise
             self._polled_at, self._is_marked_lost = boottime_ms(), False
             fault = self._reader.fault
-            await self._publish(sink, samples)
+            await sink.publish(samples)
             now = boottime_ms()
             skipped = max((now - due) // interval - 1, 0)  # a poll may begin up to one interval late
             self._account.add(Poll(samples, fault, began, self._polled_at, now, skipped))
@@ -126,13 +129,3 @@ class PolledDevice:
                 await sink.missed(MISSED_POLLS, utc_ms() - (now - due), utc_ms())
             due += interval * (1 + skipped)
             await asyncio.sleep((due - boottime_ms()) / 1000)
-
-    async def _publish(self, sink: Sink, samples: list[Sample]) -> None:
-        if self._row.changes_only:
-            samples = [sample for sample in samples if self._has_changed(sample)]
-            self._published |= {sample.name: sample for sample in samples}
-        await sink.publish(samples)
-
-    def _has_changed(self, sample: Sample) -> bool:
-        last = self._published.get(sample.name)
-        return last is None or (last.value, last.quality) != (sample.value, sample.quality)

@@ -27,6 +27,7 @@ from gateway.common.util.backoff import backoff
 from gateway.common.util.files import make_folder
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.broker_link import BrokerLink, payload_of
+from gateway.connectors.inputs.conditioning import ConditioningSink, Scaler
 from gateway.connectors.inputs.model import Device, InputError, UntrustedError
 from gateway.connectors.inputs.repeats import RepeatingSink
 
@@ -76,7 +77,7 @@ async def _answer(row: InputRow, device: Device, node: str | None, recursive: bo
             time=sample.time,
             error=sample.error,
         )
-        for tag, place, sample in zip(row.tags, row.places(), samples, strict=True)
+        for tag, place, sample in zip(row.tags, row.places(), Scaler(row).scaled(samples), strict=True)
     ]
     if poll is None:
         return {"error": None, "values": values}
@@ -108,6 +109,7 @@ class Runner:
         self._device = device_of(row, data_dir, True, since)
         self._link = BrokerLink(row, clock_unset_until)
         self._repeats = None if row.repeat is None else RepeatingSink(self._link, row.repeat)
+        self._sink = ConditioningSink(row, self._repeats or self._link)
         self._answered = asyncio.Event()  # the PLC has just answered
         self._state = STARTING
         self._error: InputError | None = None
@@ -158,15 +160,15 @@ class Runner:
 
     async def _read(self) -> None:
         """Connect to the PLC and read it, again after each failure."""
-        sink = self._repeats or self._link
         while True:
             try:
                 await self._device.connect()
-                await self._device.run(sink, self._on_progress)
+                self._sink.deadband.forget()
+                await self._device.run(self._sink, self._on_progress)
             except InputError as error:
                 self._enter(DISCONNECTED, error)
             if self._failures:
-                await self._device.mark_lost(sink)
+                await self._device.mark_lost(self._sink)
             await self._device.disconnect(False)
             self._retry.clear()
             with contextlib.suppress(TimeoutError):
@@ -192,6 +194,7 @@ class Runner:
         while True:
             changed = self._changed
             if await self._link.report(self._progress()):  # a new destination needs all current values
+                self._sink.deadband.forget()
                 self._device.repeat()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(changed.wait(), REPORT_S)
@@ -200,7 +203,7 @@ class Runner:
         state, error, since = self._state, self._error and str(self._error), self._link.waiting_since
         if since is not None and asyncio.get_running_loop().time() - since > BLOCKED_S:
             state, error = BLOCKED, "the broker does not take its messages"
-        failures, certificate_end = self._device.failures, self._device.certificate_end
+        failures, certificate_end = self._device.failures | self._sink.scaler.failures, self._device.certificate_end
         return {
             "state": state,
             "error": error[:_TEXT_CHARS_MAX] if error else None,

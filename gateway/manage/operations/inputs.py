@@ -157,7 +157,10 @@ def try_(gateway: Gateway, name: str = "", input: dict[str, Any] | None = None) 
 def browse(
     gateway: Gateway, name: str = "", input: dict[str, Any] | None = None, node: str = "", recursive: bool = False
 ) -> Probe:
-    """List an OPC UA server's nodes below `node`: a node id, or a path below Objects. See also `/inputs/test`."""
+    """List an OPC UA server's nodes below `node`: a node id, or a path below Objects. See also `/inputs/test`.
+
+    In an Allen-Bradley controller, `node` is a program, a structure or an array.
+    """
     return input_probe.ask(gateway, _draft(gateway, name, input or {}), node, recursive)
 
 

@@ -237,7 +237,7 @@ def _roles(headings: Sequence[str], named: Named) -> list[str | None]:
             role = chosen
         elif stem in _AMBIGUOUS:
             role = None
-        elif role in named.values():
+        elif role in named.values() or (role == "deadband" and named):  # a vendor's may be in other units
             role = IGNORED
         roles.append(role)
     for at, word in enumerate(words):  # beside a type, a format says how to show the number

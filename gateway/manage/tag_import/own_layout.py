@@ -4,6 +4,7 @@ from typing import Final
 
 from gateway.common.settings.plc.modbus_doubts import SCALED_UNIT
 from gateway.common.settings.plc.modbus_tags import table_named
+from gateway.common.settings.plc.protocols import ENIP
 from gateway.common.settings.plc.tag_table import Tag, column_of, plain, tag_of
 from gateway.manage.tag_import.account import NOTE, UNREADABLE, Account
 from gateway.manage.tag_import.answers import Answers
@@ -37,10 +38,9 @@ def read(grid: Grid, answers: Answers, account: Account) -> None:
             account.remark(NOTE, f"column {heading!r}", "not used")
     for line in grid.lines:
         with account.reading(line.number, line.cell(fields.index("name"))):
-            account.add(line.number, completed(tag_of(fields, line.cells), answers.table))
-    is_as_stored = set(grid.headings) <= set(Tag._fields) and not answers.table and not answers.skip_unreadable
-    if not is_as_stored:
-        _question_as_manual(grid, answers, account)
+            tag = tag_of(fields, line.cells)
+            account.add(line.number, tag if answers.scheme == ENIP else completed(tag, answers.table))
+    _question_as_manual(grid, answers, account)
 
 
 def suggest_register_map(grid: Grid, account: Account) -> None:
@@ -56,13 +56,12 @@ def suggest_register_map(grid: Grid, account: Account) -> None:
 def _question_as_manual(grid: Grid, answers: Answers, account: Account) -> None:
     """Check for the habits of a manual, which may happen to have our headings."""
     header = _header(grid)
-    rows = [
-        Row(line, {field: cell for field, cell in tag._asdict().items() if cell})
-        for line, tag in account.entries
-        if tag.address[0].isdigit() and len(tag.address) < 20
+    all_rows = [
+        Row(line, {field: cell for field, cell in tag._asdict().items() if cell}) for line, tag in account.entries
     ]
+    rows = [row for row in all_rows if row["address"][0].isdigit() and len(row["address"]) < 20]
     question_texts(rows, is_hexadecimal(header, rows, account), account)
-    scaled = [row for row in rows if row["scale"] != "-1"]  # here, -1 reverses the sign
+    scaled = [row for row in all_rows if row["scale"] != "-1"]  # here, -1 reverses the sign
     question_scales(header, scaled, account, is_own_layout=set(map(plain, grid.headings)) <= _DOCUMENTED_HEADINGS)
     if answers.first_address is None and any(row["table"] for row in rows):
         account.remark(NOTE, "", "the addresses count from 0, unless the input has --first-address 1")

@@ -10,17 +10,19 @@ from typing import Final
 
 from gateway.common.settings.plc import s7_tags
 from gateway.common.settings.plc.modbus_tags import HIGH_FIRST
-from gateway.common.settings.plc.protocols import MODBUS, OPCUA, PROTOCOLS, S7
+from gateway.common.settings.plc.protocols import ENIP, MODBUS, OPCUA, PROTOCOLS, S7
 from gateway.common.settings.plc.tag_table import TagDefaults, TagError, checked, decode
 from gateway.manage.tag_import import (
     arrays,
     columns,
+    equal_addresses,
     kepware_export,
     own_layout,
     register_map,
     s7_layout,
     s7_source,
     s7_syntax,
+    studio5000,
     symbol_table,
     tia_block,
     verification,
@@ -36,6 +38,7 @@ from gateway.manage.tag_import.grid import (
     without_header,
 )
 from gateway.manage.tag_import.rows import read_rows
+from gateway.manage.tag_import.scales import with_scale
 
 BYTES_MAX: Final = 8 << 20
 
@@ -75,8 +78,10 @@ def _text_of(file: bytes | str, answers: Answers, account: Account) -> str:
     if answers.sheet:
         raise TagError("it is no workbook, so leave out --sheet")
     text = decode(file) if isinstance(file, bytes) else file
-    require_small(text)
-    return text.lstrip("\ufeff")
+    text = text.lstrip("\ufeff")
+    if not studio5000.is_l5x(text):  # it is no table
+        require_small(text)
+    return text
 
 
 def _chosen_sheet(sheets: dict[str, str], answers: Answers, account: Account) -> str:
@@ -87,7 +92,9 @@ def _chosen_sheet(sheets: dict[str, str], answers: Answers, account: Account) ->
         chosen = [name for name in names if name.strip().lower() == answers.sheet.strip().lower()]
     else:
         named = columns.parse_columns(answers.columns)
-        chosen = [name for name in names if _header_place(sheets[name], named)] or names
+        chosen = [
+            name for name in names if _header_place(sheets[name], named) or studio5000.csv_header(sheets[name])
+        ] or names
     if not names:
         return ""
     if len(chosen) != 1:
@@ -99,7 +106,15 @@ def _chosen_sheet(sheets: dict[str, str], answers: Answers, account: Account) ->
 
 
 def _read(text: str, answers: Answers, account: Account) -> None:
-    if s7_syntax.is_source(text):
+    if studio5000.is_l5x(text):
+        _require_enip(answers)
+        studio5000.read_l5x(text, answers, account)
+        _verify(answers._replace(scheme=ENIP), account)
+    elif header := studio5000.csv_header(text):
+        _require_enip(answers)
+        studio5000.read_csv(text, header, answers, account)
+        _verify(answers._replace(scheme=ENIP), account)
+    elif s7_syntax.is_source(text):
         s7_source.read(text, answers, account)
         _verify(answers, account)
     elif symbol_table.is_asc(text):
@@ -107,6 +122,11 @@ def _read(text: str, answers: Answers, account: Account) -> None:
         _verify(answers, account)
     elif text.strip():
         _read_table(text, answers, account)
+
+
+def _require_enip(answers: Answers) -> None:
+    if answers.scheme not in ("", ENIP):
+        raise TagError(f"it is an export of Studio 5000, which needs an address that begins with {ENIP}://")
 
 
 def _read_table(text: str, answers: Answers, account: Account) -> None:
@@ -129,7 +149,12 @@ def _read_table(text: str, answers: Answers, account: Account) -> None:
     scheme = _scheme(answers, (row["address"] for row in rows))
     has_blocks = s7_layout.block_number(answers.table) or (scheme == S7 and "table" in header.roles)
     has_offsets = has_blocks and 2 * sum(row["address"][0].isdigit() for row in rows) > len(rows)
-    if has_offsets or (columns.is_tia_block(grid.headings) and not header.is_named("address")):
+    if scheme == ENIP:
+        for row in rows:
+            with account.reading(row.line, row["name"]):
+                account.add(row.line, with_scale(row.tag(), row, ""))
+        _verify(answers, account)
+    elif has_offsets or (columns.is_tia_block(grid.headings) and not header.is_named("address")):
         tia_block.read(rows, answers, account)
         _verify(answers, account)
     elif scheme in (S7, OPCUA):
@@ -180,9 +205,13 @@ def _defaults(answers: Answers) -> TagDefaults:
 
 def _verify(answers: Answers, account: Account, may_repeat: bool = True) -> None:
     scheme = _scheme(answers, (tag.address for _, tag in account.entries))
-    arrays.expand(answers, _defaults(answers), account)
+    if scheme == ENIP:
+        studio5000.expand(answers, account)
+    else:
+        arrays.expand(answers, _defaults(answers), account)
     verification.drop_equal_names(account, may_repeat)
     verification.drop_invalid(account, scheme, _defaults(answers))
+    equal_addresses.question(account, scheme, _defaults(answers))
 
 
 def _verify_register_map(answers: Answers, account: Account) -> None:

@@ -1,4 +1,4 @@
-"""The forms for PLC inputs, with the test of a connection and the OPC UA browser."""
+"""The forms for PLC inputs, with the test of a connection and the browser of tags."""
 
 import dataclasses
 import json
@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.broker.services.inputs.job import missing_among
 from gateway.common.settings.groups.input import FIELDS
-from gateway.common.settings.plc.protocols import MODBUS, MODBUS_RTU, OPCUA, PROTOCOLS, S7
+from gateway.common.settings.plc.protocols import ENIP, MODBUS, MODBUS_RTU, OPCUA, PROTOCOLS, S7
 from gateway.common.settings.plc.tag_table import Tag, TagError, checked, read_table, write_table
 from gateway.common.status.inputs import Node, Probe
 from gateway.manage.operations import inputs
@@ -25,7 +25,7 @@ _TAGS: Final = Field(
     "Tags",
     TABLE,
     "CSV that begins with the line name,address,type,scale,unit, such as: Oven,40001,int16,0.1,°C. "
-    "A vendor's export or register map works too. For OPC UA, browse the server instead.",
+    "A vendor's export or register map works too. For OPC UA and Allen-Bradley, you can browse the PLC instead.",
     required=True,
 )
 _LAYOUT_TITLE: Final = "Layout of a vendor's file"
@@ -39,7 +39,7 @@ _LAYOUT: Final = folded(
     ),
     Field("types", "Types", hint="What its types mean, such as INT=int32,Temp=int16*0.1,default=uint16."),
     Field("sheet", "Sheet", hint="The workbook's sheet with the tags."),
-    Field("udt", "User types", BLOCK, "The sources of S7 user types that it lacks."),
+    Field("udt", "User types", BLOCK, "The user types that it lacks, as S7 sources or as L5X."),
     Field("skip_unreadable", "Skip what cannot be read", SWITCH, "The skipped lines and columns are listed."),
 )
 _WORKBOOK: Final = "workbook;base64,"  # forms.js puts this and a workbook's bytes into the field of the tags
@@ -49,7 +49,13 @@ _PROTOCOL: Final = Field(
     CHOICE,
     preset=OPCUA,
     is_saved=False,
-    options=((OPCUA, "OPC UA"), (MODBUS, "Modbus TCP"), (MODBUS_RTU, "Modbus RTU"), (S7, "Siemens S7")),
+    options=(
+        (OPCUA, "OPC UA"),
+        (MODBUS, "Modbus TCP"),
+        (MODBUS_RTU, "Modbus RTU"),
+        (S7, "Siemens S7"),
+        (ENIP, "Allen-Bradley EtherNet/IP (preview)"),
+    ),
 )
 _ADDRESS_HINT: Final = "Such as 10.0.0.5 or plc.local:4840; for a serial port, /dev/ttyUSB0."
 _KEY_FIELDS: Final = key_fields(
@@ -57,6 +63,7 @@ _KEY_FIELDS: Final = key_fields(
     "address",
     _TAGS,
     "interval",
+    "deadband",
     "security",
     "trust",
     "user",
@@ -173,7 +180,9 @@ async def _ask(job: Job) -> Content:
         *([_step("Back to the top", node="")] if node else []),
     ]
     rows = [_node_row(child, node, path) for child in probe.get("nodes", [])]
-    return Content(notes, [Table(path or "Objects", ("Name", "Node id", "Actions"), rows)], links=links, values=filled)
+    return Content(
+        notes, [Table(path or "Top level", ("Name", "Address", "Actions"), rows)], links=links, values=filled
+    )
 
 
 def _failed(probe: Probe, step: dict[str, str]) -> Content:
@@ -200,7 +209,8 @@ def _node_row(child: Node, folder: str, path: str) -> list[Cell]:
     name, address = child["name"], child["address"]
     if child["is_variable"]:
         return [name, address, (_step("Add", name, node=folder, path=path, add=address),)]
-    return [name, address, (_step("Open", name, node=address, path=f"{path}/{name}".lstrip("/")),)]
+    below = name if name == address else f"{path}/{name}".lstrip("/")
+    return [name, address, (_step("Open", name, node=address, path=below),)]
 
 
 def _with_tags(text: str | None, nodes: list[Node], path: str) -> list[Tag]:
@@ -236,11 +246,11 @@ async def _certificate(job: Job) -> Content:
     return Content(notes, printed=Printed("Trust this on the server", "forebay-opcua.pem", own["pem"]))
 
 
-_STEPS: Final = (_step("Read the values", test=""), _step("Browse the OPC UA server", node=""))
+_STEPS: Final = (_step("Read the values", test=""), _step("Browse the PLC", node=""))
 _ADD: Final = Form(
     path="/inputs/add",
     title="Add a PLC input",
-    lead="The gateway reads this PLC over OPC UA, Modbus or S7, and never writes to it.",
+    lead="The gateway reads this PLC over OPC UA, Modbus, S7 or EtherNet/IP, and never writes to it.",
     back="/sources",
     operation=inputs.add,
     load=_files,
@@ -255,7 +265,7 @@ _ADD: Final = Form(
 )
 FORMS: Final = (
     _ADD,
-    dataclasses.replace(_ADD, path="/inputs/browse", title="Browse an OPC UA server"),
+    dataclasses.replace(_ADD, path="/inputs/browse", title="Browse a PLC"),
     Form(
         path="/inputs/edit",
         title="Change the input {name}",

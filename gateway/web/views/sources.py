@@ -98,6 +98,10 @@ def with_input(row: Row, declared: InputRow, status: InputStatus | None) -> Row:
     if status is None:
         return row._replace(state="not running", level=WARN)
     facts = [("topic", status["topic"]), ("tags", count(status["tags"]))]
+    facts += [
+        ("deadband", deadband_text(declared)),
+        ("topics of tags", declared.tag_topics and f"{declared.tag_topics}/TAG"),
+    ]
     if status["cover"]:
         facts.append(("the PLC buffers", span(1000 * status["cover"]["seconds"])))
     if status["state"] != CONNECTED:
@@ -112,7 +116,16 @@ def with_input(row: Row, declared: InputRow, status: InputStatus | None) -> Row:
         error = error or f"It {shortfall_text(shortfall)}"
         if row.level == GOOD:
             row = row._replace(state="values missing", level=WARN)
-    return row._replace(error=error, facts=tuple(facts))
+    return row._replace(error=error, facts=tuple(fact for fact in facts if fact[1]))
+
+
+def deadband_text(declared: InputRow) -> str:
+    """Say where a deadband applies, or return ""."""
+    own = [f"{tag.name}: {tag.deadband} {tag.unit}".rstrip() for tag in declared.tags if tag.deadband]
+    parts = own[:SHOWN_MAX] + ([f"{count(len(own) - SHOWN_MAX)} more tags"] if own[SHOWN_MAX:] else [])
+    if declared.deadband is not None and len(own) < len(declared.tags):
+        parts.insert(0, f"{declared.deadband:g} for all tags{' except' if own else ''}")
+    return ", ".join(parts).replace("except, ", "except ", 1)
 
 
 def ago(age_ms: int) -> str:

@@ -1,5 +1,6 @@
 """The forms of the web UI, against a real gateway."""
 
+import asyncio
 import base64
 import io
 import re
@@ -17,6 +18,7 @@ from gateway.common.settings.groups.output import new_defaults
 from gateway.web.forms.routes import FORMS
 from tests.support.mqtt.wire import Wire
 from tests.support.peers.plc import NodeOpcua
+from tests.support.peers.plc.logix import Logix, Value, array
 from tests.support.peers.required import require
 from tests.support.process.harness import Broker, free_port
 from tests.support.process.status_page import broker_with_page, status_of
@@ -563,7 +565,7 @@ def test_opcua_server_is_trusted_and_browsed_in_the_form(site, tmp_path):
         return done(site.admin.submit("", typed | {"preview": page.buttons[button]}, page))
 
     with NodeOpcua(tmp_path / "plc") as plc:
-        page = press(site.admin.get("/inputs/browse"), "Browse the OPC UA server", name="ua", address=plc.address)
+        page = press(site.admin.get("/inputs/browse"), "Browse the PLC", name="ua", address=plc.address)
         assert plc.fingerprint() in page.text and not page.fields["trust"]
         page = press(press(press(page, "Trust this certificate"), "Open Types"), "Add Text")
         page = press(press(press(page, "Back to the top"), "Open Line"), "Add all below")
@@ -575,6 +577,28 @@ def test_opcua_server_is_trusted_and_browsed_in_the_form(site, tmp_path):
         assert [line.partition(",")[0] for line in row["tags"].split()] == ["name", "Text", "v0", "v1", "v2"]
         assert "v2" in site.admin.get("/inputs/remove?name=ua").printed
         done(site.admin.submit("/inputs/remove?name=ua"))
+
+
+async def test_an_allen_bradley_controller_is_browsed_in_the_form(site):
+    def press(page, button, **typed):
+        return done(site.admin.submit("", typed | {"preview": page.buttons[button]}, page))
+
+    def add_input():
+        typed = {"name": "ab", "protocol": "enip", "address": plc.address.removeprefix("enip://"), "slot": "1"}
+        page = press(site.admin.get("/inputs/add"), "Browse the PLC", **typed, deadband="0,5", tag_topics="plant/ab")
+        page = press(press(press(page, "Add Level"), "Open Program:Main"), "Add all below")
+        page = press(page, "Read the values")
+        assert "3 of 3" in page.text and "21.5" in page.text
+        done(site.admin.submit("", page=page))
+        row = site.row("input", "ab")
+        names = [line.partition(",")[0] for line in row["tags"].split()]
+        assert names == ["name", "Level", "Program:Main.Zones[0]", "Program:Main.Zones[1]"]
+        assert (row["slot"], row["tag_topics"]) == (1, "plant/ab")
+        wait_for(lambda: "0.5 for all tags" in site.admin.get("/source?name=ab").text, "its page has the deadband")
+        done(site.admin.submit("/inputs/remove?name=ab"))
+
+    async with Logix({"Level": Value("REAL", 21.5), "Program:Main": {"Zones": array("INT", [1, 2])}}, slot=1) as plc:
+        await asyncio.to_thread(add_input)
 
 
 def test_a_workbook_is_imported_once_its_unreadable_lines_are_skipped(site):

@@ -16,7 +16,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.policy import Policy
 from gateway.broker.core.model.session import Connection, Group, Route, Session, Target
 from gateway.broker.core.model.sparkplug_nodes import FORGOTTEN, Event
-from gateway.broker.core.outbound.permissions import withholds
+from gateway.broker.core.outbound.permissions import withholds, withholds_tag_topic
 from gateway.broker.core.routing.authorize import is_uplink_status
 from gateway.common.base.commands import is_from_host
 from gateway.common.base.destinations import ENGINE_ID
@@ -178,6 +178,8 @@ def add_targets(core: Core, route: Route, with_primary_host: bool, with_others: 
             merged.setdefault(subscription.sid, [subscription])
     upgradable = not core.limits.upgrade_qos and not is_from_host(name)
     for sid, subscriptions in merged.items():
+        if withholds_tag_topic(core, sid, name):
+            continue
         session = core.by_sid.get(sid)
         if session is not None:
             policy = session.policy
@@ -303,7 +305,7 @@ def is_reserved_topic(limits: Limits, name: str) -> bool:
     if name.startswith(DELAYED) or (limits.decoded_prefix and name.startswith(limits.decoded_prefix + "/")):
         return True
     ours = name.startswith("$SYS/") and not name.startswith("$SYS/broker/connection/")  # bridge status
-    return ours or name == "$SYS" or not may_publish(name) or name in limits.own_topics
+    return ours or name == "$SYS" or not may_publish(name) or name in limits.own_topics or name in limits.tag_topics
 
 
 def merge_subscriptions(session: Session | None, group: Group | None, subscriptions: list[Subscription]) -> Target:

@@ -10,6 +10,7 @@ import pickle
 from typing import Final, final
 
 from gateway.broker.features.arrival_port import ArrivalPort
+from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request
 from gateway.broker.services.inputs import earlier_s7, shortfalls
@@ -76,8 +77,17 @@ class Inputs(Supervisor[InputRow, _Input]):
 
     def __init__(self, context: Context, settings: Settings) -> None:
         super().__init__(context, settings)
+        self._tag_topics: dict[str, dict[str, str]] = {}  # by the names of the input and of the tag
         if context.recorder is not None:
             context.recorder.on_subscribed = self._on_subscribed
+
+    def configure(self, settings: Settings) -> None:
+        """Remove the retained values of the tags that are no longer read."""
+        super().configure(settings)
+        before = {topic for topics in self._tag_topics.values() for topic in topics.values()}
+        self._tag_topics = {row.name: row.topics_of_tags() for row in settings.input}
+        for topic in before.difference(*(topics.values() for topics in self._tag_topics.values())):
+            self.context.turn.router.port(StreamPort).forget_latest(topic)
 
     def rows(self) -> list[InputRow]:
         return self.settings.input
@@ -188,12 +198,22 @@ class Inputs(Supervisor[InputRow, _Input]):
             "down_s": 0 if is_up else (now - since) // 1000,
         }
 
+    def _publish_tags(self, name: str, payloads: dict[str, str]) -> None:
+        turn, topics = self.context.turn, self._tag_topics.get(name, {})
+        for tag, payload in payloads.items():
+            if tag in topics:  # the process may still have the earlier settings
+                turn.router.port(StreamPort).publish_latest(topics[tag], payload.encode(), turn.now())
+        turn.touch()
+
     def command(self, name: str, request: Request) -> "asyncio.Task[bool] | bool":
         """Take a report from an input's process.
 
         The answer to its progress tells whether it has a new destination. That to a gap comes when it is on disk.
         """
         child = self.reporter(request)
+        if "tag_values" in request:
+            self._publish_tags(child.row.name, request["tag_values"])
+            return True
         if "progress" in request:
             state = child.progress["state"]
             self._take(child, request["progress"])

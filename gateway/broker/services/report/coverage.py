@@ -1,4 +1,4 @@
-"""Tell whether any destination takes a source's messages, directly or through a mapping or the decoded topics.
+"""Tell whether any destination takes a source's messages, directly or through a mapping, decoded or tag topics.
 
 ``traffic_summary`` uses it to find sources that have sent while nobody collected them. A source counts as taken through
 a service only while the service read it and a destination subscribed to the service's output.
@@ -119,6 +119,9 @@ class Coverage:
             )
             for source in sources_of(prefix, own.filter):
                 self._decoded.add(own._replace(filter=source), in_part)
+        for plc in settings.input:  # it counts as taken while one of its tags' own topics is
+            for first, last in set(self._direct.spans(f"{plc.tag_topics}/+/#", False)) if plc.tag_topics else ():
+                self._direct.add(Taken(plc.topic, (), first, last))
         mapped: dict[str, list[Span]] = {}  # by plain filter: when the mappings have read it
         for own in read.get(MAPPING_ID, ()):
             mapped.setdefault(own.filter, []).append((own.first, own.last or NEVER))

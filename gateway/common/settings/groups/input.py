@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final, final
 
+from gateway.common.base.decoded_topics import metric_levels
 from gateway.common.settings.entry import RowError, group, setting
 from gateway.common.settings.groups.source import SourceRule, working_hours_key
 from gateway.common.settings.kinds import Boolean, Choice, Duration, FilePath, Integer, Kind, quoted
@@ -15,12 +16,15 @@ from gateway.common.settings.plc.protocols import (
     FOR_MODBUS,
     FOR_OPCUA,
     FOR_POLLING,
+    FOR_RACKS,
     FOR_S7,
     FOR_SERIAL,
+    OPCUA,
     PROTOCOLS,
     Address,
     parse_address,
 )
+from gateway.common.settings.plc.scaling import deadband_of
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults, TagError, header_of, plain, read_table, write_table
 from gateway.common.settings.presentation import FormField, Option
 from gateway.common.settings.row_kinds import Rows, Unset, bare_key, keys_of, parse_table, row_key, show_table
@@ -40,10 +44,12 @@ INPUTS_MAX: Final = 64
 USER_PREFIX: Final = "input:"  # the password file cannot hold a name with a colon
 
 _OTHER_SECTION: Final = "Topic and timeout"
-_NEW_HEADINGS: Final = ("novalue", "scaleregister")
+_NEW_HEADINGS: Final = ("novalue", "scaleregister", "deadband")
 _TSAP: Final = r"(0x)?[0-9A-Fa-f]{4}|[0-9A-Fa-f]{2}\.[0-9A-Fa-f]{2}"
 _A_TSAP: Final = "two bytes in hexadecimal, such as 02.00"
-_EXAMPLES: Final = "opc.tcp://10.0.0.5:4840, modbus://10.0.0.6:502, modbus-rtu:///dev/ttyUSB0 or s7://10.0.0.7"
+_EXAMPLES: Final = (
+    "opc.tcp://10.0.0.5:4840, modbus://10.0.0.6:502, modbus-rtu:///dev/ttyUSB0, s7://10.0.0.7 or enip://10.0.0.8"
+)
 
 
 @final
@@ -71,6 +77,17 @@ class _Fingerprint(Kind):
 
     def show(self, value: object) -> str:
         return quoted(str(value))
+
+
+@final
+class _Deadband(Kind):
+    allowed = "a number of 0 or more in the unit of the tags, such as 0.5"
+
+    def parse(self, value: object) -> float:
+        return deadband_of(str(value))
+
+    def show(self, value: object) -> str:
+        return repr(value)
 
 
 @final
@@ -120,16 +137,27 @@ class InputRow:
     address: Address = row_key(
         _Address(),
         None,
-        "The PLC: `opc.tcp://`, `modbus://`, `modbus-rtu://` or `s7://` with `HOST[:PORT]`, or `modbus-rtu:///dev/PORT`.",
+        "The PLC: `opc.tcp://`, `modbus://`, `modbus-rtu://`, `s7://` or `enip://` with `HOST[:PORT]`, or "
+        "`modbus-rtu:///dev/PORT`.",
         option=None,
         form=FormField(hint=f"Such as {_EXAMPLES}"),
     )
     topic: str = row_key(
         Text("a topic without + # %, outside $ and Sparkplug topics", _is_topic),
         "",
-        "The only topic on which it publishes; `inputs/NAME` if empty.",
+        "The topic on which it publishes the values of all tags; `inputs/NAME` if empty.",
         option=Option("TOPIC"),
         form=FormField(hint="Empty for inputs/NAME.", section=_OTHER_SECTION),
+    )
+    tag_topics: str = row_key(
+        Text("a topic without + # %, outside $ and Sparkplug topics", _is_topic),
+        "",
+        "Also publish each value on `PREFIX/TAG`, retained. Default: no such topics.",
+        option=Option("PREFIX"),
+        form=FormField(
+            "One topic for each tag", "Their prefix, such as plant/line1/press. Empty for none.", section=_OTHER_SECTION
+        ),
+        since="0.7.0",
     )
     interval: int = row_key(
         Duration(0.05, 3600, ms=True),
@@ -152,6 +180,15 @@ class InputRow:
     )
     changes_only: bool = row_key(
         Boolean(), False, "Publish only the values that a poll finds changed.", only_for=FOR_POLLING, since="0.5.0"
+    )
+    deadband: float | None = row_key(
+        _Deadband(),
+        Unset(),
+        "Publish a number only if it differs by more than this from the last published one, and other values only if "
+        "they change. A tag's own `deadband` replaces it. Default: none.",
+        option=Option("NUMBER"),
+        form=FormField(hint="Leaves out changes up to this size, in each tag's unit. Empty to publish every value."),
+        since="0.7.0",
     )
     text_encoding: str = row_key(
         Text("an encoding that includes ASCII, such as windows-1251 or gbk", _is_encoding),
@@ -292,11 +329,11 @@ class InputRow:
     )
     stop_bits: int = row_key(Integer(1, 2), 1, "The stop bits of the serial port.", only_for=FOR_SERIAL, since="0.5.0")
     rack: int = row_key(Integer(0, 7), 0, "The rack of the CPU.", only_for=FOR_S7, since="0.5.0")
-    slot: int = row_key(
+    slot: int | None = row_key(
         Integer(0, 31),
-        1,
-        "The slot of the CPU: 1 for an S7-1200 or 1500, 2 for an S7-300.",
-        only_for=FOR_S7,
+        Unset(),
+        "The slot of the CPU. Default: 1 for S7, where an S7-300 needs 2; and 0 for EtherNet/IP.",
+        only_for=FOR_RACKS,
         since="0.5.0",
     )
     connection_type: str | None = row_key(
@@ -341,6 +378,23 @@ class InputRow:
     def tag_defaults(self) -> TagDefaults:
         return TagDefaults(self.unit_id, self.word_order, self.first_address)
 
+    @property
+    def cpu_slot(self) -> int:
+        return self.address.protocol.default_slot if self.slot is None else self.slot
+
+    def topics_of_tags(self) -> dict[str, str]:
+        """Return the topic of each tag by its name, if the tags have their own topics."""
+        if not self.tag_topics:
+            return {}
+        return {tag.name: f"{self.tag_topics}/{metric_levels(tag.name, 0)}" for tag in self.tags}
+
+    def deadbands(self) -> dict[str, float]:
+        """Return the deadband of each tag that has one, by its name."""
+        own = {tag.name: deadband_of(tag.deadband) for tag in self.tags if tag.deadband}
+        if self.deadband is None:
+            return own
+        return {tag.name: own.get(tag.name, self.deadband) for tag in self.tags}
+
     def places(self) -> list[str]:
         """Say for each tag where it is read. Raises TagError."""
         return self.address.protocol.places(self.tags, self.tag_defaults)
@@ -377,11 +431,20 @@ class Inputs(Rows[InputRow]):
             row.places()
         except TagError as error:
             raise _unusable(f"{at}.tags", error) from None
-        return dataclasses.replace(row, topic=row.topic or _default_topic(row))
+        row = dataclasses.replace(row, topic=row.topic or _default_topic(row), tag_topics=row.tag_topics.rstrip("/"))
+        if row.topic in row.topics_of_tags().values():
+            raise RowError(f"{at}.tag_topics", row.tag_topics, f"a prefix that gives no tag the topic {row.topic}")
+        return row
 
     def check_pair(self, earlier: InputRow, row: InputRow, at: str) -> None:
         if earlier.topic == row.topic:
             raise RowError(f"{at}.topic", row.topic, "a topic that no other input has")
+        if earlier.tag_topics or row.tag_topics:
+            topics = {earlier.topic, *earlier.topics_of_tags().values()}
+            if shared := topics.intersection([row.topic, *row.topics_of_tags().values()]):
+                raise RowError(
+                    f"{at}.tag_topics", row.tag_topics, f"topics of its own, but {earlier.name} has {min(shared)}"
+                )
         if row.address.is_serial and earlier.address == row.address:
             expected = f"a port that no other input has: add this unit's tags to {earlier.name}, with their unit_id"
             raise RowError(f"{at}.address", str(row.address), expected)
@@ -395,7 +458,7 @@ def _default_topic(row: InputRow) -> str:
 
 
 def new_values(table: Mapping[str, object]) -> Iterator[str]:
-    """Name the values in an ``[[input]]`` that 0.4.0 refuses, although it knows their keys."""
+    """Name the values in an ``[[input]]`` that an earlier release refuses, although it knows their keys."""
     scheme = str(table.get("address")).partition(":")[0].lower()
     if scheme in PROTOCOLS and PROTOCOLS[scheme].since:
         yield f"input.address={scheme}"
@@ -404,6 +467,8 @@ def new_values(table: Mapping[str, object]) -> Iterator[str]:
     with contextlib.suppress(TagError):
         for tag in read_table(text):
             orders.add(plain(tag.word_order))
+            if scheme == OPCUA and (tag.scale or tag.offset):
+                yield "input.tags.scale for OPC UA"
             if tag.type.lower() in BCD_TYPES:
                 yield f"input.tags.type={tag.type.lower()}"
         for heading in header_of(text):

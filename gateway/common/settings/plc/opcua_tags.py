@@ -4,6 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from gateway.common.settings.plc.scaling import scaling_of
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults, TagError
 
 _NODE_ID: Final = re.compile(r"(ns=[0-9]{1,5};|nsu=[^;]+;)?(i=[0-9]{1,10}|s=.+|g=[0-9A-Fa-f-]{36}|b=[A-Za-z0-9+/=]+)")
@@ -14,6 +15,10 @@ def places(tags: Sequence[Tag], defaults: TagDefaults) -> list[str]:
     for tag in tags:
         if not _NODE_ID.fullmatch(tag.address):
             raise TagError(f"tag {tag.name!r}: {tag.address} is no node id, such as ns=2;s=Speed or ns=2;i=5")
-        if tag != Tag(tag.name, tag.address, unit=tag.unit):
-            raise TagError(f"tag {tag.name!r}: an OPC UA tag has only a name, an address and a unit")
+        if tag != Tag(tag.name, tag.address, scale=tag.scale, offset=tag.offset, unit=tag.unit, deadband=tag.deadband):
+            raise TagError(f"tag {tag.name!r}: an OPC UA tag has only name, address, unit, scale, offset and deadband")
+        try:
+            scaling_of(tag, is_number=True, size=0)
+        except TagError as error:
+            raise TagError(f"tag {tag.name!r}: {error}") from None
     return [""] * len(tags)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
-from gateway.common.settings.plc import modbus_tags, opcua_tags, s7_tags
+from gateway.common.settings.plc import enip_tags, modbus_tags, opcua_tags, s7_tags
 from gateway.common.settings.plc.tag_table import Tag, TagDefaults
 from gateway.common.util.hostname import is_host
 
@@ -12,13 +12,15 @@ OPCUA: Final = "opc.tcp"
 MODBUS: Final = "modbus"
 MODBUS_RTU: Final = "modbus-rtu"
 S7: Final = "s7"
+ENIP: Final = "enip"
 
 # The groups of keys, as a key's ``only_for`` names them
 FOR_OPCUA: Final = "OPC UA"
-FOR_POLLING: Final = "Modbus and S7"
+FOR_POLLING: Final = "Modbus, S7 and EtherNet/IP"
 FOR_MODBUS: Final = "Modbus"
 FOR_SERIAL: Final = "Modbus RTU"
 FOR_S7: Final = "S7"
+FOR_RACKS: Final = "S7 and EtherNet/IP"
 
 
 class Protocol(NamedTuple):
@@ -32,6 +34,7 @@ class Protocol(NamedTuple):
     keeps_history: bool = False  # the PLC can hand over the values of the input's downtime
     has_path: bool = False  # in its address, after the host
     has_serial_ports: bool = False
+    default_slot: int = 0
     since: str = ""  # the release that added it; see ``settings_gate``
 
 
@@ -50,7 +53,17 @@ PROTOCOLS: Final = {
         has_serial_ports=True,
         since="0.5.0",
     ),
-    S7: Protocol(102, (FOR_POLLING, FOR_S7), s7_tags.places, "s7.reader", ("snap7",), 40, since="0.5.0"),
+    S7: Protocol(
+        102,
+        (FOR_POLLING, FOR_RACKS, FOR_S7),
+        s7_tags.places,
+        "s7.reader",
+        ("snap7",),
+        40,
+        default_slot=1,
+        since="0.5.0",
+    ),
+    ENIP: Protocol(44818, (FOR_POLLING, FOR_RACKS), enip_tags.places, "enip.reader", ("pylogix",), 35, since="0.7.0"),
 }
 
 

@@ -1,4 +1,4 @@
-"""What turns a register's raw number into a tag's value: its scale, its offset and its "no value" markers."""
+"""What turns a raw number into a tag's value: its scale, its offset and its "no value" markers. Also its deadband."""
 
 import re
 from decimal import Decimal
@@ -17,20 +17,35 @@ class Scaling(NamedTuple):
     marker_numbers: tuple[Decimal, ...] = ()
     marker_bits: tuple[int, ...] = ()  # the markers that were given in hexadecimal, which ignore the sign
 
+    @property
+    def has_markers(self) -> bool:
+        return bool(self.marker_numbers or self.marker_bits)
+
     def is_marker(self, raw: float, data: bytes) -> bool:
         """Tell whether the device has no value. ``data`` has the number's bytes, with the highest first."""
         return int.from_bytes(data) in self.marker_bits or Decimal(repr(raw)) in self.marker_numbers
 
-    def apply(self, raw: float, exponent: int | None = None) -> float:
-        """Return the value. ``exponent`` is the content of a scale-factor register."""
-        if self.scale == 1 and not self.offset and exponent is None:
-            return raw
-        return float(Decimal(repr(raw)) * self.scale.scaleb(exponent or 0) + self.offset)
+    def apply(self, raw: float) -> float:
+        return float(Decimal(repr(raw)) * self.scale + self.offset)
+
+
+def linear_scaling_of(tag: Tag) -> Scaling:
+    """Return only the scale and the offset. Raises TagError."""
+    return Scaling(number_of("scale", tag.scale or "1"), number_of("offset", tag.offset or "0"))
+
+
+def deadband_of(text: str) -> float:
+    """Raises TagError."""
+    if text.endswith("%") or text.startswith("-"):
+        raise TagError(f"deadband {text}: expected a number of 0 or more in the tag's unit, such as 0.5")
+    return float(number_of("deadband", text))
 
 
 def scaling_of(tag: Tag, is_number: bool, size: int) -> Scaling:
     """``size`` is that of the tag's type, in bytes. Raises TagError."""
-    scale, offset = number_of("scale", tag.scale or "1"), number_of("offset", tag.offset or "0")
+    scale, offset, *_ = linear_scaling_of(tag)
+    if tag.deadband:
+        deadband_of(tag.deadband)
     if not scale or (not is_number and (scale != 1 or offset)):
         raise TagError("only a number can have a scale, which must not be 0, or an offset")
     if not is_number and (tag.no_value or tag.scale_register):

@@ -22,7 +22,7 @@ class TagError(ValueError):
 
 
 class Tag(NamedTuple):
-    """One row, as text. An OPC UA tag has only a name, an address and a unit."""
+    """One row, as text. Each protocol takes only some of the columns."""
 
     name: str
     address: str
@@ -35,6 +35,7 @@ class Tag(NamedTuple):
     unit_id: str = ""
     no_value: str = ""
     scale_register: str = ""
+    deadband: str = ""
 
 
 class TagDefaults(NamedTuple):

@@ -1,6 +1,7 @@
 """Turn the registers of a Modbus tag into its value."""
 
 import struct
+from decimal import Decimal
 from typing import Final
 
 from gateway.common.settings.plc.modbus_tags import BADC, BCD_TYPES, BOOL, DCBA, FORMATS, LOW_FIRST, STRING, Point
@@ -34,13 +35,13 @@ def value_of(point: Point, entries: list[int], exponent_register: int | None = N
     if point.scaling.is_marker(raw, data):
         raise NoValueError(NO_VALUE)
     if exponent_register is None:
-        return point.scaling.apply(raw)
+        return raw
     (exponent,) = struct.unpack(">h", _bytes_of(point, [exponent_register]))
     if exponent == _NO_EXPONENT:
         raise NoValueError(f"its scale factor is {exponent}")
     if abs(exponent) > _EXPONENT_MAX:
         raise UnreadableError(f"its scale factor is {exponent}")
-    return point.scaling.apply(raw, exponent)
+    return float(Decimal(repr(raw)).scaleb(exponent))
 
 
 def _highest_byte_first(point: Point, registers: list[int]) -> bytes:

@@ -88,7 +88,7 @@ class Connection:
         types = [name for name in _TYPE_CODES if row.connection_type in (None, AUTO, name)]
         for name in types:
             try:
-                await self._open(_TYPE_CODES[name] << 8 | row.rack << 5 | row.slot)
+                await self._open(_TYPE_CODES[name] << 8 | row.rack << 5 | row.cpu_slot)
             except _NotAdmittedError:
                 if name == types[-1]:
                     raise
@@ -213,7 +213,7 @@ def _not_admitted(row: InputRow) -> str:
             "check both, and that it has a free connection"
         )
     return (
-        f"the PLC refuses a connection to rack {row.rack}, slot {row.slot}: check both, and that it has a free "
+        f"the PLC refuses a connection to rack {row.rack}, slot {row.cpu_slot}: check both, and that it has a free "
         "connection. A LOGO! or a CP 243 needs local_tsap and remote_tsap"
     )
 

@@ -35,7 +35,7 @@ def value_of(point: Point, data: bytes, encoding: str = "") -> object:
         raw = shortest_single(raw)
     if point.scaling.is_marker(raw, data):
         raise NoValueError(NO_VALUE)
-    return point.scaling.apply(raw)
+    return raw
 
 
 def used_bytes(point: Point, data: bytes) -> int:

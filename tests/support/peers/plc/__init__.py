@@ -1,4 +1,4 @@
-"""Servers that stand in for PLCs: node-opcua, Eclipse Milo, open62541, gopcua, libmodbus and Snap7.
+"""Servers that stand in for PLCs: node-opcua, Eclipse Milo, open62541, gopcua, libmodbus, Snap7 and cpppo.
 
 Each OPC UA server has a folder Line with the counters v0, v1, ..., which step together. At a step, counter N takes the
 logged value plus N * STRIDE. Except for gopcua, a ``plan`` says how the server behaves from its next start:
@@ -208,3 +208,31 @@ class Snap7(Plc):
     def switch_mode(self):
         """Switch the CPU from RUN to STOP, or back."""
         self.process.send_signal(signal.SIGUSR1)
+
+
+class Cpppo(Plc):
+    """cpppo's simulator of a Logix controller, with tags such as ``Level=REAL[10]``. They are 0 after each start."""
+
+    scheme = "enip"
+    FOLDER = REPO / "build/peers/cpppo"
+
+    def __init__(self, folder, *tags):
+        super().__init__(folder)
+        self.tags = tags
+        self.env = {"PYTHONPATH": str(self.FOLDER)}
+
+    @classmethod
+    def missing(cls):
+        return "" if (cls.FOLDER / "cpppo").exists() else "cpppo is not installed: make test-slow does that"
+
+    def command(self):
+        listen = ["--address", f"127.0.0.1:{self.port}", "--no-udp", "--no-config"]
+        return [sys.executable, "-m", "cpppo.server.enip", *listen, *self.tags]
+
+    def write(self, tag, value):
+        """Set a tag, or the elements from one on, as the controller's program would."""
+        import pylogix
+
+        with pylogix.PLC("127.0.0.1", timeout=60, port=self.port) as plc:
+            plc.conn.msg_socket.close()
+            assert plc.Write(tag, value).Status == "Success"

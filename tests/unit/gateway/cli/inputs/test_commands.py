@@ -164,3 +164,17 @@ def test_file_is_read_with_the_saved_first_address(tmp_path, address, options, c
     settings = {"tags": "name,address\na,holding:1\n", "first_address": 1}
     gateway = Scripted({"inputs.show": {"settings": settings}, "inputs.set": SAVED})
     assert gateway.run(f"input set plc --json --tags {tmp_path}/t.csv --table holding {options}").code == code
+
+
+@pytest.mark.parametrize(("options", "folders"), [("", ["/"]), ("--folder Motor --folder Pump", ["Motor", "Pump"])])
+def test_an_allen_bradley_input_takes_its_tags_from_the_controller(options, folders):
+    listed = [
+        {"error": None, "nodes": [{"name": name, "address": name, "is_variable": True}]} for name in ("A.X", "B.X")
+    ]
+    gateway = Scripted({"inputs.browse": tuple(listed), "inputs.add": SAVED})
+    gateway.run(f"input add press enip://plc --slot 2 --json {options}")
+    assert [(sent["node"], sent["input"]["slot"]) for sent in gateway.sent("inputs.browse")] == [
+        (one, 2) for one in folders
+    ]
+    tags = read_table(gateway.sent("inputs.add")[0]["input"]["tags"])
+    assert [tag.name for tag in tags] == ["A.X", "B.X"][: len(folders)]

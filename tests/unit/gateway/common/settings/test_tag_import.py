@@ -180,7 +180,7 @@ def test_a_vendors_file_gives_the_right_tags(file, options, expected):
         ("Signal,Reg\na,40001", {}, "no header was found"),
         ("name,address,unit\nU1,40001.0,V\nU2,40002.0,V", {}, "a whole register or its bit 0"),
         ("name,address,type\nPower,32080,I32", {"first_address": 0}, "would be input register 2079"),
-        ("name,address,scale\na,40001,-3", {}, "write 0.001"),
+        ("name,address,scale\na,40001,-3", {}, "--columns 'exponent=scale'"),
         ("name,address,unit\na,40001,0.1V", {}, "contains a scale"),
         ("name,address,type\na,40001,float\nb,40002,float", {}, "overlap"),
         ("name,address\n#a,40001", {}, "looks like a comment"),

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 
 from gateway.common.settings.groups.input import Inputs
+from gateway.connectors.inputs.conditioning import ConditioningSink
 from tests.support.process.waiting import until
 
 
@@ -12,14 +13,15 @@ def row_of(name, address, tags, **keys):
 
 
 class Running:
-    """Connects a device, and is its sink."""
+    """Connects a device, and is its sink. With its ``row``, the samples pass that row's scales and deadbands."""
 
-    def __init__(self, device):
+    def __init__(self, device, row=None):
+        self.sink = self if row is None else ConditioningSink(row, self)
         self.device, self.samples, self.lapses, self.answers = device, [], [], []
 
     async def __aenter__(self):
         await self.device.connect()
-        self.task = asyncio.create_task(self.device.run(self, lambda: self.answers.append(None)))
+        self.task = asyncio.create_task(self.device.run(self.sink, lambda: self.answers.append(None)))
         return self
 
     async def __aexit__(self, *error):

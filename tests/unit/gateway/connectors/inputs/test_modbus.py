@@ -10,6 +10,7 @@ from pymodbus.framer import FramerRTU
 from gateway.common.system.clock import boottime_ms
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs import polling
+from gateway.connectors.inputs.conditioning import Scaler
 from gateway.connectors.inputs.modbus import link
 from gateway.connectors.inputs.model import InputError
 from gateway.connectors.inputs.runner import device_of
@@ -273,6 +274,7 @@ async def test_a_unit_that_a_serial_gateway_cannot_reach_rests(device):
         ("uint64,dcba", [0x0807, 0x0605, 0x0403, 0x0201], 0x0102030405060708),
         ("string:4,badc", [0x764F, 0x6E65], "Oven"),
         ("bcd16", [0x1234], 1234),
+        ("int16,,2,,holding:1", [3, 0xFFFF], 0.6),
         ("bcd32,low-first,0.01", [0x5678, 0x1234], 123456.78),
         ("bcd16", [0x12A4], "0x12a4 is no BCD number"),
         ("bcd16,,,9999", [0x9999], "the device has no value"),
@@ -290,17 +292,17 @@ async def test_byte_orders_bcd_markers_and_scale_factors(device, tag, registers,
     device.values = dict(enumerate(registers))
     columns = "name,address,type,word_order,scale,no_value,scale_register"
     async with connected(device.reader(f"a,holding:0,{tag}", columns=columns)) as reader:
-        (sample,) = await reader.read()
+        (sample,) = Scaler(reader._row).scaled(await reader.read())
     assert (sample.error or sample.value) == expected
     is_no_failure = expected in ("the device has no value", "its scale factor is -32768")  # as an inverter at night
     assert sample.has_no_value == is_no_failure
 
 
 async def test_changes_only_publishes_changes_and_everything_for_a_new_destination(device):
-    async with Running(device.reader("a,holding:1", "b,holding:2", changes_only=True)) as run:
+    async with Running(reader := device.reader("a,holding:1", "b,holding:2", changes_only=True), reader._row) as run:
         await run.until(lambda: len(run.answers) >= 3)
         device.values[2] = 7
         await run.until(lambda: len(run.samples) == 3)
-        run.device.repeat()
+        run.sink.deadband.forget()
         await run.until(lambda: len(run.samples) >= 5)
     assert [sample[:2] for sample in run.samples] == [("a", 1), ("b", 2), ("b", 7), ("a", 1), ("b", 7)]

@@ -221,7 +221,7 @@ async def test_empty_fragments_are_skipped_up_to_a_limit(plc):
 @in_virtual_time
 async def test_a_halted_cpu_gives_bad_values_and_then_a_shortfall(plc, halted, running):
     plc.mode = running
-    async with Running(device_for(BYTE, changes_only=True)) as run:
+    async with Running(device := device_for(BYTE, changes_only=True), device._row) as run:
         await asyncio.sleep(2.5)
         plc.mode = halted
         assert not await shortfall_causes(run.device, 5)

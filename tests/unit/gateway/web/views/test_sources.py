@@ -4,6 +4,7 @@ import pytest
 
 from gateway.broker.services.report.traffic_summary import Seen
 from gateway.common.problems.catalogue import SOURCE_UNCOLLECTED
+from gateway.common.settings.groups.input import Inputs
 from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
 from gateway.manage.source_directory import NO_FACTS, Accounts, overview_of
@@ -13,6 +14,10 @@ from gateway.web.views.rows import Row
 from gateway.web.views.sources import row_of
 
 NOW = 1_769_857_200_000
+
+
+def plc(tags="name,address\na,40001", **keys):
+    return Inputs().row({"name": "plc", "address": "modbus://plc", "tags": tags, **keys}, "input")
 
 
 @pytest.mark.parametrize(("age_ms", "active"), [(1000, 1), (3_600_000, 0)])
@@ -57,7 +62,7 @@ def test_overview_keeps_a_silent_source_for_a_day_unless_it_was_added():
 )
 def test_connection_of_an_input_hides_no_trouble(level, more, shown):
     status = {"state": "connected", "topic": "a", "tags": 3, "cover": {"seconds": 120}, "failed_tags": 0, "error": None}
-    row = sources.with_input(Row("kiln", "input", "own state", level), SimpleNamespace(address="plc"), status | more)
+    row = sources.with_input(Row("kiln", "input", "own state", level), plc(), status | more)
     assert (row.state, row.level) == shown and ("the PLC buffers", "2 min") in row.facts
 
 
@@ -115,3 +120,17 @@ def test_page_of_a_refused_device_without_an_account():
 def test_input_without_a_status_is_not_running():
     row = sources.with_input(row_of(SOURCE, NOW), SimpleNamespace(address="plc"), None)
     assert (row.state, row.level, row.detail) == ("not running", "warn", "plc")
+
+
+@pytest.mark.parametrize(
+    ("cell", "keys", "text"),
+    [
+        ("", {}, ""),
+        ("", {"deadband": 0.5}, "0.5 for all tags"),
+        ("2", {}, "Heat: 2 °C"),
+        ("2", {"deadband": 0.5}, "0.5 for all tags except Heat: 2 °C"),
+    ],
+)
+def test_the_page_says_where_a_deadband_applies(cell, keys, text):
+    tags = f"name,address,unit,deadband\nHeat,40001,°C,{cell}\nCount,40002,,"
+    assert sources.deadband_text(plc(tags, **keys)) == text

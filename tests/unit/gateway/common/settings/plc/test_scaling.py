@@ -7,11 +7,11 @@ from gateway.common.settings.plc.tag_table import Tag
 
 
 @pytest.mark.parametrize(
-    ("scale", "offset", "exponent", "value"),
-    [("0,1", "", None, 0.3), ("", "-40", None, -37), ("", "", -1, 0.3), ("2", "5", 2, 605)],
+    ("scale", "offset", "value"),
+    [("0,1", "", 0.3), ("", "-40", -37), ("2", "5", 11)],
 )
-def test_offset_is_added_after_the_exact_scaling(scale, offset, exponent, value):
-    assert scaling_of(Tag("a", "1", scale=scale, offset=offset), True, 2).apply(3, exponent) == value
+def test_offset_is_added_after_the_exact_scaling(scale, offset, value):
+    assert scaling_of(Tag("a", "1", scale=scale, offset=offset), True, 2).apply(3) == value
 
 
 def test_markers_match_by_bits_or_by_number():

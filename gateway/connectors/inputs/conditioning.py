@@ -1,0 +1,113 @@
+"""What happens to the samples of every protocol before they are published: first the scale, then the deadband."""
+
+import math
+from collections.abc import Sequence
+from typing import final
+
+from gateway.common.settings.groups.input import InputRow
+from gateway.common.settings.plc.scaling import Scaling, linear_scaling_of
+from gateway.connectors.inputs.model import Sample, Sink
+from gateway.values.model import BAD
+
+
+@final
+class Scaler:
+    def __init__(self, row: InputRow) -> None:
+        self.failures: dict[str, str] = {}  # why a tag's value cannot be scaled, by its name
+        scalings = {tag.name: linear_scaling_of(tag) for tag in row.tags if tag.scale or tag.offset}
+        self._scalings = {name: scaling for name, scaling in scalings.items() if scaling != Scaling()}
+
+    def scaled(self, samples: Sequence[Sample]) -> Sequence[Sample]:
+        if not self._scalings:
+            return samples
+        return [self._scaled(sample) if sample.name in self._scalings else sample for sample in samples]
+
+    def _scaled(self, sample: Sample) -> Sample:
+        """OPC UA and EtherNet/IP tell a tag's type only with its value, which then may turn out to be no number."""
+        if sample.value is None:
+            self.failures.pop(sample.name, None)
+            return sample
+        try:
+            value = _scaled_value(sample.value, self._scalings[sample.name])
+        except ValueError as error:
+            self.failures[sample.name] = str(error)
+            return sample._replace(value=None, quality=BAD, error=str(error))
+        self.failures.pop(sample.name, None)
+        return sample._replace(value=value)
+
+
+def _scaled_value(value: object, scaling: Scaling) -> object:
+    """Raises ValueError."""
+    if isinstance(value, list):
+        return [None if element is None else _scaled_value(element, scaling) for element in value]
+    number = _number(value)
+    if number is None:
+        raise ValueError("its value is no number, but it has a scale or an offset")
+    scaled = scaling.apply(number)
+    if not math.isfinite(scaled):
+        raise ValueError("its scaled value is too large")
+    return scaled
+
+
+def _number(value: object) -> float | None:
+    return value if isinstance(value, int | float) and not isinstance(value, bool) else None
+
+
+@final
+class Deadband:
+    """Leaves out a sample that is within its tag's deadband of the last one that was published.
+
+    A deadband of 0, which is what ``changes_only`` gives, leaves out only equal values. So does any deadband for a
+    value that is no number.
+    """
+
+    def __init__(self, row: InputRow) -> None:
+        self._widths = row.deadbands()
+        if row.changes_only:
+            self._widths = {tag.name: 0.0 for tag in row.tags} | self._widths
+        self._published: dict[str, Sample] = {}  # the newest by its time, which is the value that a reader holds
+        self._due: set[str] = set()
+
+    def forget(self) -> None:
+        """Let the next sample of each tag pass."""
+        self._due = set(self._published)
+
+    def passing(self, samples: Sequence[Sample]) -> Sequence[Sample]:
+        if not self._widths:
+            return samples
+        return [sample for sample in samples if self._passes(sample)]
+
+    def _passes(self, sample: Sample) -> bool:
+        width, last = self._widths.get(sample.name), self._published.get(sample.name)
+        if width is None:
+            return True
+        if last is not None and sample.time < last.time:
+            return True  # it was queued during an outage, or a clock was set back
+        if last is not None and sample.name not in self._due and not sample.is_repeat:
+            if sample.quality == last.quality and _is_within(sample.value, last.value, width):
+                return False
+        self._due.discard(sample.name)
+        self._published[sample.name] = sample
+        return True
+
+
+def _is_within(value: object, published: object, width: float) -> bool:
+    number, published_number = _number(value), _number(published)
+    if number is None or published_number is None:
+        return value == published and type(value) is type(published)
+    return abs(number - published_number) <= width
+
+
+@final
+class ConditioningSink:
+    """Passes samples on to another sink, scaled and without those within a deadband."""
+
+    def __init__(self, row: InputRow, sink: Sink) -> None:
+        self.scaler, self.deadband = Scaler(row), Deadband(row)
+        self._sink = sink
+
+    async def publish(self, samples: Sequence[Sample]) -> None:
+        await self._sink.publish(self.deadband.passing(self.scaler.scaled(samples)))
+
+    async def missed(self, cause: str, first: int, last: int) -> None:
+        await self._sink.missed(cause, first, last)

@@ -1,0 +1,87 @@
+"""Question the tags that share an address, and the addresses of bits that a spreadsheet has taken for numbers.
+
+A spreadsheet saves the Modbus address 40001.10 as 40001.1, and 40001.0 as 40001. Both then read something else.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final
+
+from gateway.common.settings.plc import modbus_tags, s7_tags
+from gateway.common.settings.plc.modbus_tags import BITS, BOOL, Point, Span
+from gateway.common.settings.plc.protocols import ENIP, OPCUA, S7
+from gateway.common.settings.plc.tag_table import Tag, TagDefaults
+from gateway.manage.tag_import.account import NOTE, QUESTION, Account, Entry
+
+_AS_NUMBER: Final = re.compile(r"[0-9]+[.,]1")
+_NAMES_TEN: Final = re.compile(r"(?<![0-9])10$")
+_KEEP_ZEROS: Final = "format the column as text, since a spreadsheet drops the zeros at the end"
+
+
+def question(account: Account, scheme: str, defaults: TagDefaults) -> None:
+    """The entries must be valid."""
+    asked: set[str] = set()
+    if scheme not in (S7, OPCUA, ENIP):
+        asked = _question_bits(account, defaults)
+    firsts: dict[object, Tag] = {}
+    for line, tag in account.entries:
+        first = firsts.setdefault(_place(tag, scheme, defaults), tag)
+        if first is not tag and tag.name not in asked and first.name not in asked:
+            cause = f"it has the same address as {first.name!r}: check that both are meant to read {tag.address}"
+            account.remark_on_line(NOTE, line, tag.name, cause)
+
+
+def _place(tag: Tag, scheme: str, defaults: TagDefaults) -> object:
+    if scheme == OPCUA:
+        return tag.address
+    if scheme == ENIP:
+        return tag.address.lower().replace(" ", "")
+    if scheme == S7:
+        s7 = s7_tags.point_of(tag)
+        return s7.area, s7.block, s7.start, s7.bit if s7.type.name == s7_tags.BOOL else None
+    point = _modbus_point(tag, defaults)
+    return point.span._replace(length=1), point.bit
+
+
+def _modbus_point(tag: Tag, defaults: TagDefaults) -> Point:
+    return modbus_tags.point_of(tag._replace(scale_register=""), defaults, {})
+
+
+def _question_bits(account: Account, defaults: TagDefaults) -> set[str]:
+    """Return the names of the tags that have got a remark."""
+    registers: defaultdict[Span, list[tuple[Entry, Point]]] = defaultdict(list)
+    for entry in account.entries:
+        point = _modbus_point(entry.tag, defaults)
+        if point.span.table not in BITS:
+            registers[point.span].append((entry, point))
+    asked = set()
+    for tags in registers.values():
+        bits = [point.bit for _, point in tags if point.bit is not None]
+        bits_before = 0
+        for (line, tag), point in tags if bits else ():
+            if remark := _doubt(tag, point, bits, bits_before):
+                account.remark_on_line(remark[0], line, tag.name, remark[1])
+                asked.add(tag.name)
+            bits_before += point.bit is not None
+    return asked
+
+
+def _doubt(tag: Tag, point: Point, bits: Sequence[int], at: int) -> tuple[str, str] | None:
+    """Return the kind and the text of a remark. ``bits`` are those of the register's tags, and ``at`` is this tag's."""
+    address = tag.address
+    if point.bit is None and 0 not in bits and address.isdigit() and (point.type == BOOL or not tag.type):
+        cause = f"{address} is the whole register, but other tags read its bits: for bit 0, write {address}.0 and "
+        return QUESTION if point.type == BOOL else NOTE, cause + _KEEP_ZEROS
+    if 10 in bits or not _AS_NUMBER.fullmatch(address):
+        return None
+    cause = f"{address} may have been {address}0: write {address}0 for bit 10 or {address[:-1]}01 for bit 1, and "
+    is_in_place_of_ten = not _is_sorted(bits) and _is_sorted([*bits[:at], 10, *bits[at + 1 :]])
+    if is_in_place_of_ten or 1 in bits[:at]:
+        return QUESTION, cause + _KEEP_ZEROS
+    return (NOTE, cause + _KEEP_ZEROS) if _NAMES_TEN.search(tag.name) else None
+
+
+def _is_sorted(bits: Sequence[int]) -> bool:
+    ascending = sorted(set(bits))
+    return list(bits) in (ascending, ascending[::-1])

@@ -1,0 +1,239 @@
+"""Read the tags of an Allen-Bradley controller from an export of Studio 5000: its CSV list of tags, or an L5X file.
+
+Each array and structure gives a tag for each of its values. The CSV list lacks the members of structures.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+from xml.etree.ElementTree import Element, ParseError
+
+from defusedxml import ElementTree
+
+from gateway.common.settings.plc import enip_tags
+from gateway.common.settings.plc.enip_tags import PROGRAM
+from gateway.common.settings.plc.logix_types import BOOL, UNSTATED, Declaration, Types, UnknownTypeError
+from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError, plain, rows_of
+from gateway.manage.tag_import.account import NOTE, ROWS_MAX, UNREADABLE, Account, LimitError, require_room
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.grid import HeaderPlace, locate_header
+
+_L5X_ROOT: Final = "RSLogix5000Content"
+_CSV_HEADINGS: Final = {"type", "scope", "name", "datatype"}
+_ALIAS_STEPS_MAX: Final = 8  # an alias may name another alias
+_TYPE: Final = re.compile(r"(?P<name>[^\[\]]*?) *(?:\[(?P<dimensions>[0-9, ]{1,40})\])?")
+_WITHOUT_VALUES: Final = ("MESSAGE", "MOTION_GROUP", "MOTION_INSTRUCTION")  # in the CSV list; nobody collects them
+_HOW_TO_GET_MEMBERS: Final = "export the controller as L5X, give the type's L5X with --udt, or browse the controller"
+
+
+class _Exported(NamedTuple):
+    line: int  # 0 in an L5X file
+    declared: Declaration  # with its whole address as its name; an alias has no type
+    alias_for: str = ""
+    has_radix: bool = False  # it is a number or a BOOL, or an array of them
+    is_accessible: bool = True
+
+
+def is_l5x(text: str) -> bool:
+    return text.lstrip().startswith("<") and f"<{_L5X_ROOT}" in text[:10_000]
+
+
+def csv_header(text: str) -> HeaderPlace | None:
+    return locate_header(
+        text, lambda cells: _CSV_HEADINGS <= set(map(plain, cells)) and "specifier" in map(plain, cells)
+    )
+
+
+def read_l5x(text: str, answers: Answers, account: Account) -> None:
+    """Raises TagError."""
+    root, types = _parsed(text), _given_types(answers)
+    _learn_types(root, types)
+    exported = [_l5x_tag(element, "") for element in root.iterfind("Controller/Tags/Tag")]
+    for program in root.iterfind("Controller/Programs/Program"):
+        prefix = f"{PROGRAM}{program.get('Name')}."
+        exported += [_l5x_tag(element, prefix) for element in program.iterfind("Tags/Tag")]
+    if not exported:
+        raise TagError("this L5X file has no tags: export the whole controller or a program")
+    _add_all(exported, types, account, is_l5x=True)
+
+
+def read_csv(text: str, header: HeaderPlace, answers: Answers, account: Account) -> None:
+    """Raises TagError."""
+    headings: list[str] = []
+    exported: list[_Exported] = []
+    for line, cells in rows_of(text, header.separator):
+        if line == header.line:
+            headings = [plain(cell) for cell in cells]
+        row = dict.fromkeys(("type", "scope", "name", "datatype", "specifier", "attributes"), "")
+        row |= dict(zip(headings, cells, strict=False))
+        if row["type"].upper() not in ("TAG", "ALIAS") or row["scope"].upper().endswith(":AOI"):
+            continue  # a comment, or a part of an Add-On Instruction's definition
+        if len(exported) == ROWS_MAX:
+            raise LimitError(f"it has more than {ROWS_MAX} rows")
+        with account.reading(line, row["name"]):
+            exported.append(_csv_tag(line, row))
+    _add_all(exported, _given_types(answers), account, is_l5x=False)
+
+
+def expand(answers: Answers, account: Account) -> None:
+    """Replace the tags of an ordinary table that have a type such as REAL[10] or TIMER with their values."""
+    types, entries = _given_types(answers), account.take_entries()
+    for at, (line, tag) in enumerate(entries, 1):
+        with account.reading(line, tag.name):
+            declared = _declaration(tag.address, tag.type)
+            if not types.knows(declared.type) or types.is_value(declared):
+                account.add(line, tag)
+                continue
+            require_room(types.count(declared), TAGS_MAX - len(account.entries) - (len(entries) - at))
+            for value in types.values(declared):
+                name = tag.name + value.name.removeprefix(tag.address)
+                account.add(line, tag._replace(name=name, address=value.name, type=value.type))
+
+
+def _declaration(name: str, type_text: str) -> Declaration:
+    """Read a type such as DINT[2,3]. Raises TagError."""
+    found = _TYPE.fullmatch(type_text)
+    if found is None:
+        raise TagError(f"type {type_text}: expected one such as REAL or DINT[10]")
+    return Declaration(name, found["name"], _dimensions(found["dimensions"] or ""))
+
+
+def _dimensions(text: str) -> tuple[int, ...]:
+    return tuple(length for length in map(int, re.findall("[0-9]{1,9}", text)[:3]) if length)
+
+
+def _csv_tag(line: int, row: dict[str, str]) -> _Exported:
+    is_alias = row["type"].upper() == "ALIAS"
+    if not row["name"] or not row["specifier" if is_alias else "datatype"]:
+        raise TagError("its name, its data type or its specifier is missing")
+    name = f"{PROGRAM}{row['scope']}.{row['name']}" if row["scope"] else row["name"]
+    attributes = plain(row["attributes"])
+    return _Exported(
+        line,
+        _declaration(name, row["datatype"]),
+        alias_for=row["specifier"] if is_alias else "",
+        has_radix="radix:=" in attributes,
+        is_accessible="externalaccess:=none" not in attributes and "usage:=inout" not in attributes,
+    )
+
+
+def _parsed(text: str) -> Element:
+    try:
+        root: Element = ElementTree.fromstring(text.lstrip(), forbid_dtd=True)
+    except (ParseError, ValueError) as error:
+        raise TagError(f"this L5X file is damaged: {error}") from None
+    return root
+
+
+def _given_types(answers: Answers) -> Types:
+    types = Types()
+    for text in re.findall(f"<{_L5X_ROOT}.*?(?:</{_L5X_ROOT}>|$)", answers.udts, re.DOTALL):
+        _learn_types(_parsed(text), types)
+    return types
+
+
+def _is_accessible(element: Element) -> bool:
+    return element.get("ExternalAccess") != "None" and element.get("Usage") != "InOut"
+
+
+def _l5x_declaration(element: Element, prefix: str = "") -> Declaration:
+    type_name = element.get("DataType", "")
+    dimensions = _dimensions(element.get("Dimensions") or element.get("Dimension") or "")
+    return Declaration(prefix + element.get("Name", ""), BOOL if type_name == "BIT" else type_name, dimensions)
+
+
+def _l5x_tag(element: Element, prefix: str) -> _Exported:
+    declared = _l5x_declaration(element, prefix)
+    return _Exported(0, declared, element.get("AliasFor", ""), "Radix" in element.attrib, _is_accessible(element))
+
+
+def _learn_types(root: Element, types: Types) -> None:
+    """The types of modules and of built-in instructions are not declared, but the tags' data shows their members."""
+    for definition in root.iterfind("Controller/DataTypes/DataType"):
+        types.define(definition.get("Name", ""), _members(definition.findall("Members/Member")))
+    for definition in root.iterfind("Controller/AddOnInstructionDefinitions/*"):
+        if members := definition.findall("Parameters/Parameter") + definition.findall("LocalTags/LocalTag"):
+            types.define(definition.get("Name", ""), _members(members))
+    for data in (*root.iter("Structure"), *root.iter("StructureMember")):
+        if not types.knows(type_name := data.get("DataType", "")) and len(data):
+            types.define(type_name, _members(list(data)))
+
+
+def _members(elements: Sequence[Element]) -> list[Declaration]:
+    visible = (element for element in elements if element.get("Hidden") != "true" and _is_accessible(element))
+    members = map(_l5x_declaration, visible)
+    return [member for member in members if member.type]  # an alias repeats another member
+
+
+def _add_all(exported: list[_Exported], types: Types, account: Account, is_l5x: bool) -> None:
+    """Small tags come first when the room of an input is shared out, so that a large array cannot crowd them out."""
+    by_address = {one.declared.name.lower(): one for one in exported}
+    counted: list[tuple[_Exported, int]] = []
+    for one in exported:
+        try:
+            if not one.is_accessible:
+                _remark(account, NOTE, one, "left out, as it has no External Access or is an InOut parameter")
+            else:
+                resolved = one._replace(declared=_resolved(one, by_address, types))
+                counted.append((resolved, types.count(resolved.declared)))
+        except UnknownTypeError as error:
+            if is_l5x or one.declared.type.upper().startswith((*_WITHOUT_VALUES, "AB:", "AXIS_")):
+                _remark(account, NOTE, one, f"left out, as {error}")
+            else:
+                _remark(account, UNREADABLE, one, f"{error}: {_HOW_TO_GET_MEMBERS}")
+        except TagError as error:
+            _remark(account, UNREADABLE, one, str(error))
+    room, fitting = TAGS_MAX, set()
+    for at, (one, count) in sorted(enumerate(counted), key=lambda numbered: numbered[1][1]):
+        if count <= room:
+            room -= count
+            fitting.add(at)
+        else:
+            _remark(account, UNREADABLE, one, f"with its values, the input would have more than {TAGS_MAX} tags")
+    for at, (one, _) in enumerate(counted):
+        for value in types.values(one.declared) if at in fitting else ():
+            account.add(one.line, Tag(value.name, value.name, type=value.type))
+
+
+def _remark(account: Account, kind: str, one: _Exported, cause: str) -> None:
+    if one.line:
+        account.remark_on_line(kind, one.line, one.declared.name, cause)
+    else:
+        account.remark(kind, f"tag {one.declared.name}", cause)
+
+
+def _resolved(one: _Exported, by_address: dict[str, _Exported], types: Types, steps: int = 0) -> Declaration:
+    """Give an alias the type of what it names. Raises TagError."""
+    own = one.declared
+    if not one.alias_for:
+        return own
+    levels, bit = enip_tags.parse(one.alias_for)
+    if bit is not None:
+        return Declaration(own.name, BOOL)
+    in_own_scope = own.name[: own.name.rfind(".") + 1] + levels[0].name
+    target = by_address.get(in_own_scope.lower())
+    if target is None or target is one:
+        target = by_address.get(levels[0].name.lower())
+    found = None
+    if target is not None and steps < _ALIAS_STEPS_MAX:
+        try:
+            found = _member_at(_resolved(target, by_address, types, steps + 1), levels, types)
+        except UnknownTypeError:
+            found = None
+    if found is not None:
+        return found._replace(name=own.name)
+    if one.has_radix:  # such as a channel of a module, whose tags are not exported
+        return Declaration(own.name, UNSTATED)
+    raise UnknownTypeError(one.alias_for)
+
+
+def _member_at(tag: Declaration, levels: Sequence[enip_tags.Level], types: Types) -> Declaration | None:
+    """Follow an address, whose first level is ``tag``. Raises UnknownTypeError."""
+    found: Declaration | None = tag
+    for depth, level in enumerate(levels):
+        if depth and found is not None:
+            members = types.members_of(found.type)
+            found = next((member for member in members if member.name.lower() == level.name.lower()), None)
+        if level.indexes and found is not None:
+            found = found._replace(dimensions=())
+    return found

@@ -1,0 +1,147 @@
+"""The exports of Studio 5000."""
+
+import csv
+import io
+
+import pytest
+
+from gateway.manage.tag_import.answers import Answers
+from gateway.manage.tag_import.tag_import import import_tags
+
+CSV = """\
+remark,"CSV-Import-Export"
+remark,"Version = RSLogix 5000 v33.00"
+0.3
+TYPE,SCOPE,NAME,DESCRIPTION,DATATYPE,SPECIFIER,ATTRIBUTES
+TAG,,Local:1:I,"","AB:1756_DI:I:0","","(ExternalAccess := Read/Write)"
+TAG,,Level,"Tank; in °C, $Qraw$Q","REAL","","(RADIX := Float, Constant := false, ExternalAccess := Read Only)"
+TAG,,Grid,"","DINT[1,2]","","(RADIX := Decimal, ExternalAccess := Read/Write)"
+COMMENT,,Grid,"First",,"Grid[0,0]"
+TAG,,Hidden,"","DINT","","(RADIX := Decimal, ExternalAccess := None)"
+ALIAS,,Start,"","","Local:1:I.Data.10","(RADIX := Decimal, ExternalAccess := Read/Write)"
+ALIAS,,Flow,"","","Local:2:I.Ch0Data","(RADIX := Float, ExternalAccess := Read/Write)"
+TYPE,SCOPE,NAME,DESCRIPTION,DATATYPE,SPECIFIER,ATTRIBUTES
+TAG,Main,Delay,"","TIMER","","(ExternalAccess := Read/Write)"
+ALIAS,Main,Cells,"","","Grid","(RADIX := Decimal, ExternalAccess := Read/Write)"
+TAG,Valve:AOI,Inner,"","DINT","","(RADIX := Decimal)"
+TYPE,SCOPE,ROUTINE,COMMENT,OWNING_ELEMENT,LOCATION
+RCOMMENT,Main,Start,"A rung","XIC(Start)",0
+"""
+CSV_TAGS = {
+    "Level": "REAL",
+    "Grid[0,0]": "DINT",
+    "Grid[0,1]": "DINT",
+    "Start": "BOOL",
+    "Flow": "",
+    **{f"Program:Main.Delay.{name}": "DINT" for name in ("PRE", "ACC")},
+    **{f"Program:Main.Delay.{name}": "BOOL" for name in ("EN", "TT", "DN")},
+    **{f"Program:Main.Cells[0,{at}]": "DINT" for at in range(2)},
+}
+TYPES = """<DataTypes>
+<DataType Name="Label" Family="StringFamily"><Members>
+<Member Name="LEN" DataType="DINT" Dimension="0"/><Member Name="DATA" DataType="SINT" Dimension="20"/>
+</Members></DataType>
+<DataType Name="Motor"><Members>
+<Member Name="ZZZZZZZZZZMotor0" DataType="SINT" Dimension="0" Hidden="true"/>
+<Member Name="On" DataType="BIT" Dimension="0" Hidden="false" Target="ZZZZZZZZZZMotor0" BitNumber="0"/>
+<Member Name="Secret" DataType="DINT" Dimension="0" ExternalAccess="None"/>
+<Member Name="Names" DataType="Label" Dimension="2"/>
+</Members></DataType>
+<DataType Name="Loop"><Members><Member Name="Again" DataType="Loop"/></Members></DataType>
+</DataTypes>
+<AddOnInstructionDefinitions><AddOnInstructionDefinition Name="Valve"><Parameters>
+<Parameter Name="Open" DataType="BOOL" Usage="Output"/><Parameter Name="Drive" DataType="Motor" Usage="InOut"/>
+</Parameters><LocalTags><LocalTag Name="Step" DataType="DINT" ExternalAccess="None"/></LocalTags>
+</AddOnInstructionDefinition></AddOnInstructionDefinitions>"""
+MOTOR = {"On": "BOOL", "Names[0]": "STRING", "Names[1]": "STRING"}
+
+
+def l5x(tags, programs=""):
+    return (
+        '<?xml version="1.0" encoding="UTF-8" standalone="yes"?>\r\n<RSLogix5000Content SchemaRevision="1.0">'
+        f"<Controller>{TYPES}<Tags>{tags}</Tags><Programs>{programs}</Programs></Controller></RSLogix5000Content>"
+    )
+
+
+def imported(file, **answers):
+    return import_tags(file, Answers(**({"scheme": "enip"} | answers)))
+
+
+def types_of(result):
+    assert not result.error, result.report()
+    assert all(tag.name == tag.address for tag in result.tags)
+    return {tag.name: tag.type for tag in result.tags}
+
+
+def as_a_spreadsheet_saves(text, separator):
+    saved = io.StringIO()
+    csv.writer(saved, delimiter=separator).writerows(
+        row + [""] * (7 - len(row)) for row in csv.reader(text.splitlines())
+    )
+    return saved.getvalue()
+
+
+@pytest.mark.parametrize(("separator", "encoding"), [(",", "utf-8-sig"), (";", "cp1252"), ("\t", "utf-16")])
+def test_the_csv_list_gives_each_value_however_it_was_saved(separator, encoding):
+    result = imported(as_a_spreadsheet_saves(CSV, separator).encode(encoding))
+    assert types_of(result) == types_of(imported(CSV)) == CSV_TAGS
+    assert [remark.place for remark in result.remarks] == ["line 5 (Local:1:I)", "line 9 (Hidden)"]
+
+
+def test_a_structure_in_the_csv_list_needs_its_type():
+    text = CSV + 'TAG,,Pump,"","Motor","",""\n'
+    assert "export the controller as L5X" in imported(text).report()[-1]
+    assert types_of(imported(text, skip_unreadable=True)) == CSV_TAGS
+    pump = {f"Pump.{name}": kind for name, kind in MOTOR.items()}
+    assert types_of(imported(text, udts=l5x("") + "\n" + l5x(""))) == CSV_TAGS | pump
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_an_l5x_file_gives_members_aliases_and_the_tags_of_programs(encoding):
+    tags = """<Tag Name="Pumps" DataType="Motor" Dimensions="1"/><Tag Name="Inlet" DataType="Valve"/>
+    <Tag Name="Loop1" DataType="PID"><Data Format="Decorated"><Structure DataType="PID">
+    <DataValueMember Name="SP" DataType="REAL" Value="0.0"/></Structure></Data></Tag>
+    <Tag Name="Send" DataType="MESSAGE"/>"""
+    programs = '<Program Name="Main"><Tags><Tag Name="First" TagType="Alias" AliasFor="Pumps[0]"/></Tags></Program>'
+    result = imported(l5x(tags, programs).encode(encoding))
+    motors = {f"{tag}.{name}": kind for tag in ("Pumps[0]", "Program:Main.First") for name, kind in MOTOR.items()}
+    assert types_of(result) == motors | {"Inlet.Open": "BOOL", "Loop1.SP": "REAL"}
+    assert result.report() == ["note: tag Send: left out, as the members of MESSAGE are unknown"]
+
+
+@pytest.mark.parametrize(
+    ("file", "cause"),
+    [
+        (l5x(""), "has no tags"),
+        (l5x('<Tag Name="A" DataType="DINT"/>')[:-9], "damaged"),
+        (l5x("").replace("\r\n", '<!DOCTYPE a [<!ENTITY b "c">]>'), "damaged"),
+        (l5x('<Tag Name="A" DataType="Loop"/>'), "more than 32 levels"),
+        (l5x('<Tag Name="A" DataType="DINT" Dimensions="999999 999999"/>'), "more than 20000 tags"),
+        (l5x('<Tag Name="A b" DataType="DINT"/>'), "expected a name"),
+        (l5x('<Tag Name="A"/><Tag Name="A"/>').replace('"A"/><', '"A" DataType="INT"/><', 1), "two tags have the name"),
+    ],
+    ids=range(7),
+)
+def test_an_unusable_file_gets_a_clear_message(file, cause):
+    result = imported(file)
+    assert result.error and cause in " ".join([result.error, *result.report()])
+
+
+def test_a_large_array_does_not_crowd_out_other_tags():
+    tags = '<Tag Name="Log" DataType="DINT" Dimensions="20000"/><Tag Name="Speed" DataType="REAL"/>'
+    assert types_of(imported(l5x(tags), skip_unreadable=True)) == {"Speed": "REAL"}
+
+
+def test_an_export_needs_its_protocol():
+    assert "begins with enip://" in imported(CSV, scheme="modbus").error
+    assert types_of(imported(CSV, scheme="")) == CSV_TAGS
+
+
+@pytest.mark.parametrize("headings", ["name,address,type,deadband", "Signal,Address,Data Type,Deadband"])
+def test_an_ordinary_table_may_have_arrays_and_names_that_other_protocols_reserve(headings):
+    result = imported(f"{headings}\nZone,Program:Oven.T,REAL[2],0.5\nTimer,T4,DINT,")
+    assert [(tag.name, tag.address, tag.deadband) for tag in result.tags] == [
+        ("Zone[0]", "Program:Oven.T[0]", "0.5"),
+        ("Zone[1]", "Program:Oven.T[1]", "0.5"),
+        ("Timer", "T4", ""),
+    ]
