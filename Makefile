@@ -1,4 +1,4 @@
-.PHONY: help run compile draft test test-slow test-all keys image container package release-plan release-part release publish soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill docs lock clean
+.PHONY: help run compile draft test test-gate test-slow test-all keys image container package release-plan release-part release publish soak soak-uplinks soak-inputs recovery soak-outputs sweep-store sweep-settings sparkplug-model tck lint format bench drill docs lock clean
 SOURCES := $(shell find gateway sparkplug firmware_profiles systemd -name __pycache__ -prune -o -type f -print) pyproject.toml
 # The working tree must not shadow the installed package. Without cached bytecode, each worker parses every test again.
 PYTEST = PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE= $(NICE) .venv/bin/pytest
@@ -23,18 +23,19 @@ draft: .venv/.installed  ## compile the core without optimisation, only for the 
 	@grep -qE 'compiled|draft' .venv/.installed || tools/setup draft
 
 test: .venv/.dev .venv/.installed  ## run the fast tests on the working tree, interpreted
-	FOREBAY_EXPECT=interpreted PYTHONPATH='$(CURDIR)' $(SUITE) --shares -o console_output_style=classic --tier fast -m '(fast or not slow) $(SAMPLED)'
+	FOREBAY_EXPECT=interpreted PYTHONPATH='$(CURDIR)' $(SUITE) --shares -o console_output_style=classic --tier fast -m 'fast or not slow'
 
 # A gateway lowers the priority of its web process, inputs and outputs, which other workers would then starve.
 # Niceness ends at 19, so from 18 all get nearly equal shares, and a test can still see that a priority was lowered.
-test-slow soak-inputs soak-outputs recovery sweep-store sparkplug-model: NICE = nice -n 18
-test-slow: PER_CORE = 3
-test-slow: .venv/.peers draft  ## test the compiled build: system, crash, browser, fuzzing, NATS, Kafka, and some of the core's fast tests again
-	$(COMPILED) --tier slow -m '(slow and not fast or both_builds) $(SAMPLED)'
+test-gate test-slow soak-inputs soak-outputs recovery sweep-store sparkplug-model: NICE = nice -n 18
+test-gate test-slow: PER_CORE = 3
+test-gate: .venv/.peers draft  ## test the compiled build with the slow tests in tests/gate.txt: one for each peer and kind of fault
+	@set -f; $(COMPILED) $$(sed -n 's|^[a-z]|tests/&|p' tests/gate.txt)
 
-SAMPLED = and not exhaustive
-test-all: SAMPLED =
-test-all: compile test test-slow  ## run both tiers on the optimised build, with every case of each matrix, of which test-slow runs a sample
+test-slow: .venv/.peers draft  ## test the compiled build with all slow tests; FEATURE=inputs selects the files with that word in their path
+	$(COMPILED) --tier slow --feature='$(FEATURE)' -m 'slow and not fast or both_builds'
+
+test-all: compile test test-slow  ## run the fast tests, and all slow tests on the optimised build
 
 keys:  ## create the keys that sign images and updates, once; CA_KEY=FILE puts the CA's key elsewhere, such as on a USB stick
 	@tools/image keys

@@ -1,9 +1,7 @@
 """Apply the markers that decide which make target runs a test. pyproject.toml describes each of them."""
 
 import functools
-import os
 import re
-import zlib
 
 import pytest
 
@@ -17,32 +15,28 @@ FOLDERS = {
     "both_builds": (
         "conformance",
         "unit/gateway/broker/core",
+        "unit/gateway/broker/features",
         "unit/gateway/broker/services",
         "unit/gateway/common/base",
         "unit/gateway/values",
         "unit/gateway/mqtt",
     ),
 }
-# CI repeats one in so many of those unit test files on the compiled build, on which its other slow tests run anyway.
-REPEATED_ONE_IN = 5
 
 
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=("fast", "slow"), help="do not import files that have no test of this tier")
+    parser.addoption("--feature", default="", metavar="WORD", help="run only the files that have WORD in their path")
 
 
-def _is_sampling(config):
-    return "exhaustive" in config.option.markexpr
+def _name_below_tests(config, file):
+    return str(file).removeprefix(f"{config.rootpath}/tests/")
 
 
 @functools.cache
 def _markers_of_folder(config, file):
-    name = str(file).removeprefix(f"{config.rootpath}/tests/")
-    markers = {marker for marker, folders in FOLDERS.items() if any(name.startswith(f"{one}/") for one in folders)}
-    lot = zlib.crc32(f"{os.environ.get('FOREBAY_SEED', '')} {name}".encode())
-    if _is_sampling(config) and name.startswith("unit/") and lot % REPEATED_ONE_IN != 0:
-        markers.discard("both_builds")
-    return markers
+    name = _name_below_tests(config, file)
+    return {marker for marker, folders in FOLDERS.items() if any(name.startswith(f"{one}/") for one in folders)}
 
 
 @functools.cache
@@ -57,9 +51,12 @@ def _possible_tiers(config, file):
 
 
 def pytest_ignore_collect(collection_path, config):
-    if config.option.tier and collection_path.match("test_*.py"):
-        if config.option.tier not in _possible_tiers(config, collection_path):
-            return True
+    if not collection_path.match("test_*.py"):
+        return None
+    if config.option.feature not in _name_below_tests(config, collection_path):
+        return True
+    if config.option.tier and config.option.tier not in _possible_tiers(config, collection_path):
+        return True
     return None
 
 
@@ -78,25 +75,8 @@ def _check_that_its_tier_finds(case):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pycollect_makeitem(collector):
-    """Mark the cases outside a test's sample. This hook sees all cases, even if the command line names only one."""
     cases = yield
-    if not isinstance(cases, list):
-        return cases
-    for case in cases:
-        _check_that_its_tier_finds(case)
-    # A campaign's variables may change the ids, so a run without sampling does not check them.
-    if cases and _is_sampling(collector.config):
-        if sample := cases[0].get_closest_marker("sample"):
-            _leave_out_the_others(cases, sample.args)
+    if isinstance(cases, list):
+        for case in cases:
+            _check_that_its_tier_finds(case)
     return cases
-
-
-def _leave_out_the_others(cases, sampled_ids):
-    by_id = {case.callspec.id: case for case in cases if hasattr(case, "callspec")}
-    if not sampled_ids or not set(sampled_ids) <= set(by_id):
-        raise pytest.Collector.CollectError(
-            f"the sample of {cases[0].originalname} is {list(sampled_ids)}, but its cases are {list(by_id)}"
-        )
-    for case_id, case in by_id.items():
-        if case_id not in sampled_ids:
-            case.add_marker("exhaustive")

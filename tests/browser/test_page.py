@@ -28,7 +28,6 @@ def number(page: Any, selector: str) -> float:
 # Coming in
 
 
-@pytest.mark.exhaustive  # axe's test logs in with a wrong password too
 def test_wrong_password_is_refused(stranger: Any, stand: Stand) -> None:
     sign_in(stranger, stand, USER, "wrong")
     see(stranger, "Wrong user name or password")
@@ -37,7 +36,6 @@ def test_wrong_password_is_refused(stranger: Any, stand: Stand) -> None:
     assert stranger.title().startswith("Log in")
 
 
-@pytest.mark.sample("390 px")
 def test_login_returns_to_the_requested_page_and_logout_ends_the_session(stranger: Any, stand: Stand) -> None:
     stranger.goto(f"{stand.address}/sessions")
     stranger.get_by_label("User").fill(USER)
@@ -51,7 +49,6 @@ def test_login_returns_to_the_requested_page_and_logout_ends_the_session(strange
 # What it shows
 
 
-@pytest.mark.exhaustive  # the next two tests update pages live
 def test_status_page_numbers_update_live(visitor: Any, stand: Stand) -> None:
     visitor.goto(stand.address)
     visitor.wait_for_function("() => Number(document.querySelector('.in .big b').textContent) > 1")
@@ -62,7 +59,6 @@ def test_status_page_numbers_update_live(visitor: Any, stand: Stand) -> None:
     assert visitor.locator(".hero svg.spark").count() == 2
 
 
-@pytest.mark.sample("1280 px")
 def test_queue_length_updates_live_without_losing_the_keyboard_focus(
     browser: Any, stand: Stand, login: Any, width: int
 ) -> None:
@@ -84,7 +80,6 @@ def test_queue_length_updates_live_without_losing_the_keyboard_focus(
     next(pages, None)
 
 
-@pytest.mark.sample("1280 px")
 def test_node_values_update_live_and_a_rebirth_request_reaches_the_node(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/sparkplug")
     visitor.get_by_role("link", name=NODE.partition("/")[2]).click()
@@ -97,7 +92,6 @@ def test_node_values_update_live_and_a_rebirth_request_reaches_the_node(visitor:
     wait_for(lambda: stand.plant.commands == commands + 1, "the node was not asked")
 
 
-@pytest.mark.sample("390 px")
 def test_live_values_of_plain_and_sparkplug_topics(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/values")
     for row in (r"Zone 1 18\d(\.\d)? C good \d s", r"<b>O2</b> 0 bad \d s", r"Oil temperature 6\d good \d s"):
@@ -106,7 +100,6 @@ def test_live_values_of_plain_and_sparkplug_topics(visitor: Any, stand: Stand) -
     assert visitor.get_by_role("rowheader").all_inner_texts() == [NODE, "Oil temperature"]
 
 
-@pytest.mark.exhaustive  # unit/gateway/web/test_viewer.py; the test above shows live values
 def test_viewer_sees_live_values_and_no_action(tab: Any, stand: Stand) -> None:
     Passwords(stand.broker.data_dir / "passwd").add("wall", PASSWORD.encode())
     with (access := Access(stand.broker.data_dir / "access.toml")).change():
@@ -122,7 +115,6 @@ def test_viewer_sees_live_values_and_no_action(tab: Any, stand: Stand) -> None:
     tab.reset()
 
 
-@pytest.mark.sample("1280 px")
 def test_setting_is_saved_after_reviewing_the_diff(visitor: Any, stand: Stand, width: int) -> None:
     wanted = str(40 + width % 100)
     visitor.goto(f"{stand.address}/settings")
@@ -150,7 +142,6 @@ def test_setting_is_saved_after_reviewing_the_diff(visitor: Any, stand: Stand, w
     assert stand.config.read_text().startswith("# The gateway of hall 3.")
 
 
-@pytest.mark.exhaustive  # test_log_is_filtered in test_report.py
 def test_log_page_shows_the_broker_log(visitor: Any, stand: Stand) -> None:
     visitor.goto(f"{stand.address}/log")
     see(visitor, "listening on")
@@ -207,7 +198,6 @@ def test_form_keeps_what_was_typed_when_the_login_ends(browser: Any, stand: Stan
 # For everybody
 
 
-@pytest.mark.exhaustive  # axe checks labels and focusable elements
 def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> None:
     def focused() -> str:
         found: str = stranger.evaluate(
@@ -268,7 +258,6 @@ def test_pages_can_be_used_by_keyboard_alone(stranger: Any, stand: Stand) -> Non
     stranger.get_by_role("heading", name="Log in").wait_for()
 
 
-@pytest.mark.sample("390-dark-some pages")
 @pytest.mark.parametrize("paths", [PAGES, PAGES[::4]], ids=["all pages", "some pages"])
 @pytest.mark.parametrize(("width", "scheme"), [(390, "dark"), (1280, "light")])
 def test_axe_finds_no_serious_accessibility_violation(
@@ -298,7 +287,6 @@ def test_axe_finds_no_serious_accessibility_violation(
     next(pages, None)
 
 
-@pytest.mark.exhaustive  # unit/gateway/web/test_sizes.py weighs the pages
 @pytest.mark.parametrize("width", [1280])
 def test_each_page_with_its_resources_stays_below_the_size_limit(visitor: Any, stand: Stand) -> None:
     cdp = visitor.context.new_cdp_session(visitor)
@@ -315,7 +303,6 @@ def test_each_page_with_its_resources_stays_below_the_size_limit(visitor: Any, s
     cdp.detach()
 
 
-@pytest.mark.exhaustive  # the tests of live updates above cover one page
 def test_many_open_pages_all_update(browser: Any, stand: Stand, login: Any) -> None:
     context = new_context(browser, storage_state=login)
     pages = [context.new_page() for _ in range(5)]

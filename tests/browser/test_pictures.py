@@ -73,7 +73,6 @@ def look(page: Any, address: str, state: str) -> None:
             serious(page, axe, f"{path} ({state})")
 
 
-@pytest.mark.exhaustive  # test_first_day.py and axe in test_page.py cover the pages
 @pytest.mark.timeout(900)
 def test_pages_of_an_empty_a_healthy_and_a_failing_gateway(browser: Any, tmp_path: Path) -> None:
     config = tmp_path / "forebay.toml"

@@ -64,7 +64,6 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         thread.join()
 
 
-@pytest.mark.sample("5")
 @pytest.mark.parametrize("version", [4, 5])
 def test_browser_page_publishes_and_subscribes_over_websocket(
     browser: Any, stand: Stand, site: int, version: int

@@ -1,1 +1,1 @@
-"""Seeded faults, sweeps and soak tests. Each has a make target for its full length, and a sample in CI."""
+"""Seeded faults, sweeps and soak tests. Each has a make target for its full length, and a short slow test."""

@@ -100,7 +100,6 @@ def moves_management(unit: Supervised, change: dict[str, object]) -> bool:
     return change == {"http.listen_tls": [f"0.0.0.0:{unit.mqtt}"]}
 
 
-@pytest.mark.exhaustive  # system/management/test_standby.py undoes and explains bad settings
 @pytest.mark.timeout(7200)
 @pytest.mark.parametrize("way", ["api", "card", "by hand"])
 def test_each_settings_mistake_is_refused_undone_or_explained(way: str) -> None:

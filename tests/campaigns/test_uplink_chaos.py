@@ -137,7 +137,6 @@ def site(folder: Path, kind: str) -> Iterator[UplinkPath]:
         yield UplinkPath(stack, folder, kind, random.Random(SEED))
 
 
-@pytest.mark.sample("500")
 @pytest.mark.timeout(4 * PATIENCE_S + 3 * SECONDS)
 @pytest.mark.parametrize("rate", [500, RATE])
 def test_uplink_to_mosquitto_loses_nothing_under_random_faults(tmp_path: Path, rate: int) -> None:
@@ -154,7 +153,6 @@ def test_uplink_to_mosquitto_loses_nothing_under_random_faults(tmp_path: Path, r
         assert not found, "\n".join([f"seed {SEED}", str(told), *found, here.gateway.log()[-3000:]])
 
 
-@pytest.mark.exhaustive  # the same faults run against mosquitto
 @pytest.mark.timeout(4 * PATIENCE_S + 3 * SECONDS)
 def test_uplink_to_another_gateway_loses_nothing_under_random_faults(tmp_path: Path) -> None:
     """A subscriber at the remote gateway gets all messages too."""

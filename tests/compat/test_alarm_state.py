@@ -10,7 +10,6 @@ from tests.support.process.harness import gateway_root
 from tests.support.sparkplug.replay_rig import control
 
 
-@pytest.mark.exhaustive  # alarms/test_service.py restarts, also with an alarm of a later release
 @pytest.mark.parametrize("version", ["0.4.0"])
 def test_alarm_state_survives_a_rollback(released, tmp_path):
     folder = configure(tmp_path / "site")

@@ -18,11 +18,9 @@ from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.settings.table import Sources, load
 from tests.compat.appliance import boot, flashed, run
-from tests.compat.release import LATEST
 from tests.support.process.harness import gateway_root
 
 
-@pytest.mark.sample(LATEST)
 def test_settings_survive_an_update_a_card_file_edit_and_a_rollback(
     released: Path, version: str, tmp_path: Path
 ) -> None:
@@ -43,7 +41,6 @@ def test_settings_survive_an_update_a_card_file_edit_and_a_rollback(
     assert Passwords(tmp_path / "data/passwd").verify("plc", b"plc-secret")
 
 
-@pytest.mark.sample(LATEST)
 def test_backups_restore_across_versions_in_both_directions(released: Path, tmp_path: Path) -> None:
     flashed(released, tmp_path)
     config, data = tmp_path / "etc/forebay.toml", tmp_path / "data"
@@ -62,7 +59,6 @@ def test_backups_restore_across_versions_in_both_directions(released: Path, tmp_
     assert (data / "passwd").read_bytes() == users
 
 
-@pytest.mark.exhaustive  # provisioning/test_host.py has both cases, and the first test here boots an update
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])  # 0.3.0 uses it too
 def test_only_a_new_installation_uses_its_mac_address_for_dhcp(released: Path, tmp_path: Path) -> None:
     for name, first in (("updated", released), ("new", gateway_root())):

@@ -24,7 +24,6 @@ def published(gateway: Gateway, payload: bytes) -> tuple[float, float]:
     return before - 60, time.time_ns() / 1e6 + 60
 
 
-@pytest.mark.exhaustive  # log/test_arrival.py estimates times, and test_upgrade.py opens a store of 0.2.0
 @pytest.mark.parametrize("version", ["0.2.0"])
 def test_times_across_an_upgrade_a_rollback_and_a_restore(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")

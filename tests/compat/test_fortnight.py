@@ -108,7 +108,6 @@ class Plant:
         self.run("report --since 15d")
 
 
-@pytest.mark.exhaustive  # the drill's long weekend covers it
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("version", ["0.3.0"])
 def test_a_harmless_fortnight_stays_green_and_one_command_settles_a_power_cut(released, tmp_path, forebay):

@@ -28,7 +28,6 @@ def history(gateway):
     return json.loads(gateway.cli("history show --json -c forebay.toml"))
 
 
-@pytest.mark.exhaustive  # the last test here rolls a full history back to 0.5.0, and test_rollback.py the queues
 @pytest.mark.parametrize("version", ["0.4.0"])
 def test_rollback_delivers_the_queues_of_a_store_full_of_history(released, tmp_path):
     folder, chance = site(tmp_path), random.Random(1)

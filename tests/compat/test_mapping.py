@@ -15,7 +15,6 @@ from tests.support.process.waiting import wait_for
 MAPPING = '[{name="m", topic="line/+", group="g", node="n", metric="x", silence="never"}]'
 
 
-@pytest.mark.exhaustive  # the test below rolls a mapping back to a later release
 @pytest.mark.parametrize("version", ["0.2.0"])
 def test_mapped_values_survive_a_rollback_and_a_second_upgrade(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")

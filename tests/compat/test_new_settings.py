@@ -21,7 +21,6 @@ UPLINK = (
 )
 
 
-@pytest.mark.exhaustive  # delivery/test_declarations.py holds new keys back; the tests below roll back
 @pytest.mark.parametrize("version", ["0.3.0"])
 def test_rollback_reads_what_was_declared_before_the_confirmation(released, tmp_path, monkeypatch):
     flashed(released, tmp_path)

@@ -2,9 +2,6 @@
 
 from pathlib import Path
 
-import pytest
-
-from tests.compat.release import LATEST
 from tests.support.mqtt.wire import Wire
 from tests.support.mqtt.wire_format import PUBLISH, SESSION_EXPIRY, USER_PROPERTY, Will
 from tests.support.process.harness import Broker
@@ -13,7 +10,6 @@ from tests.support.sparkplug.checking_relay import utc_ms
 from tests.support.sparkplug.replay_rig import Source, StrictHost, control
 
 
-@pytest.mark.sample(LATEST)
 def test_the_backlog_of_a_primary_host_survives_a_rollback(released: Path, tmp_path: Path) -> None:
     current = Broker(tmp_path / "data", {"primary_host.id": "scada", "store.format": "compatible"})  # as on trial
     with current, Wire.connect(current.port, "n") as node:
@@ -36,7 +32,6 @@ def test_the_backlog_of_a_primary_host_survives_a_rollback(released: Path, tmp_p
             host.take(packet["topic"], packet["payload"])
 
 
-@pytest.mark.sample(LATEST)
 def test_a_collector_gets_a_late_message_unchanged_after_a_rollback(released: Path, tmp_path: Path) -> None:
     current = Broker(tmp_path / "data", {"primary_host.id": "scada", "store.format": "compatible"})
     expiry = [(SESSION_EXPIRY, 3600)]

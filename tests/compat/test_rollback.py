@@ -10,7 +10,7 @@ import pytest
 from gateway.broker.store.db.migrations import JOURNALED, MIGRATIONS, SCHEMA, min_reader_of
 from gateway.manage.imports import mosquitto
 from tests.compat.appliance import run
-from tests.compat.release import LATEST, RELEASES, Gateway, configure
+from tests.compat.release import RELEASES, Gateway, configure
 from tests.compat.scenario import assert_receives, fill, put, resume, session, subscribe_and_leave, verify
 from tests.support.process.harness import gateway_root
 from tests.unit.gateway.broker.store.plant import query, reading
@@ -23,8 +23,6 @@ def copy(folder: Path) -> Path:
     return shutil.copytree(folder, folder.with_name("copy"), ignore=SOCKETS)
 
 
-# In CI, test_rollback_reads_a_new_store_and_its_backup_with_default_settings rolls back after a kill.
-@pytest.mark.sample(f"{LATEST}-old-sigterm")
 @pytest.mark.parametrize(("creator", "stop"), [("old", "sigterm"), ("new", "kill")])
 def test_rollback_and_second_upgrade_lose_no_data(released: Path, tmp_path: Path, creator: str, stop: str) -> None:
     folder = configure(tmp_path / "site")
@@ -48,7 +46,6 @@ def test_rollback_and_second_upgrade_lose_no_data(released: Path, tmp_path: Path
     verify(gateway_root(), folder, tokens)
 
 
-@pytest.mark.exhaustive  # the test below pins a store's oldest reader, and db/test_migrations.py has the refusal
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])  # 0.3.0 has that format
 def test_released_version_refuses_the_newest_store_format_and_its_backup(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
@@ -71,7 +68,6 @@ def test_released_version_refuses_the_newest_store_format_and_its_backup(release
         assert_receives(resume(again, "bulk"), [reading(1)])
 
 
-@pytest.mark.sample(LATEST)
 @pytest.mark.parametrize("version", list(RELEASES)[2:])
 def test_rollback_reads_a_new_store_and_its_backup_with_default_settings(released: Path, tmp_path: Path) -> None:
     """The store has the newest format from the start, and the gateway is killed with messages in its journal."""
@@ -85,7 +81,6 @@ def test_rollback_reads_a_new_store_and_its_backup_with_default_settings(release
     verify(released, folder, tokens)
 
 
-@pytest.mark.sample(LATEST)
 def test_rollback_works_after_eviction_and_compaction(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     alarms = [str(number).encode() for number in range(200)]
@@ -131,7 +126,6 @@ def test_released_version_refuses_imported_acl_rules_that_it_cannot_enforce(rele
         Gateway(released, folder).cli("config check -c imported.toml")
 
 
-@pytest.mark.exhaustive  # store/test_committer.py has both tables, and test_upgrade.py opens a store of 0.2.0
 @pytest.mark.parametrize("version", ["0.2.0"])
 def test_compression_dictionaries_and_log_survive_update_and_rollback(released: Path, tmp_path: Path) -> None:
     """Each version is killed in turn. The last one confirms the update, which switches the store format."""

@@ -18,7 +18,6 @@ def resend_everything(gateway):
     rows.wait_until_stored(gateway)
 
 
-@pytest.mark.sample("update-0.5.0", "update-0.6.0", "rollback-0.6.0")
 @pytest.mark.parametrize("version", ["0.5.0", "0.6.0"])
 @pytest.mark.parametrize("direction", ["update", "rollback"])
 def test_history_of_one_version_gives_the_same_rows_in_the_other(released, version, direction, databases, tmp_path):

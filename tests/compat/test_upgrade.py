@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.release import LATEST, Gateway, configure
+from tests.compat.release import Gateway, configure
 from tests.compat.scenario import DELAY_S, assert_receives, fill, put, resume, session, subscribe_and_leave, verify
 from tests.support.process.harness import gateway_root
 from tests.support.process.waiting import wait_for
@@ -19,7 +19,6 @@ def test_data_directory_of_a_killed_release_opens_without_loss(released: Path, t
     verify(gateway_root(), folder, {"old": token})
 
 
-@pytest.mark.sample(LATEST)
 def test_backup_of_a_release_restores_without_loss(released: Path, tmp_path: Path) -> None:
     folder = configure(tmp_path / "site")
     with Gateway(released, folder) as old:
@@ -34,7 +33,6 @@ def test_backup_of_a_release_restores_without_loss(released: Path, tmp_path: Pat
     verify(gateway_root(), folder, {"old": token})
 
 
-@pytest.mark.sample("50-50-0.1.0")
 @pytest.mark.parametrize("version", ["0.1.0"])
 @pytest.mark.parametrize(("retained", "delayed"), [(50, 50), (95, 5), (5, 95)])
 def test_upgrade_keeps_retained_and_delayed_messages_above_their_quota(

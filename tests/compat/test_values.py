@@ -60,7 +60,6 @@ def values_by(root, payloads):
     return done.stdout.splitlines()
 
 
-@pytest.mark.sample("0.4.0-500", "0.5.0-4000")
 @pytest.mark.parametrize("count", [500, 4000])
 @pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0"])
 def test_payloads_give_the_same_values(released, version, count):
@@ -86,7 +85,6 @@ def sparkplug_values_at_own_program(root, folder):
     return [(message.topic, json.loads(message.payload)["value"]) for message in messages]
 
 
-@pytest.mark.exhaustive  # presets/test_sparkplug_values.py checks which collectors get the decoded topics
 @pytest.mark.parametrize("version", ["0.4.0"])
 def test_own_program_gets_sparkplug_values_on_the_decoded_topics(released, tmp_path):
     for name, root in (("old", released), ("new", gateway_root())):

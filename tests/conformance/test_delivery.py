@@ -235,7 +235,6 @@ def test_nothing_is_resent_on_a_live_connection(peer: Peer) -> None:
     client.expect_nothing()
 
 
-@pytest.mark.sample("memory")
 @pytest.mark.slow
 @pytest.mark.settings({"mqtt.max_inflight": 65_535})
 def test_inflight_packet_ids_are_skipped_after_wraparound(peer: Peer) -> None:

@@ -11,7 +11,6 @@ from tests.fuzz.running import ROOT
 ROUNDS = os.environ.get("FUZZ_ROUNDS", "300")
 
 
-@pytest.mark.sample("short")
 @pytest.mark.parametrize("rounds", ["100", ROUNDS], ids=["short", "full"])
 @pytest.mark.timeout(120 + int(ROUNDS) // 10)
 def test_fuzzing_history_files_finds_no_fault(tmp_path, rounds):

@@ -150,7 +150,6 @@ class Walk:
         return came
 
 
-@pytest.mark.sample(*map(str, range(12)))
 @pytest.mark.parametrize("number", range(WALKS))
 def test_delayed_messages_arrive_once_and_never_early(number: int) -> None:
     seed = SEED + number

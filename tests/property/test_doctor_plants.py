@@ -188,7 +188,6 @@ def verdicts(plant: RandomPlant, status: dict[str, Any]) -> dict[Flow, dict[str,
     return {(flow["publisher"], topic, flow["collector"]): flow for flow in flows for topic in flow["topics"]}
 
 
-@pytest.mark.sample("0")
 @pytest.mark.parametrize("first", range(0, PLANTS, 100))
 def test_losses_match_the_doctors_prediction(status: dict[str, Any], first: int) -> None:
     wrong, outcomes = [], set()

@@ -236,7 +236,6 @@ class Walk:
         self.crash()
 
 
-@pytest.mark.sample("0", "1")
 @pytest.mark.parametrize("part", range(4))
 def test_deferred_writes_lose_no_acknowledged_message(part: int) -> None:
     held = 0

@@ -60,7 +60,6 @@ def run(seed: int, kind: str) -> Walk:
     return walk
 
 
-@pytest.mark.sample("gathering, groups and crashes-0", "uplinks and all-0", "all-1")
 @pytest.mark.timeout(60 + 30 * WALKS)
 @pytest.mark.parametrize("first_seed", range(2))
 @pytest.mark.parametrize("kind", list(KINDS))

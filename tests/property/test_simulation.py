@@ -20,7 +20,6 @@ def split(chunks: list[range], at: int) -> list[range]:
     return [part for chunk in chunks for part in (chunk[:at], chunk[at:]) if part]
 
 
-@pytest.mark.sample("0-50")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "seeds",
@@ -32,7 +31,6 @@ def test_acknowledged_messages_are_delivered_or_counted(seeds: range) -> None:
         Simulation(seed).run()
 
 
-@pytest.mark.exhaustive  # test_simulation_passes_with_commits_split_into_rows has this format too
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", CHUNKS[::3], ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
 def test_simulation_passes_with_the_compressed_format(seeds: range) -> None:
@@ -42,7 +40,6 @@ def test_simulation_passes_with_the_compressed_format(seeds: range) -> None:
             Simulation(seed, disk=disk).run()
 
 
-@pytest.mark.sample("0-15")
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", split(CHUNKS[::6], 15), ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
 def test_simulation_passes_with_the_journaled_format(seeds: range, tmp_path: Path) -> None:
@@ -52,7 +49,6 @@ def test_simulation_passes_with_the_journaled_format(seeds: range, tmp_path: Pat
             disk.snapshot()
 
 
-@pytest.mark.sample("50-75")
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", split(CHUNKS[1::6], 25), ids=lambda seeds: f"{seeds.start}-{seeds.stop}")
 def test_simulation_passes_with_commits_split_into_rows(seeds: range) -> None:

@@ -14,7 +14,6 @@ pytestmark = pytest.mark.both_builds
 ROOT = Path(__file__).parents[2]
 
 
-@pytest.mark.exhaustive  # it tests the simulation, which test_simulation.py runs on the product
 @pytest.mark.slow
 @pytest.mark.parametrize("name", reverts.REVERTS)
 def test_the_simulation_catches_a_reverted_fix(name: str) -> None:

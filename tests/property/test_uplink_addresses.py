@@ -49,7 +49,6 @@ async def replace_address(folder: Path, topology: str, version: str, how: str) -
             assert not run.got.get(b"left behind")
 
 
-@pytest.mark.sample("two brokers-5-unreachable", "two brokers-3.1.1-restart", "two routes-5-rule change")
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["unreachable", "rule change", "restart"])
 @pytest.mark.parametrize("version", ["5", "3.1.1"])

@@ -16,7 +16,6 @@ pytestmark = pytest.mark.both_builds
 ROOT = Path(__file__).parents[2]
 
 
-@pytest.mark.sample(*map(str, range(21)), "30")
 @pytest.mark.parametrize(
     "seed", [pytest.param(seed, marks=pytest.mark.slow if seed % 10 else ()) for seed in range(40)]
 )
@@ -56,7 +55,6 @@ def test_uplink_scenario_passes_against_mosquitto() -> None:
     against_mosquitto(1)
 
 
-@pytest.mark.exhaustive  # it tests the rig, which test_uplink_scenarios_pass_in_memory runs on the product
 @pytest.mark.slow
 @pytest.mark.parametrize("name", reverts.REVERTS)
 def test_the_scenarios_catch_a_reverted_fix(name: str) -> None:

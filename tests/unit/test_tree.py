@@ -59,9 +59,9 @@ def test_requirements_pin_versions_and_contain_no_urls() -> None:
         assert all("==" in line for line in text.splitlines() if line and not line.startswith(" "))
 
 
-def test_ci_script_runs_lint_and_the_fast_and_slow_tests() -> None:
+def test_ci_script_runs_lint_and_the_fast_tests_and_the_gate() -> None:
     lines = re.findall(r"^(?:nice -n \d+ )?make ([^#\n]*)", (ROOT / ".ci" / "run").read_text(), re.MULTILINE)
-    assert {"lint", "test", "test-slow"} <= set(" ".join(lines).split())
+    assert {"lint", "test", "test-gate"} <= set(" ".join(lines).split())
 
 
 def test_every_package_says_what_it_is_for() -> None:

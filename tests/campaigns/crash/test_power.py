@@ -102,7 +102,6 @@ def test_sparkplug_data_confirmed_by_a_pingresp_survives_a_power_cut(shim: Path,
         assert deliveries(broker, "collector") == bodies
 
 
-@pytest.mark.sample("4")
 @pytest.mark.timeout(120 + 15 * CUTS)
 @pytest.mark.parametrize("release", [3, 4])
 def test_data_survives_power_cuts_during_the_store_migration(shim: Path, tmp_path: Path, release: int) -> None:
@@ -143,7 +142,6 @@ def test_data_survives_power_cuts_during_the_store_migration(shim: Path, tmp_pat
     verify(traffic, records, cut)
 
 
-@pytest.mark.exhaustive  # checks the rig of test_acknowledged_messages_survive_power_cuts, not the gateway
 @pytest.mark.parametrize("mutant", ["mutant_no_sync.py", "mutant_early_ack.py"])
 def test_a_broker_that_acknowledges_too_early_is_caught(shim: Path, tmp_path: Path, mutant: str) -> None:
     traffic, records = record(shim, tmp_path, 2, (str(MUTANTS / mutant),))
@@ -178,7 +176,6 @@ def publish_all(broker: Broker, count: int) -> None:
     raise AssertionError(f"only {sorted(acknowledged)} of {count} acknowledged")
 
 
-@pytest.mark.sample("1")
 @pytest.mark.timeout(120 + 30 * FAILS)
 @pytest.mark.parametrize("half", range(2))
 def test_failure_of_any_disk_call_loses_no_acknowledged_message(shim: Path, tmp_path: Path, half: int) -> None:

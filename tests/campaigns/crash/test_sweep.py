@@ -87,7 +87,6 @@ def check(broker: Broker, sent: Sent, risk: Risk, bounded: bool) -> None:
     assert "Traceback" not in broker.log()
 
 
-@pytest.mark.sample("sigterm-compatible", "kill9-auto")
 @pytest.mark.timeout(7200 if BLOCKS == "all" else 600)
 @pytest.mark.parametrize("format", ["auto", "compatible"])
 @pytest.mark.parametrize("stop", ["sigterm", "kill9"])

@@ -107,13 +107,11 @@ def cut_power(window: Window, records: list[Record], tmp_path: Path) -> None:
         shutil.rmtree(data)
 
 
-@pytest.mark.exhaustive  # CI has the test above, and checks held PUBACKs in memory in test_shared_commits.py
 @pytest.mark.timeout(120 + 30 * ROUNDS)
 def test_power_cut_with_held_pubacks_loses_no_acknowledged_message(shim: Path, tmp_path: Path) -> None:
     cut_power(*record(shim, tmp_path, 3000, SANE, shares_commits=True), tmp_path)
 
 
-@pytest.mark.exhaustive  # checks the rig of the power cuts above, not the gateway
 def test_broker_that_acknowledges_deferred_writes_too_early_is_caught(shim: Path, tmp_path: Path) -> None:
     """A power cut right after an acknowledgement must reveal this mutant's loss at least once."""
     window, records = record(shim, tmp_path, 100, HASTY)

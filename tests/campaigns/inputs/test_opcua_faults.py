@@ -39,7 +39,6 @@ def check_gaps(campaign, world):
     assert [gap for gap in gaps if not overlaps(gap, excuses)] == []
 
 
-@pytest.mark.exhaustive  # the tests below kill each side and cut the link
 @pytest.mark.parametrize("seed", range(int(SEEDS or 1)))
 def test_values_are_missing_only_where_the_server_has_lost_them(plant, seed):
     world = worlds.draw(seed)
@@ -52,7 +51,6 @@ def test_values_are_missing_only_where_the_server_has_lost_them(plant, seed):
         assert max(map(int, campaign.server.lines("sessions"))) == 1
 
 
-@pytest.mark.sample("open62541")
 @pytest.mark.parametrize(
     "world",
     [
@@ -68,7 +66,6 @@ def test_a_server_with_bad_habits_survives_a_restart_of_either_side(plant, world
     check_gaps(campaign, world)
 
 
-@pytest.mark.exhaustive  # opcua/test_device.py transfers in memory, and the test below resumes with node-opcua
 def test_a_subscription_is_transferred_if_the_session_has_ended(plant, node_opcua):
     server = node_opcua(forgets_sessions=True)
     (plant.folder / "password").write_text("s3cret-word")
@@ -78,7 +75,6 @@ def test_a_subscription_is_transferred_if_the_session_has_ended(plant, node_opcu
     assert "TransferSubscriptionsRequest" in server.lines("requests")
 
 
-@pytest.mark.sample("{'queue': 8}-True")
 @pytest.mark.parametrize("history", [False, True])
 @pytest.mark.parametrize("plan", [{"forgets_sessions": True, "refuses_transfer": True}, {"queue": 8}], ids=str)
 def test_what_a_subscription_has_lost_comes_from_the_history_or_is_a_gap(plant, node_opcua, plan, history):

@@ -45,7 +45,6 @@ def verify(site):
     print(f"{site.verify()} rows")
 
 
-@pytest.mark.exhaustive  # the drill has the same fault with real Telegraf and InfluxDB
 @pytest.mark.parametrize("board", ["none", pytest.param("pi-4", marks=only_full)])
 def test_wrong_password(site, board):
     if board != "none":
@@ -87,7 +86,6 @@ def test_dropped_database(site):
     resend_and_verify(site)
 
 
-@pytest.mark.exhaustive  # the drill has real Telegraf and InfluxDB, and campaigns/outputs a database outage
 def test_database_outage_needs_no_resend(site):
     site.set_up()
     site.start_telegraf()

@@ -217,7 +217,6 @@ class Walk:
         )
 
 
-@pytest.mark.sample("False-0", "True-1")
 @pytest.mark.parametrize("first_seed", range(5))
 @pytest.mark.parametrize("live_first", [False, True])
 def test_host_receives_every_value_and_ends_up_with_the_current_node_state(live_first: bool, first_seed: int) -> None:

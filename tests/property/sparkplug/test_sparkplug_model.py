@@ -21,7 +21,6 @@ SEEDS = int(os.environ.get("FOREBAY_SEEDS", "70"))
 BATCH = 50
 
 
-@pytest.mark.sample("50")
 @pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, BATCH))
 def test_receivers_record_the_true_history(first):
     for seed in range(first, min(first + BATCH, FIRST + SEEDS)):

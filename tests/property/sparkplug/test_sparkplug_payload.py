@@ -158,7 +158,6 @@ def test_payload_is_unchanged_after_encoding_and_decoding(payload: Payload) -> N
     assert encode(again) == raw
 
 
-@pytest.mark.sample("Int8", "UInt32", "Float", "BooleanArray", "StringArray")
 @pytest.mark.parametrize("datatype", [*SCALARS, *ARRAY_VALUES], ids=lambda datatype: datatype.name)
 @given(st.data())
 def test_every_datatype_round_trips(datatype: DataType, data: st.DataObject) -> None:

@@ -39,7 +39,6 @@ def send_counts(gateway):
     return payloads
 
 
-@pytest.mark.sample("aged")
 @at_both_ages
 def test_prompt_collector_gets_its_messages_again(gateway):
     archive = gateway.collector(ARCHIVE, *TOPICS)
@@ -80,7 +79,6 @@ def test_last_weeks_can_be_resent(gateway):
     assert 14 <= len(numbers) / life.TRACES <= 15
 
 
-@pytest.mark.sample("aged")
 @at_both_ages
 def test_small_forgotten_queue_neither_fills_the_store_nor_costs_the_newest_history(gateway):
     archive, plc = gateway.collector(ARCHIVE, *TOPICS, delay_s=SLOW_S), gateway.wire("plc")
@@ -96,7 +94,6 @@ def test_small_forgotten_queue_neither_fills_the_store_nor_costs_the_newest_hist
     assert used_bytes < life.QUOTA_BYTES / 2
 
 
-@pytest.mark.sample("new")
 @at_both_ages
 def test_resend_beside_live_traffic_can_be_repeated(gateway):
     archive, plc = gateway.collector(ARCHIVE, *TOPICS, delay_s=SLOW_S), gateway.wire("plc")
@@ -150,7 +147,6 @@ def values_of(packets):
     return [(metric.name, metric.long_value) for metric in metrics]
 
 
-@pytest.mark.sample("oven-aged", "press-aged")
 @at_both_ages
 @pytest.mark.parametrize("born_before", ["oven", "press"])
 def test_values_keep_their_names_after_a_rebirth(gateway, born_before):

@@ -86,7 +86,6 @@ def test_added_device_is_kept_without_a_destination_and_a_later_one_gets_it(gate
     assert gateway.json("resend yard --since 1h")["messages"] == 1
 
 
-@pytest.mark.sample("True-new")
 @pytest.mark.parametrize("has_forgotten_queue", [False, True])
 def test_backlog_that_has_filled_the_quota_is_in_the_history_afterwards(gateway, has_forgotten_queue):
     configure(gateway, "store.max_bytes=4MiB")

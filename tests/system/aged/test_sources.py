@@ -74,7 +74,6 @@ def test_moved_device_is_a_problem_across_a_restart_until_a_resend_has_repaired_
         assert losses(gateway) == []
 
 
-@pytest.mark.sample("line5-new")
 @only_new
 @pytest.mark.parametrize("hall", ["works", "line5"])  # the archive takes the first at once, and the second later
 def test_destination_that_lost_a_moved_device_is_a_problem_although_another_has_it(gateway_folder, hall):

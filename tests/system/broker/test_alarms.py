@@ -131,7 +131,6 @@ def test_offline_collector_and_uplink_alarms_reach_a_webhook_url_kept_secret(tmp
     assert "HTTP status 500" in shown and "t0ken" not in shown and "cret" not in shown
 
 
-@pytest.mark.sample("url-False", "ca.pem-True")
 @pytest.mark.parametrize("reloaded", [False, True])
 @pytest.mark.parametrize("failing", ["url", "ca.pem"])
 def test_notice_is_sent_even_if_the_disk_with_the_webhook_files_has_failed(

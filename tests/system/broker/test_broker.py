@@ -74,7 +74,6 @@ def test_ready_line_names_listeners_and_build(broker: Broker) -> None:
     assert re.fullmatch(wanted, line)
 
 
-@pytest.mark.exhaustive  # it tests the harness, on which every test with a second listener relies
 def test_all_listeners_are_open_once_the_first_one_responds(tmp_path: Path) -> None:
     """The harness relies on this. The delay stands for a process that is preempted between two listeners."""
     env, port = running_first(tmp_path, SLOW_LISTEN), free_port()
@@ -104,7 +103,6 @@ def test_non_local_listen_address_gives_a_one_line_error(tmp_path: Path) -> None
     assert "192.0.2.1:1883" in line
 
 
-@pytest.mark.exhaustive  # a second event loop: the other tests of this file run on uvloop
 @pytest.mark.no_fork
 def test_broker_runs_without_uvloop(tmp_path: Path) -> None:
     env = running_first(tmp_path, "import sys; sys.modules['uvloop'] = None")

@@ -114,7 +114,6 @@ class Queued:
         self.check("late", expired=True)
 
 
-@pytest.mark.exhaustive  # conformance/test_time.py, and the test of a jump and a restart in this file
 def test_expiry_stays_exact_over_clock_jumps_while_the_broker_runs(tmp_path: Path) -> None:
     with Broker(tmp_path / "data", faketime="+0") as broker:
         queued = Queued(broker)
@@ -124,7 +123,6 @@ def test_expiry_stays_exact_over_clock_jumps_while_the_broker_runs(tmp_path: Pat
         queued.check_the_end()
 
 
-@pytest.mark.sample("-1y-kill9")
 @pytest.mark.parametrize(("offset", "kind"), [("+14d", "sigterm"), ("-1y", "kill9"), ("+10y", "kill9")])
 def test_expiry_is_exact_over_a_jump_and_a_restart(tmp_path: Path, offset: str, kind: str) -> None:
     with Broker(tmp_path / "data", faketime="+0") as broker:
@@ -161,7 +159,6 @@ def test_clock_jumps_do_not_affect_connections_and_keep_alive(tmp_path: Path) ->
         assert "Traceback" not in broker.log()
 
 
-@pytest.mark.exhaustive  # the keep-alive test has timers over a jump, and test_deferred_write.py the window
 @pytest.mark.parametrize("offset", ["-1y"])
 def test_clock_jump_does_not_affect_deferred_writes(tmp_path: Path, offset: str) -> None:
     """The window in which a receiver's acknowledgement avoids the write ends after 20 ms, regardless of

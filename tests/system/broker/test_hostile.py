@@ -43,7 +43,6 @@ def test_long_topics_do_not_accumulate_in_memory(broker: Broker) -> None:
     assert wait_until_below(broker, before + 20 * MB) < before + 20 * MB
 
 
-@pytest.mark.sample("0")
 @pytest.mark.parametrize("qos", [0, 1])
 def test_all_retained_messages_arrive_even_beyond_the_queue_limit(broker: Broker, qos: int) -> None:
     count = 12_000
@@ -77,7 +76,6 @@ def test_memory_is_released_after_large_messages(broker: Broker) -> None:
     assert wait_until_below(broker, before + 40 * MB) < before + 40 * MB
 
 
-@pytest.mark.sample("database")
 @pytest.mark.parametrize("what", ["database", "directory"])
 def test_broker_exits_without_acknowledging_if_its_database_file_is_deleted(tmp_path: Path, what: str) -> None:
     broker = Broker(tmp_path / "data").start()

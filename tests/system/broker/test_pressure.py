@@ -16,7 +16,6 @@ from tests.system.disks import MIB, leave_behind, status
 pytestmark = pytest.mark.no_fork
 
 
-@pytest.mark.exhaustive  # storage/test_quota.py reports eviction, and doctor's unit test_store.py the findings
 def test_log_status_and_doctor_report_eviction_and_a_full_retained_quota(tmp_path):
     with Broker(tmp_path / "data", {"store.max_bytes": "2MiB", "store.push_back_s": 0}) as broker:
         leave_behind(broker, name="laptop")

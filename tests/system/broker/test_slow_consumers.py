@@ -92,7 +92,6 @@ def end(broker: Broker, *wires: Wire) -> None:
 paths = pytest.mark.parametrize("path", PATHS)
 
 
-@pytest.mark.sample("device")
 @paths
 def test_consumer_that_stops_acknowledging_does_not_affect_others(broker: Broker, path: str) -> None:
     """The consumer gets only its inflight window, its queue is bounded, and the publisher is still acknowledged."""
@@ -117,7 +116,6 @@ def test_consumer_that_stops_acknowledging_does_not_affect_others(broker: Broker
     end(broker, healthy, silent)
 
 
-@pytest.mark.sample("0-direct")
 @paths
 @pytest.mark.parametrize("qos", [0, 1])
 def test_consumer_that_reads_byte_by_byte_does_not_affect_others(broker: Broker, path: str, qos: int) -> None:
@@ -140,7 +138,6 @@ def flood(kind: int) -> bytes:
     return b"".join(mqtt.ack(kind, pid, 5) for pid in range(30_000, 31_000))
 
 
-@pytest.mark.sample("reading nothing-application")
 @paths
 @pytest.mark.parametrize("reads", [True, False], ids=["reading its answers", "reading nothing"])
 def test_flood_of_acknowledgements_with_unknown_ids_does_not_affect_others(

@@ -18,7 +18,6 @@ KILLS = 3
 BATCH = 50
 
 
-@pytest.mark.sample("m.db")
 @pytest.mark.parametrize("name", ["m.db", "m.jsonl"])
 async def test_a_killed_collector_loses_nothing(tmp_path: Path, name: str) -> None:
     path = tmp_path / name

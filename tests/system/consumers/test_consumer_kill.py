@@ -155,7 +155,6 @@ async def undisturbed(broker: Server, path: Path, qos: int) -> int:
             await run.end()
 
 
-@pytest.mark.sample("forebay-1")
 @pytest.mark.parametrize("qos", [1, 2] if LONG else [1])
 async def test_killing_the_consumer_at_any_step_loses_no_message(broker: Server, tmp_path: Path, qos: int) -> None:
     count = await undisturbed(broker, tmp_path, qos)

@@ -6,15 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.support.peers.required import require
 from tests.support.process.harness import Broker
 from tests.system.consumers.programs import SHORT_NODE_RUN
 from tests.system.drivers import NODE, install_npm
 
 
-@pytest.mark.exhaustive  # mypy --strict finds a missing annotation, except on an attribute
 def test_public_sdk_is_fully_typed(tmp_path: Path) -> None:
     require(missing=install_npm("pyright"))
     node = shutil.which("node")

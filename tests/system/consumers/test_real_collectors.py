@@ -72,7 +72,6 @@ def check_outage(
     assert received() - sent == {("sparkplug", 0)}, "the value in the births"
 
 
-@pytest.mark.exhaustive  # test_arrival_times.py gives Telegraf the backlog of an outage
 def test_telegraf_receives_all_messages_across_an_outage(gateway: Installed, tmp_path: Path) -> None:
     program, missing = telegraf.binary()
     require(missing=missing)
@@ -102,7 +101,6 @@ def test_telegraf_receives_all_messages_across_an_outage(gateway: Installed, tmp
     check_outage(gateway, line, tmp_path / "telegraf.log", received)
 
 
-@pytest.mark.exhaustive  # test_arrival_times.py gives Node-RED the backlog of an outage
 def test_node_red_receives_all_messages_across_an_outage(gateway: Installed, tmp_path: Path) -> None:
     require(missing=install_npm("node-red"))
     node_red = NodeRed(tmp_path, add(gateway, "node-red"))

@@ -133,7 +133,6 @@ def sparkplug_backlog(start_ms: int) -> list[tuple[str, bytes]]:
     return messages
 
 
-@pytest.mark.exhaustive  # outbound/test_sparkplug_values.py compares the points; the tests above run Telegraf
 def test_sparkplug_gives_the_points_of_decoded_topics_and_a_resend_adds_none(
     forebay: Forebay, influxdb: Influx, tmp_path: Path
 ) -> None:

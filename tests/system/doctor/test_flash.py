@@ -157,7 +157,6 @@ def told(capsys: pytest.CaptureFixture[str], **figures: object) -> None:
             print(json.dumps(figures))
 
 
-@pytest.mark.exhaustive  # test_size.py compares the writes for an offline collector with the model
 @pytest.mark.timeout(600 + 10 * SECONDS)
 def test_writes_for_an_offline_collector_are_at_most_four_times_the_payload(
     disk: CountedDisk, broker: Broker, capsys: pytest.CaptureFixture[str]
@@ -193,7 +192,6 @@ def test_writes_for_an_offline_collector_are_at_most_four_times_the_payload(
         assert written / publisher.count == pytest.approx(wanted, rel=NEAR)
 
 
-@pytest.mark.exhaustive  # test_size.py counts the writes for a collector that acknowledges at once
 @pytest.mark.timeout(600 + 10 * SECONDS)
 def test_online_collector_causes_almost_no_writes(
     disk: CountedDisk, broker: Broker, capsys: pytest.CaptureFixture[str]

@@ -65,7 +65,6 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
         yield started
 
 
-@pytest.mark.sample("1-1000-900-1")
 @pytest.mark.parametrize(
     ("together", "payload", "groups", "compression"), [(1, 64, 2500, 1), (1, 1000, 900, 1), (20, 1200, 500, 6)]
 )
@@ -97,7 +96,6 @@ def test_disk_usage_and_writes_match_the_model_while_the_collector_is_offline(
     assert drained == pytest.approx(wanted + commits * drained_bytes(row), rel=NEAR)
 
 
-@pytest.mark.sample("json")
 @pytest.mark.parametrize("kind", ["sparkplug", "json"])
 def test_default_compression_estimate_holds_for_sensor_data(broker: Broker, kind: str) -> None:
     devices = [Sensors(number) for number in range(35)]
@@ -160,7 +158,6 @@ def test_nothing_is_written_for_a_collector_that_acknowledges_at_once(broker: Br
     assert after["bytes_written"] - before["bytes_written"] < slow + FRAME
 
 
-@pytest.mark.exhaustive  # needs the optimised build: the draft's machine code is much larger
 def test_ram_usage_matches_the_model(broker: Broker) -> None:
     load = Load(rate=1000, payload=200, topic=len(TOPIC), connections=CLIENTS, outage_s=20)
     clients = [Wire.connect(broker.port, f"c{number}") for number in range(CLIENTS)]

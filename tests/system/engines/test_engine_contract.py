@@ -45,7 +45,6 @@ def outside(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[GatewayW
         yield made
 
 
-@pytest.mark.sample("sqlite", "nats")  # test_engine_faults.py does the same with the Kafka that it starts anyway
 def test_acknowledged_messages_survive_a_crash_in_order(site: GatewayWithEngine) -> None:
     site.application().close()
     site.publish(0, 200)
@@ -54,7 +53,6 @@ def test_acknowledged_messages_survive_a_crash_in_order(site: GatewayWithEngine)
         assert numbers(wire.take(200, WAIT_S)) == list(range(200))
 
 
-@pytest.mark.sample("sqlite", "nats")
 def test_reader_resumes_at_its_position(site: GatewayWithEngine) -> None:
     wire = site.application()
     site.publish(0, 10)
@@ -65,7 +63,6 @@ def test_reader_resumes_at_its_position(site: GatewayWithEngine) -> None:
         assert numbers(wire.take(20, WAIT_S)) == list(range(10, 30))
 
 
-@pytest.mark.sample("sqlite", "nats")
 def test_only_unacknowledged_messages_are_redelivered(site: GatewayWithEngine) -> None:
     wire = site.application()
     site.publish(0, 10)
@@ -80,7 +77,6 @@ def test_only_unacknowledged_messages_are_redelivered(site: GatewayWithEngine) -
         assert numbers(wire.take(len(rest), WAIT_S)) == rest
 
 
-@pytest.mark.sample("sqlite", "nats")
 def test_unacknowledged_message_does_not_block_other_clients(site: GatewayWithEngine) -> None:
     with site.application("app-slow") as slow, site.application("app-1") as quick:
         site.publish(0, 50)
@@ -91,7 +87,6 @@ def test_unacknowledged_message_does_not_block_other_clients(site: GatewayWithEn
             assert numbers(slow.take(49, WAIT_S)) == list(range(1, 50))
 
 
-@pytest.mark.sample("sqlite", "nats")
 def test_message_arrives_with_its_topic_and_payload_unchanged(site: GatewayWithEngine) -> None:
     topics = ["plant/$x/a.b", "plant//*/>", "plant/ space / é", "plant/" + "l/" * 60 + "end", "plant/%25"]
     props = [(mqtt.CONTENT_TYPE, "text/x"), (mqtt.USER_PROPERTY, ("k", "v")), (mqtt.USER_PROPERTY, ("k", "w"))]
@@ -106,7 +101,6 @@ def test_message_arrives_with_its_topic_and_payload_unchanged(site: GatewayWithE
         assert wire.take(1, WAIT_S)[0]["payload"] == b"two"
 
 
-@pytest.mark.sample("sqlite", "nats")
 def test_expired_message_is_not_delivered(site: GatewayWithEngine) -> None:
     site.application().close()
     with Wire.connect(site.gateway.port, "publisher", 5, timeout=WAIT_S) as publisher:
@@ -117,7 +111,6 @@ def test_expired_message_is_not_delivered(site: GatewayWithEngine) -> None:
         assert numbers(wire.take(1, WAIT_S)) == [2]
 
 
-@pytest.mark.sample("sqlite", "nats")
 def test_subscription_changes_apply_to_new_messages(site: GatewayWithEngine) -> None:
     with site.application(filter="plant/a") as wire:
         site.publish(0, 1)
@@ -129,7 +122,6 @@ def test_subscription_changes_apply_to_new_messages(site: GatewayWithEngine) -> 
         assert numbers(wire.take(1, WAIT_S)) == [2]
 
 
-@pytest.mark.sample("sqlite", "nats")
 def test_clean_start_discards_the_backlog(site: GatewayWithEngine) -> None:
     site.application().close()
     site.publish(0, 5)
@@ -141,7 +133,6 @@ def test_clean_start_discards_the_backlog(site: GatewayWithEngine) -> None:
         assert numbers(wire.take(1, WAIT_S)) == [5]
 
 
-@pytest.mark.sample("sqlite", "nats")
 def test_messages_acknowledged_by_all_clients_are_deleted(site: GatewayWithEngine) -> None:
     if not site.rig.trims:
         pytest.skip(f"{site.kind} deletes by age and size alone")
@@ -151,7 +142,6 @@ def test_messages_acknowledged_by_all_clients_are_deleted(site: GatewayWithEngin
         site.until(lambda: site.stored() == 0)
 
 
-@pytest.mark.sample("nats")
 def test_messages_queue_locally_while_the_engine_is_down(outside: GatewayWithEngine) -> None:
     with outside.application() as wire:
         outside.publish(0, 20)
@@ -170,7 +160,6 @@ def test_messages_queue_locally_while_the_engine_is_down(outside: GatewayWithEng
         assert list(dict.fromkeys(got)) == list(range(20, 60))
 
 
-@pytest.mark.sample("nats")
 def test_gateway_starts_without_its_engine(outside: GatewayWithEngine) -> None:
     outside.application().close()
     outside.rig.kill9()
@@ -183,7 +172,6 @@ def test_gateway_starts_without_its_engine(outside: GatewayWithEngine) -> None:
         assert numbers(wire.take(30, WAIT_S)) == list(range(30))
 
 
-@pytest.mark.sample("nats")
 def test_collector_behind_an_engine_can_get_a_period_again(outside: GatewayWithEngine) -> None:
     config = outside.gateway.data_dir.with_name("forebay.toml")
     config.write_text('[[collector]]\nname = "app-1"\ntopics = ["plant/#"]\n')

@@ -144,7 +144,6 @@ def test_nats_dead_letter_is_requeued_once_the_cause_is_gone(server: NatsServer,
         assert numbers(wire.take(2, WAIT_S)) == [1, 0]
 
 
-@pytest.mark.exhaustive  # the tests above have poison messages, and test_engine_chaos.py lost connections
 def test_nats_backlog_with_poison_messages_survives_link_cuts(server: NatsServer, tmp_path: Path) -> None:
     chance = random.Random(3)
     poison = set(chance.sample(range(4999), 10))
@@ -343,7 +342,6 @@ def offsets(kafka: Kafka, topic: str) -> tuple[int, int]:
     return asyncio.run(run())
 
 
-@pytest.mark.exhaustive  # test_kafka.py has rejected, deleted and unread records, on the shared server
 def test_kafka_topics_with_each_compression_codec_are_read_and_trimmed(kafka: Kafka, tmp_path: Path) -> None:
     codecs = ("gzip", "snappy", "lz4", "zstd")
     for codec in codecs:
@@ -383,7 +381,6 @@ def test_acknowledged_messages_survive_a_crash_in_order_with_kafka(kafka: Kafka,
             assert numbers(wire.take(200, WAIT_S)) == list(range(200))
 
 
-@pytest.mark.exhaustive  # kafka/test_engine.py and test_isolation.py blame the record; a test above has real poison
 def test_message_that_makes_kafka_close_the_connection_is_dead_lettered(kafka: Kafka, tmp_path: Path) -> None:
     settings = {**kafka_settings(kafka, "close."), "application_log.engine_timeout": "2s"}
     with gateway(tmp_path, settings) as site, site.application("app1") as wire:
@@ -418,7 +415,6 @@ def test_kafka_denying_one_topic_does_not_stop_the_others(kafka: Kafka, tmp_path
         assert "app2 gets no messages" in findings(site)
 
 
-@pytest.mark.exhaustive  # test_kafka.py has rejected, deleted and unread records, on the shared server
 def test_kafka_retention_losses_are_counted_while_the_application_is_offline(kafka: Kafka, tmp_path: Path) -> None:
     with gateway(tmp_path, kafka_settings(kafka, "away.")) as site:
         site.application("app1").close()
@@ -433,7 +429,6 @@ def test_kafka_retention_losses_are_counted_while_the_application_is_offline(kaf
         assert site.gateway.log().count("fell off") == 1
 
 
-@pytest.mark.exhaustive  # test_kafka.py has rejected, deleted and unread records, on the shared server
 def test_backlog_of_an_ended_session_is_skipped_if_its_kafka_topic_remains(kafka: Kafka, tmp_path: Path) -> None:
     with gateway(tmp_path, kafka_settings(kafka, "ended.")) as site:
         site.application("app1").close()

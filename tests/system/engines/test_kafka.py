@@ -198,7 +198,6 @@ async def test_records_from_other_producers_are_skipped(engine: KafkaEngine, kaf
     await cursor.close()
 
 
-@pytest.mark.exhaustive  # the test that kills Kafka under load has an outage too
 @waits_for_a_timeout
 async def test_session_end_during_a_kafka_outage_blocks_no_other_session(engine: KafkaEngine, kafka: Kafka) -> None:
     """The session's topic is deleted while records for it are in flight."""

@@ -42,7 +42,6 @@ def settings(kafka: Kafka) -> dict[str, object]:
     }
 
 
-@pytest.mark.exhaustive  # test_kafka.py kills Kafka under load, and test_engine_faults.py the gateway
 @pytest.mark.timeout(3 * PATIENCE_S + 2 * SECONDS)
 def test_no_message_is_lost_when_kafka_and_the_gateway_are_killed(tmp_path: Path) -> None:
     print("seed", SEED)

@@ -103,7 +103,6 @@ def allowed(ports: dict[int, bool], issued: Path) -> set[tuple]:
     return found
 
 
-@pytest.mark.sample("sample")
 @pytest.mark.timeout(900)
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("configurations", [3, CONFIGURATIONS], ids=["sample", "all"])

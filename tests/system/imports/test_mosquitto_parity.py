@@ -70,7 +70,6 @@ def logins(port: int) -> set:
     return found
 
 
-@pytest.mark.sample("empty password", "duplicate", "space")
 @pytest.mark.parametrize(
     ("content", "lines", "outcome"),
     [
@@ -146,7 +145,6 @@ def test_imported_websocket_bound_to_a_host_name_allows_no_more_than_mosquitto(
     assert compare(tmp_path, lines, probe) == outcome
 
 
-@pytest.mark.sample("wrong name", "name not checked", "no root")
 @pytest.mark.parametrize(
     ("trusted", "issuer", "lines", "connects", "outcome"),
     [

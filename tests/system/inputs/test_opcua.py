@@ -8,8 +8,6 @@ import signal
 import subprocess
 import time
 
-import pytest
-
 from gateway.broker.net.control_client import open_tunnel
 from gateway.common.util.times import utc_ms
 from tests.support.mqtt import wire_format as mqtt
@@ -97,7 +95,6 @@ def test_from_the_first_connection_to_removal(plant, node_opcua):
     assert "s3cret" not in plant.broker.log()
 
 
-@pytest.mark.exhaustive  # campaigns/inputs restarts both sides; test_report.py restores, but without an input
 def test_a_new_program_a_night_and_a_new_gateway(plant, node_opcua):
     def claims():
         time.sleep(2)  # each poll runs two commands

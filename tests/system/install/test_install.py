@@ -93,7 +93,6 @@ def test_install_from_a_git_url_needs_no_compiler_and_works(unpacked: Path, tmp_
     four_commands(tmp_path, f"git+file://{unpacked}", "interpreted", CC="/nonexistent/cc")
 
 
-@pytest.mark.exhaustive  # the slow tier itself runs on a build of the same hook
 @pytest.mark.needs("mosquitto_sub", "gcc")
 def test_install_compiles_on_request_and_leaves_the_sources_clean(unpacked: Path, tmp_path: Path) -> None:
     """Only two modules are compiled here. The build that the other tests run on has compiled them all."""

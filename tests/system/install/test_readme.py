@@ -25,7 +25,6 @@ esac
 """
 
 
-@pytest.mark.exhaustive  # the demo below has the outage and the kill, and test_docs.py checks the commands
 def test_store_and_forward_tutorial_works_as_written(tmp_path: Path) -> None:
     page = (REPO / "docs/tutorial/store-and-forward.md").read_text()
     script = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL))

@@ -63,7 +63,6 @@ def test_a_reload_is_reported_to_systemd_and_ends_with_ready(tmp_path: Path, por
         Wire.connect(port).close()
 
 
-@pytest.mark.exhaustive  # test_sd_daemon.py checks that child processes inherit no variables of systemd
 def test_status_page_does_not_notify_systemd(tmp_path: Path, port: int) -> None:
     page = free_port()
     with supervised(tmp_path, port, "--set", f"http.listen=127.0.0.1:{page}", watchdog_s=WATCHDOG_S) as unit:
@@ -78,7 +77,6 @@ def served(port: int) -> bool:
     return False
 
 
-@pytest.mark.exhaustive  # the two tests below starve the watchdog, and the hung disk's keeps a message
 def test_watchdog_kills_a_frozen_process_without_message_loss(tmp_path: Path, port: int, queue: Queue) -> None:
     with supervised(tmp_path, port, watchdog_s=WATCHDOG_S) as unit:
         queue.open()
@@ -165,7 +163,6 @@ os.pwrite = slow
 """
 
 
-@pytest.mark.sample("1")
 @pytest.mark.parametrize("turns", [1, 3])
 def test_no_connection_is_refused_during_a_restart_or_crash(
     tmp_path: Path, port: int, queue: Queue, turns: int

@@ -16,7 +16,6 @@ from tests.support.process.command import Forebay
 from tests.support.process.managed_gateway import PASSWORD, Managed, managed
 
 
-@pytest.mark.sample("2")
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("examples", [2, 10])
 def test_schemathesis_finds_no_server_error(forebay: Forebay, tmp_path: Path, examples: int) -> None:

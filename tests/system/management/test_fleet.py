@@ -33,7 +33,6 @@ def log_in(forebay: Forebay, gateway: Managed, name: str) -> Managed:
     return gateway
 
 
-@pytest.mark.exhaustive  # unit/gateway/cli/config/test_as_code.py; the rolling update below has a real fleet
 def test_three_gateways_follow_one_file(forebay: Forebay, tmp_path: Path) -> None:
     def on(names: str, *words: str, stdin: bytes = b"") -> Result:
         return forebay("--gateway", names, *words, stdin=stdin)

@@ -130,15 +130,6 @@ def test_every_edit_form_submitted_unchanged_changes_nothing(site):
     assert (site.state(), site.config.read_text()) == (before, text)
 
 
-@pytest.mark.sample(
-    "uplink-max_bytes-1GiB-keys0",
-    "uplink-sparkplug.primary_host-h2-keys3",
-    "collector-values.unit_field-u-keys5",
-    "mapping-device-{3}-keys9",
-    "input-unit_id--keys13",
-    "output-topics-p/#-keys14",
-    "source-silence-1h-keys16",
-)
 @pytest.mark.parametrize(
     ("table", "field", "text", "keys"),
     [
@@ -362,14 +353,6 @@ def test_error_names_the_label_and_keeps_what_was_typed(site, path, typed, field
     assert site.state() == before
 
 
-@pytest.mark.sample(
-    "values-spBv1.0/#-telegraf",
-    "values-spBv1.0/#-ignition",
-    "payload-x/#-factry",
-    "payload-x/#-node-red",
-    "off-x/#-redpanda",
-    "off-x/#-other",
-)
 @pytest.mark.parametrize("product", ["telegraf", "ignition", "factry", "node-red", "redpanda", "other"])
 @pytest.mark.parametrize(("payloads", "topics"), [("values", "spBv1.0/#"), ("payload", "x/#"), ("off", "x/#")])
 def test_printed_settings_name_no_command(site, product, payloads, topics):
@@ -482,7 +465,6 @@ def test_forms_say_what_they_destroy_and_need_consent(site):
     assert "3 queued messages were deleted" in site.operator.submit("/uplinks/remove?name=far", {"discard": "on"}).text
 
 
-@pytest.mark.exhaustive  # unit/gateway/web/forms/test_removal.py
 def test_removal_of_a_collector_ends_an_empty_session_and_asks_about_a_backlog(site):
     for name in ("idle", "late", "full"):
         done(site.admin.submit("/collectors/add", {"name": name, "topics": f"{name}/#"}))
@@ -513,7 +495,6 @@ def test_settings_page_asks_before_a_limit_deletes_messages(site):
     assert site.state()["application_log"]["max_bytes"] == "64KiB"
 
 
-@pytest.mark.exhaustive  # unit/gateway/web/forms/test_storage.py; browser/test_first_day.py saves the form
 def test_storage_form_asks_before_it_deletes_kept_messages(site):
     path, keep = "/settings/storage", "application_log.keep_bytes"
     done(site.admin.submit(path, {keep: "10MiB"}))

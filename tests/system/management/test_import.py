@@ -47,7 +47,6 @@ def test_clients_of_a_real_mosquitto_get_everything(gateway: Managed, forebay: F
     assert "only once" in forebay(*IMPORT, str(conf)).err
 
 
-@pytest.mark.exhaustive  # unit/gateway/manage/operations/test_imports.py refuses; the test above imports
 def test_refusals_change_nothing(gateway: Managed, forebay: Forebay, tmp_path: Path) -> None:
     port, database = gateway.broker.port, Writer()
     database.message(1, "line/1", b"queued")

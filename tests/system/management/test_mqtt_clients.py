@@ -2,8 +2,6 @@
 
 import dataclasses
 
-import pytest
-
 from gateway.cli.common import logins
 from tests.support.process.command import Forebay
 from tests.support.process.harness import free_port
@@ -13,7 +11,6 @@ SECRET = PASSWORD.encode()
 PUB = ("--gateway", "gw", "pub", "line/1", "21.5", "--user", "admin", "--password-file", "-")
 
 
-@pytest.mark.exhaustive  # unit/gateway/cli/test_local_only.py chooses the port; test_commands.py publishes
 def test_mqtt_port_is_fetched_from_the_gateway_or_else_from_the_saved_login(forebay: Forebay) -> None:
     with managed(with_root_service=False) as gateway:
         assert forebay(*gateway.login("gw", "--setup-code", gateway.code), stdin=SECRET).code == 0

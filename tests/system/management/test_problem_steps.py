@@ -26,7 +26,6 @@ def printed(tmp_path_factory):
     return {command.removeprefix("forebay ") for row in rows for command in asyncio.run(provoke(row))}
 
 
-@pytest.mark.sample("True")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("is_remote", [False, True])
 def test_every_printed_command_does_its_job(gateway, forebay, printed, tmp_path, monkeypatch, is_remote):
@@ -44,7 +43,6 @@ def test_every_printed_command_does_its_job(gateway, forebay, printed, tmp_path,
     assert not untried, "each needs a row in TRIALS"
 
 
-@pytest.mark.exhaustive  # test_every_printed_command_does_its_job also ends problems by their steps
 def test_printed_steps_end_their_problems(gateway, forebay):
     for is_remote, name in ((False, "near"), (True, "far")):
         operator = Operator(gateway, forebay, is_remote)

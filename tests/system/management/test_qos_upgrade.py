@@ -113,7 +113,6 @@ def test_paho_device_gets_a_qos_upgrade_and_loses_no_data_in_a_gateway_crash(
         assert is_complete(counts_around(port, crash()))
 
 
-@pytest.mark.exhaustive  # system/sparkplug/test_sparkplug_peers.py has this peer
 def test_sparkplug_client_ignores_a_qos_upgrade_and_the_gateway_stores_its_data(
     gateway: Managed, forebay: Forebay, port: int
 ) -> None:
@@ -131,7 +130,6 @@ def test_sparkplug_client_ignores_a_qos_upgrade_and_the_gateway_stores_its_data(
         assert is_complete(counts_around(port, contextlib.nullcontext()))
 
 
-@pytest.mark.exhaustive  # the paho device here and system/sparkplug/test_probe.py cover it
 def test_probe_of_mqtt_spb_wrapper_at_qos_1_matches_its_device_profile(
     gateway: Managed, forebay: Forebay, port: int
 ) -> None:

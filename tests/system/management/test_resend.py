@@ -178,7 +178,6 @@ def test_copies_wait_for_room_and_displace_nothing(site):
     assert control(site.broker, "session", client_id="historian")["drops"] == {}
 
 
-@pytest.mark.sample("kill9")
 @pytest.mark.parametrize("stop", [Broker.sigterm, Broker.kill9])
 def test_resend_continues_after_a_restart(site, stop):
     site.start(

@@ -112,7 +112,6 @@ def fault_texts(unit: Supervised) -> str:
     return " ".join(row["text"] for row in unit.status(200)["settings_faults"])
 
 
-@pytest.mark.exhaustive  # test_management_keeps_its_port_and_certificate_despite_bad_settings has the fallback
 def test_management_stays_at_its_old_address_until_the_new_address_opens(unit: Supervised) -> None:
     with socket.create_server(("127.0.0.1", 0)) as busy:
         port = busy.getsockname()[1]
@@ -126,7 +125,6 @@ def test_management_stays_at_its_old_address_until_the_new_address_opens(unit: S
     unit.service.wait_for(lambda: not served_https.fallback(settings), "an address that has worked would fall back")
 
 
-@pytest.mark.exhaustive  # test_management_keeps_its_port_and_certificate_despite_bad_settings has the fallback
 def test_admin_can_return_to_the_address_that_management_fell_back_to(unit: Supervised) -> None:
     ((host, port),) = load(Sources(unit.config), {}).http_listen_tls
     with socket.create_server(("127.0.0.1", 0)) as busy:
@@ -137,7 +135,6 @@ def test_admin_can_return_to_the_address_that_management_fell_back_to(unit: Supe
             assert changing.wait() == 0, changing.stdout.read()
 
 
-@pytest.mark.exhaustive  # test_management_keeps_its_port_and_certificate_despite_bad_settings has the fallback
 def test_disabled_management_listener_is_not_reopened_by_a_bad_address(tmp_path: Path) -> None:
     config, bad = tmp_path / "forebay.toml", Settings(http_listen_tls=[("192.0.2.1", 8443)])
     bad.sources = Sources(config)
@@ -148,7 +145,6 @@ def test_disabled_management_listener_is_not_reopened_by_a_bad_address(tmp_path:
     assert served_https.fallback(bad) == []
 
 
-@pytest.mark.exhaustive  # test_a_move_to_a_data_folder_without_admins_is_undone also loses the admins
 def test_old_admins_can_log_in_until_the_new_password_file_has_an_admin(unit: Supervised) -> None:
     other = Passwords(unit.data / "other")
     other.add("plc", b"secret")
@@ -187,7 +183,6 @@ def test_a_restore_is_allowed_to_use_ports_that_the_running_gateway_holds(unit: 
         assert backup_settings.refusal(unit.system, file.fileno(), ()) == ""
 
 
-@pytest.mark.exhaustive  # test_command_that_doctor_names_clears_a_settings_fault has the same fault
 def test_provisioning_file_errors_appear_in_doctor_and_the_alarms(unit: Supervised) -> None:
     assert unit.provision(more="[netwrok]\n")
     unit.restart()
@@ -199,7 +194,6 @@ def test_provisioning_file_errors_appear_in_doctor_and_the_alarms(unit: Supervis
     assert unit.status(200)["settings_faults"] == []
 
 
-@pytest.mark.sample("card_error")
 @pytest.mark.parametrize("code", ["card_error", "settings_not_applied"])
 def test_command_that_doctor_names_clears_a_settings_fault(unit: Supervised, code: str) -> None:
     def fixes() -> list[str]:
@@ -219,7 +213,6 @@ def test_command_that_doctor_names_clears_a_settings_fault(unit: Supervised, cod
     assert fixes() == []
 
 
-@pytest.mark.exhaustive  # unit/gateway/cli/system/test_machine.py; test_problem_steps.py has a real restart
 def test_restart_waits_for_the_new_process(unit: Supervised) -> None:
     old, asked = unit.service.pid, unit.system.root / "commands"
     with command(unit, "restart") as restart:

@@ -19,7 +19,6 @@ only_influxdb = pytest.mark.parametrize("database", [Influx], indirect=True)
 only_postgresql = pytest.mark.parametrize("database", [Postgres], indirect=True)
 
 
-@pytest.mark.sample("influxdb-aged", "postgresql-new")
 @pytest.mark.parametrize("age", [NEW, AGED])
 def test_each_value_becomes_one_row_also_after_a_resend(site, database, age):
     assert "the database accepts writes" in site.add_output(database, "-t 'spBv1.0/#' --decimal-comma").out
@@ -72,7 +71,6 @@ def _plain(value):
     return value if value is None or isinstance(value, bool | str | float) else int(value)
 
 
-@pytest.mark.sample("influxdb")
 def test_the_queue_waits_while_nothing_is_accepted(site, database):
     site.add_output(database, "--json")
     database.set_password("another-one")
@@ -103,7 +101,6 @@ def test_the_queue_waits_while_nothing_is_accepted(site, database):
     assert PASSWORD not in site.broker.log() + (site.folder / "data/audit.log").read_text()
 
 
-@pytest.mark.exhaustive  # unit/gateway/connectors/outputs/test_delivery.py and test_influxdb.py
 @only_influxdb
 def test_values_beyond_the_retention_are_dead_letters_at_once(site, database):
     database.query("CREATE RETENTION POLICY day ON plant DURATION 1d REPLICATION 1 DEFAULT")
@@ -160,7 +157,6 @@ def test_a_restore_is_repaired_and_told_but_deleted_rows_stay_deleted(site, data
     site.until(lambda: "had lost rows, and the gateway has resent" in site.broker.log(), "the notice is sent")
 
 
-@pytest.mark.exhaustive  # unit/gateway/connectors/outputs/test_loss_watch.py; the test above repairs a loss
 @only_influxdb
 def test_a_login_that_cannot_read_says_so_and_still_notices_a_dropped_database(site, database):
     database.query(f"GRANT WRITE ON plant TO {USER}")

@@ -8,7 +8,6 @@ USERS = {"influxdb": "SHOW USERS", "postgresql": "SELECT rolname FROM pg_roles"}
 TABLES = {"influxdb": "SHOW MEASUREMENTS", "postgresql": "SELECT * FROM pg_tables WHERE schemaname = 'public'"}
 
 
-@pytest.mark.exhaustive  # it tests a rig, which test_databases.py uses
 def test_server_is_reused_without_its_tables_and_users(shared_databases, database):
     users = database.query(USERS[database.type])
     database.query("CREATE USER guest WITH PASSWORD 'guest'")
@@ -19,7 +18,6 @@ def test_server_is_reused_without_its_tables_and_users(shared_databases, databas
     assert database.query(USERS[database.type]) == users
 
 
-@pytest.mark.exhaustive  # it tests a rig, which test_databases.py uses
 @pytest.mark.parametrize("database", [Postgres], indirect=True)
 def test_reconfigured_or_killed_server_is_replaced(shared_databases, database):
     database.query("ALTER SYSTEM SET default_transaction_read_only = on")

@@ -305,7 +305,6 @@ def test_no_secret_is_disclosed(plant: SecuredGateway, capsys: pytest.CaptureFix
         assert secret not in told
 
 
-@pytest.mark.sample("ws-4", "wss-5")
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("listener", ["ws", "wss"])
 def test_mqttjs_exchanges_messages_over_websocket(plant: SecuredGateway, listener: str, version: int) -> None:

@@ -74,7 +74,6 @@ def check(files: dict[str, Path]) -> str:
         return f"error {error}"
 
 
-@pytest.mark.sample("expired list", "intermediate", "expired CA")
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("case", LOCKOUTS)
 def test_every_report_names_the_tls_file_that_locks_clients_out(tmp_path: Path, case: str) -> None:

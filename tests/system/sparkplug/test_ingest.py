@@ -116,7 +116,6 @@ def sessions(messages: list[tuple[int, str, bytes]]) -> dict[str, list[list[int]
     return found
 
 
-@pytest.mark.exhaustive  # test_sparkplug_restart.py kills, and unit/gateway/broker/core/sparkplug has the order
 @pytest.mark.timeout(400)
 def test_ingested_messages_reach_all_collectors_in_order_births_first(broker: Broker) -> None:
     print("seed", SEED)

@@ -312,7 +312,6 @@ async def test_tahu_gets_every_value_across_a_wan_outage_and_a_crash(tmp_path):
     assert [one for one in checker.findings() if one.outcome is Outcome.FAIL and not one.id.endswith(expected)] == []
 
 
-@pytest.mark.exhaustive  # the test above replays a mapping to Tahu
 async def test_tahu_gets_few_births_when_400_devices_gain_a_field_live_and_in_a_backlog(tmp_path):
     require("mosquitto", missing=tahu.missing())
 

@@ -37,7 +37,6 @@ class Pysparkplug(Tahu):
         return self
 
 
-@pytest.mark.sample("Tahu-keys0", "Pysparkplug-keys1")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(("driver", "keys"), [(Tahu, {}), (Pysparkplug, {}), (Tahu, {"keep_timestamps": True})])
 async def test_host_receives_the_backlog_the_offline_periods_and_the_current_values(tmp_path, driver, keys):

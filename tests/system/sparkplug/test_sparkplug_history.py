@@ -45,7 +45,6 @@ def replay(gateway):
     return control(gateway, "status")["replays"][0]
 
 
-@pytest.mark.exhaustive  # system/management/test_qos_upgrade.py interrupts a paho device at QoS 1
 @pytest.mark.timeout(600)
 async def test_paho_device_at_qos_1_loses_nothing_when_its_link_fails(tmp_path):
     async with plant(tmp_path) as (gateway, host), Wan(gateway.port) as link:
@@ -85,7 +84,6 @@ async def test_paho_device_at_qos_1_loses_nothing_when_its_link_fails(tmp_path):
             await device.wait()
 
 
-@pytest.mark.exhaustive  # system/aged/test_history_limits.py lets live messages pass a resend
 @pytest.mark.timeout(600)
 async def test_live_values_stay_live_during_a_resend(tmp_path, record_property):
     async with plant(tmp_path, **{"application_log.keep_bytes": "100MiB"}) as (gateway, host):

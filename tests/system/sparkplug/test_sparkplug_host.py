@@ -191,7 +191,6 @@ def as_published(see: Callable[[Observation], None]) -> Callable[[Observation], 
     return observe
 
 
-@pytest.mark.exhaustive  # the test that kills the gateway during the replay also cuts the WAN
 @MODES
 async def test_host_gets_all_values_after_a_wan_cut(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history) as plant:
@@ -212,7 +211,6 @@ async def test_host_gets_all_values_after_a_wan_cut(tmp_path: Path, history: str
         assert [event.value for event in plant.edges.of("command")] == [2]
 
 
-@pytest.mark.sample("in_order")
 @MODES
 async def test_host_gets_all_values_after_a_silent_wan_loss(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history, version="3.1.1", keep_alive=SHORT_KEEP_ALIVE_S) as plant:
@@ -226,7 +224,6 @@ async def test_host_gets_all_values_after_a_silent_wan_loss(tmp_path: Path, hist
         await plant.recovers()
 
 
-@pytest.mark.exhaustive  # other tests of this file cut the WAN and restart the host
 @MODES
 @pytest.mark.parametrize("first", ["link", "host"])
 async def test_host_gets_all_values_after_restarting_during_a_wan_cut(tmp_path: Path, history: str, first: str) -> None:
@@ -243,7 +240,6 @@ async def test_host_gets_all_values_after_restarting_during_a_wan_cut(tmp_path: 
         await plant.recovers()
 
 
-@pytest.mark.exhaustive  # test_sparkplug_replay.py resends to a host that missed data
 @MODES
 async def test_replay_window_is_resent_to_a_host_that_hung_and_restarted(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history) as plant:
@@ -258,7 +254,6 @@ async def test_replay_window_is_resent_to_a_host_that_hung_and_restarted(tmp_pat
         await plant.recovers()
 
 
-@pytest.mark.exhaustive  # a WAN cut and a host's restart end the same connections
 @MODES
 async def test_host_gets_all_values_after_a_central_broker_restart(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history) as plant:
@@ -269,7 +264,6 @@ async def test_host_gets_all_values_after_a_central_broker_restart(tmp_path: Pat
         await plant.recovers()
 
 
-@pytest.mark.sample("live_first")
 @MODES
 async def test_host_gets_all_values_if_the_gateway_is_killed_during_the_replay(tmp_path: Path, history: str) -> None:
     async with central(tmp_path, history, max_rate=150) as plant:
@@ -290,7 +284,6 @@ async def test_host_gets_all_values_if_the_gateway_is_killed_during_the_replay(t
         await plant.recovers()
 
 
-@pytest.mark.sample("in_order")
 @MODES
 async def test_directly_connected_host_gets_all_values_after_being_offline(tmp_path: Path, history: str) -> None:
     async with direct(tmp_path, history, stand_in=True) as plant:
@@ -306,7 +299,6 @@ async def test_directly_connected_host_gets_all_values_after_being_offline(tmp_p
         await until(lambda: [event for event in plant.edges.of("command") if event.value == 2])
 
 
-@pytest.mark.exhaustive  # unit/gateway/broker/services/nodes/test_observer.py records a host's outage
 async def test_without_a_stand_in_host_a_host_outage_is_recorded_as_possible_loss(tmp_path: Path) -> None:
     async with direct(tmp_path, "live_first", stand_in=False) as plant:
         await plant.host.kill()
@@ -322,7 +314,6 @@ async def test_without_a_stand_in_host_a_host_outage_is_recorded_as_possible_los
         assert window["from_ms"] < back < window["to_ms"]
 
 
-@pytest.mark.exhaustive  # test_republish.py runs the command, and its unit tests let a source return
 async def test_republish_causes_no_rebirth_request_when_its_sources_return(tmp_path: Path) -> None:
     with Mosquitto(tmp_path / "central") as broker, Broker(tmp_path / "gateway") as gateway:
         host = await Tahu(tmp_path / "host.log", "HostDriver", broker.port, "scada").start()

@@ -135,7 +135,6 @@ def births_first(topics: list[str]) -> list[str]:
     return found
 
 
-@pytest.mark.exhaustive  # campaigns/drill/outage has the outage, and test_sparkplug_peers.py the peers
 @pytest.mark.timeout(400)
 def test_offline_collectors_get_all_messages_in_order_with_births_first(broker: Broker, tmp_path: Path) -> None:
     for why in [*map(peers.missing, peers.PEERS), drivers.missing("mqttjs")]:

@@ -31,7 +31,6 @@ def write(value: int) -> bytes:
     return Pb(timestamp=utc_ms(), metrics=[Pb.Metric(alias=2, long_value=value)]).SerializeToString()
 
 
-@pytest.mark.sample("in_order")
 @pytest.mark.parametrize("history", ["in_order", "live_first"])
 async def test_replay_handles_new_births_and_a_node_death_during_a_gateway_restart(
     site: ReplaySite, history: str

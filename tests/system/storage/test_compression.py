@@ -4,8 +4,6 @@ import os
 from contextlib import closing
 from pathlib import Path
 
-import pytest
-
 from gateway.common.base.store_batch import Batch
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
@@ -80,7 +78,6 @@ def test_broker_stores_summaries_of_log_rows_and_restarts_from_them(tmp_path: Pa
             assert [payload[:8] for payload in drain(broker, wire)] == sent
 
 
-@pytest.mark.exhaustive  # the first test evicts, and the unit test_eviction.py checks the amount
 def test_eviction_frees_the_intended_amount_of_space(tmp_path: Path) -> None:
     sent = [b"%08d" % number + reading(number) * 8 for number in range(6000)]
     with Broker(tmp_path / "data", {"store.max_bytes": "1MiB", "store.push_back_s": 0}) as broker:

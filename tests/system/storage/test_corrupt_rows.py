@@ -78,7 +78,6 @@ CASES = {  # damage, Session Present, delivered, counted
 }
 
 
-@pytest.mark.sample("payload", "log page", "filter", "retained topic", "delayed")
 @pytest.mark.parametrize("name", CASES)
 def test_damage_is_logged_and_counted_once(database: Path, name: str) -> None:
     damage, present, delivered, counted = CASES[name]

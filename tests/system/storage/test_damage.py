@@ -70,15 +70,6 @@ def garbage(path: Path) -> None:
     path.write_bytes(random.Random(7).randbytes(200_000))
 
 
-@pytest.mark.sample(
-    "forebay.db-half-True-False",
-    "forebay.db-first_page-True-True",
-    "forebay.db-garbage-True-False",
-    "forebay.db-nothing-False-False",
-    "forebay.db-pages-False-False",
-    "forebay.db-wal-zeros-False-False",
-    "forebay.db-wal-garbage-False-False",
-)
 @pytest.mark.parametrize(
     ("name", "harm", "clean", "whole"),
     [

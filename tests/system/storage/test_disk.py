@@ -47,7 +47,6 @@ def stuck_at(broker: Broker, wire: Wire, first: int = 0) -> int:
     return publish_until_stuck(broker, wire, PAYLOAD_BYTES, first)
 
 
-@pytest.mark.sample("another file-4", "the queue itself-5")
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("by", ["another file", "the queue itself"])
 def test_publishers_wait_for_disk_space_while_other_traffic_continues(

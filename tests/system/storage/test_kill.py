@@ -93,7 +93,6 @@ def came_back(subscriber: Driver) -> list[str]:
     return found
 
 
-@pytest.mark.sample("device")
 @pytest.mark.timeout(400 + 20 * ROUNDS)
 @pytest.mark.parametrize("path", ["device", "application"])
 def test_real_clients_lose_no_message_when_the_broker_is_killed(tmp_path: Path, path: str) -> None:
@@ -125,7 +124,6 @@ def test_real_clients_lose_no_message_when_the_broker_is_killed(tmp_path: Path, 
         print({account.name: len(account.acknowledged) for account in accounts})
 
 
-@pytest.mark.exhaustive  # property/test_sessions.py crashes with groups, and the test above with real clients
 @pytest.mark.timeout(400 + 20 * ROUNDS)
 @pytest.mark.parametrize("strategy", ["round_robin", "hash_topic"])
 def test_a_shared_group_loses_no_message_when_the_broker_is_killed(tmp_path: Path, strategy: str) -> None:
@@ -163,7 +161,6 @@ def test_a_shared_group_loses_no_message_when_the_broker_is_killed(tmp_path: Pat
         assert not found, "\n".join([f"seed {SEED}", *found, broker.log()[-3000:]])
 
 
-@pytest.mark.sample("first-2-5")
 @pytest.mark.parametrize("version", [4, 5])
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("late", ["first", "after deliveries"])

@@ -16,13 +16,6 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build_c(source, tmp_path_factory.mktemp("shim") / "read_faults.so", "-shared", "-fPIC")
 
 
-@pytest.mark.sample(
-    "burst_in_the_compressed_format",
-    "burst_while_serving",
-    "burst_during_checkpoints",
-    "bad_sector_in_records",
-    "failing_disk_is_never_salvaged",
-)
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_store_survives_read_faults(shim: Path, tmp_path: Path, name: str) -> None:
     env = {**beside_env(), "LD_PRELOAD": str(shim), "READ_FAULTS": str(tmp_path / "faults")}

@@ -107,7 +107,6 @@ def test_clean_stop_does_not_count_as_a_crash_for_safe_mode(tmp_path: Path) -> N
         assert safe(broker) is None
 
 
-@pytest.mark.exhaustive  # unit/gateway/broker/server/test_broker.py ends it, as a command does in this file
 def test_safe_mode_ends_by_itself(tmp_path: Path) -> None:
     with Broker(tmp_path / "remote") as remote:
         broker = uplinked(tmp_path, remote, **{"safe_mode.within": "600s"})
@@ -247,7 +246,6 @@ def test_lost_database_is_not_treated_as_empty(tmp_path: Path) -> None:
         passes_qos0_and_keeps_nothing(broker)
 
 
-@pytest.mark.exhaustive  # the tests of a read-only disk and of a lost database in this file
 def test_appliance_with_a_volatile_data_folder_acknowledges_no_message(tmp_path: Path) -> None:
     """The folder is writable but volatile, as the initrd reports in /run."""
     broker, found = on_an_image(tmp_path)

@@ -75,7 +75,6 @@ def publish(wire: Wire, topic: str, qos: int, props: list[tuple[int, Any]]) -> N
         wire.publish(topic, b"0", props=props)
 
 
-@pytest.mark.sample("gateway-3.1.1", "mosquitto-5")
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
 def test_outbound_messages_are_forwarded(far: Server, near: Make, version: str) -> None:
     rule = {"direction": "out", "filter": "line/#", "local_prefix": "here/", "remote_prefix": "site/", "qos": 2}
@@ -108,7 +107,6 @@ def test_outbound_messages_are_forwarded(far: Server, near: Make, version: str) 
         assert shown(late.take(1, PATIENCE_S)[0]) == ("site/line/b", b"kept", 1, True)
 
 
-@pytest.mark.sample("gateway-5", "mosquitto-3.1.1")
 @pytest.mark.parametrize("version", ["5", "3.1.1"])
 def test_inbound_messages_are_forwarded(far: Server, near: Make, version: str) -> None:
     with Wire.connect(far.port, "before", 4) as publisher:

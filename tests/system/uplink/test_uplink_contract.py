@@ -120,7 +120,6 @@ def publish_all(gateway: Broker, messages: list[tuple[str, bytes]], qos: int) ->
                 wire.expect(mqtt.PUBCOMP, pid=pid)
 
 
-@pytest.mark.exhaustive  # test_uplink.py has refusals and kills, and property/test_uplinks.py the cuts
 @pytest.mark.parametrize("name", [*REAL, *SERVICES])
 def test_backlog_arrives_in_order_and_only_poison_messages_are_dead_lettered(tmp_path: Path, name: str) -> None:
     """The versions and QoS levels run side by side, since each mostly waits for reconnects."""

@@ -15,7 +15,6 @@ PATIENCE_S = 60.0
 COUNT = 300
 
 
-@pytest.mark.sample("command")
 @pytest.mark.parametrize("how", ["command", "file, then move", "file, then drop"])
 def test_backlog_survives_an_uplink_rename(tmp_path: Path, forebay: Forebay, how: str) -> None:
     hub, config = Broker(tmp_path / "hub", port=free_port()), tmp_path / "forebay.toml"

@@ -67,7 +67,6 @@ def test_target_is_reported_as_met_missed_or_not_measured() -> None:
     assert {target.least for target in TARGETS} == {True, False}
 
 
-@pytest.mark.sample("W1")
 @pytest.mark.parametrize("name", ["W1", "W4/20", "on/20x1", "off/20x20", "spb", "slow", "W6/0", "W6/kept"])
 def test_every_kind_of_load_runs_against_the_broker(bench: Bench, name: str) -> None:
     (row,) = selected(name)
@@ -78,7 +77,6 @@ def test_every_kind_of_load_runs_against_the_broker(bench: Bench, name: str) -> 
     assert ("puback_us" in found) == (name == "W6/kept")
 
 
-@pytest.mark.exhaustive  # CI runs the benchmark in test_every_kind_of_load_runs_against_the_broker
 def test_benchmark_load_passes_the_acl_when_optional_features_are_enabled(bench: Bench) -> None:
     (row,) = selected("W4/20")
     found = dressed.measure(bench, row, 1, 150)
@@ -86,7 +84,6 @@ def test_benchmark_load_passes_the_acl_when_optional_features_are_enabled(bench:
     assert found.keys() >= {"rate", "cpu", "page_cpu"}
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_interpreted_benchmark_runs_an_uncompiled_broker(bench: Bench) -> None:
     with bench.serving(INTERPRETED, {}, 20) as broker:
         assert "(interpreted)" in broker.log()
@@ -98,7 +95,6 @@ def test_load_that_the_generator_refuses_raises_an_error(bench: Bench) -> None:
         compare(bench, [row._replace(load={**row.load, "haste": 1})], [FOREBAY], 1, 100)
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_queue_benchmark_measures_disk_use_restart_time_and_drain_rate(bench: Bench) -> None:
     found = scale.queued(bench, FOREBAY, 3000, 200)
     assert found["drain_rate"] > 0
@@ -106,7 +102,6 @@ def test_queue_benchmark_measures_disk_use_restart_time_and_drain_rate(bench: Be
     assert found["start_s"] > 0
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*found in sys.modules")
 def test_backlog_benchmark_writes_a_store_that_the_broker_delivers(capsys, monkeypatch) -> None:
@@ -123,7 +118,6 @@ def test_module_that_is_not_a_benchmark_is_refused(words, capsys) -> None:
     assert "--module: expected one of arrival_time, " in capsys.readouterr().err
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_replay_benchmark_measures_a_sparkplug_backlog_replay(bench: Bench) -> None:
     found = replay.catch_up(bench, 3, nodes=5)
     assert found["backlog"] == 3000
@@ -131,7 +125,6 @@ def test_replay_benchmark_measures_a_sparkplug_backlog_replay(bench: Bench) -> N
     assert found["peak_rss"] > 0
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_uplink_benchmarks_measure_drain_rate_and_disk_writes(bench: Bench) -> None:
     found = {**uplinks.drain(bench, 3000), **uplinks.disk(bench, 1000)}
     assert found["uplink"] > 0
@@ -140,7 +133,6 @@ def test_uplink_benchmarks_measure_drain_rate_and_disk_writes(bench: Bench) -> N
     assert found["written_3"] > 0
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_application_benchmarks_measure_reading_and_draining_a_stream(bench: Bench) -> None:
     found = applications.readers(bench, 2000, 1000)
     assert all(found[f"{where}_{number}"] > 0 for where in ("away", "here") for number in applications.READERS)
@@ -152,24 +144,20 @@ def test_application_benchmarks_measure_reading_and_draining_a_stream(bench: Ben
     assert applications.harm({**paced, "rate": paced["pace"] / 2}) == float("inf")
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_commit_benchmark_measures_the_memory_of_queued_messages() -> None:
     assert commits.queue(2000, 10)["rss"] > 1_000_000
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_microbenchmark_times_every_hot_function() -> None:
     names = [name for name, ns in micro_core.rows() if ns > 0]
     assert len(names) == len(set(names)) == 10
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 @pytest.mark.parametrize(("qos", "bridge"), [(1, False), (1, True), (0, True)])
 def test_sparkplug_microbenchmark_commits_every_message(qos: int, bridge: bool) -> None:
     assert micro_sparkplug.ingest_ns(qos, bridge) > 0  # it checks each batch itself
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_parameter_sweep_benchmark_measures_write_batching(bench: Bench) -> None:
     found = sweep.measure(bench, 200, (50,), (1000,))
     assert list(found) == [f"{path}/50/1000" for path in sweep.PATHS]
@@ -180,14 +168,12 @@ def test_parameter_sweep_benchmark_measures_write_batching(bench: Bench) -> None
     assert "| application | 1,000 | 50 |" in out.getvalue()
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_connection_benchmark_measures_memory_per_connection(bench: Bench) -> None:
     found = scale.connections(bench, FOREBAY, (50,))
     assert found["idle_rss"] > 1_000_000
     assert "50_bytes_each" in found
 
 
-@pytest.mark.exhaustive  # CI runs the benchmark in test_every_kind_of_load_runs_against_the_broker
 def test_benchmark_command_writes_its_results(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "figures.json"
     assert (
@@ -230,7 +216,6 @@ def test_microbenchmark_fixture_delivers_and_commits_messages() -> None:
     assert rig.take() == {"other": b"\x40\x02\x00\x01\x40\x02\x00\x02"}
 
 
-@pytest.mark.exhaustive  # CI runs the benchmark in test_every_kind_of_load_runs_against_the_broker
 def test_login_flood_is_answered_and_live_messages_are_still_delivered() -> None:
     found = logins.measure(50, 0.3)
     assert set(found) == {"before_us", "during_us", "after_us", "p99_ratio", "broker_cpu", "codes"}

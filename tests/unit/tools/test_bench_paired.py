@@ -43,7 +43,6 @@ def test_verdict_needs_an_interval_without_1(figure, ratio, verdict):
     assert paired.Comparison("json", figure, ratio).verdict() == verdict
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_planted_slowdown_wastes_its_share_of_cpu_time(tmp_path):
     work = "import time, sitecustomize as s\nwhile time.process_time() < 1: pass\nprint(s.wasted_s)"
     env = builds.slowdown_environment(tmp_path, 25)
@@ -51,7 +50,6 @@ def test_planted_slowdown_wastes_its_share_of_cpu_time(tmp_path):
     assert float(done.stdout) == pytest.approx(0.2, abs=0.05)
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 def test_command_compares_two_running_brokers(capsys):
     paired.main(["installed", "--only", "away-1", "--starts", "2", "--rounds", "2", "--slow-down", "5"])
     assert re.findall(r"away-1: (.*) [\d.]+ \(", capsys.readouterr().out) == ["CPU per message", "rate"]

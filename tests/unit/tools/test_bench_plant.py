@@ -39,7 +39,6 @@ def test_generated_sensor_data_compresses_like_recorded_data() -> None:
     assert 5 < len(b"".join(batch)) / len(zstd.compress(b"".join(batch), 1)) < 7
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["spb", "away-1", "tls"])
 def test_benchmark_row_produces_measurements(tmp_path: Path, name: str) -> None:
@@ -48,14 +47,12 @@ def test_benchmark_row_produces_measurements(tmp_path: Path, name: str) -> None:
     assert found["rate"] > 0 and found["cpu_us"] > 0 and found["stored"] > 0
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 @pytest.mark.slow
 def test_cpu_time_of_logins_and_status_requests_is_measured(tmp_path: Path) -> None:
     assert chores.logins_cpu_s(tmp_path, 300) > 0  # enough for several clock ticks
     assert chores.status_cpu_s(tmp_path, 1) > 0
 
 
-@pytest.mark.exhaustive  # the benchmarks are no part of the product
 @pytest.mark.slow
 @pytest.mark.no_fork
 def test_idle_memory_is_measured(tmp_path: Path) -> None:

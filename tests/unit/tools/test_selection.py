@@ -9,14 +9,6 @@ from tests.selection import FOLDERS
 from tests.support.peers.required import require
 from tests.support.process.harness import REPO
 
-MATRIX = """
-import pytest
-
-@pytest.mark.sample({sample!r})
-@pytest.mark.parametrize("case", ["a", "b"])
-def test_matrix(case): ...
-"""
-
 
 def test_each_marked_folder_exists():
     assert [name for names in FOLDERS.values() for name in names if not (REPO / "tests" / name).is_dir()] == []
@@ -44,20 +36,21 @@ def test_tier_imports_only_its_files_and_refuses_a_marker_that_the_other_would_m
     assert "slow in the file of test_it itself" in shown
 
 
-def test_sample_selects_its_cases_and_refuses_an_unknown_one(tmp_path):
-    samples = {"system/test_slow": "a", "unit/test_fast": "a", "system/test_renamed": "c"}
-    files = {name: MATRIX.format(sample=sample) for name, sample in samples.items()}
-    done = collect(tmp_path, files, "-m", "slow and not exhaustive")
-    assert done.stdout.startswith("tests/system/test_slow.py::test_matrix[a]\n\n")
-    assert "the sample of test_matrix is ['c'], but its cases are ['a', 'b']" in done.stdout
-    assert done.returncode == pytest.ExitCode.INTERRUPTED
+def test_feature_selects_the_files_with_its_word_in_their_path(tmp_path):
+    names = ["compat/test_inputs", "system/inputs/test_s7", "system/outputs/test_table"]
+    shown = collect(tmp_path, dict.fromkeys(names, "def test_it(): ..."), "--tier=slow", "--feature=inputs").stdout
+    assert shown.startswith("tests/compat/test_inputs.py::test_it\ntests/system/inputs/test_s7.py::test_it\n\n")
 
 
-def test_only_ci_repeats_a_sample_of_the_compiled_folders(tmp_path):
-    files = {f"unit/gateway/mqtt/test_{number}": "def test_it(): ..." for number in range(20)}
-    assert collect(tmp_path, files, "--tier=slow", "-m", "both_builds").stdout.count("::test_it") == 20
-    sample = collect(tmp_path, files, "--tier=slow", "-m", "both_builds and not exhaustive")
-    assert 0 < sample.stdout.count("::test_it") < 10
+def test_each_test_of_the_gate_exists():
+    """With several workers, pytest would not say which one is missing."""
+    lines = (REPO / "tests/gate.txt").read_text().splitlines()
+    for line in lines:
+        if line and not line.startswith("#"):
+            file, _, case = line.partition("::")
+            assert (REPO / "tests" / file).exists(), line
+            if case:
+                assert f"def {case.partition('[')[0]}(" in (REPO / "tests" / file).read_text(), line
 
 
 @pytest.mark.parametrize(("in_ci", "outcome"), [("", pytest.skip.Exception), ("1", pytest.fail.Exception)])

@@ -9,7 +9,6 @@ from tests.campaigns.drill.plant.rows.month import Month
 from tests.support.peers.required import require
 
 
-@pytest.mark.sample("5-covers0")
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("seed", "covers"),

@@ -429,7 +429,6 @@ def document(chance, depth):
     return {chance.choice(KEYS): document(chance, depth - 1) for _ in range(chance.randrange(6))}
 
 
-@pytest.mark.sample(*map(str, range(5)))
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_reader_never_raises_and_no_value_overwrites_another(seed):

@@ -124,7 +124,6 @@ UNUSABLE = {
 }
 
 
-@pytest.mark.sample("no root-True", "expired CA-True", "expired list-True", "no list-True", "expired list-False")
 @pytest.mark.parametrize("on_card", [True, False])
 @pytest.mark.parametrize("case", UNUSABLE)
 def test_ca_or_crl_file_that_would_reject_all_clients_is_refused(

@@ -49,7 +49,6 @@ async def test_deeply_nested_input_gets_an_error(tmp_path: Path) -> None:
     server.close()
 
 
-@pytest.mark.sample("uvloop")
 @pytest.mark.slow
 async def test_requests_pause_for_a_caller_that_reads_no_responses(tmp_path: Path) -> None:
     asked = 0

@@ -48,7 +48,6 @@ def receive(wire: Wire, count: int) -> list[int]:
     return [int(packet["payload"]) for packet in packets]
 
 
-@pytest.mark.sample("*-4f2a*-factry-4f2a-1")
 @pytest.mark.parametrize(("pattern", "client_id"), [("hist", "hist"), ("*-4f2a*", "factry-4f2a-1")])
 def test_messages_are_queued_before_the_collector_first_connects(
     forebay: Forebay, broker: Broker, pattern: str, client_id: str
@@ -145,7 +144,6 @@ def test_clean_start_removes_the_precreated_session(forebay: Forebay, broker: Br
     assert run(forebay, broker, "status")["drops"] == {"session_end": 3}
 
 
-@pytest.mark.sample("turns1")
 @pytest.mark.parametrize("turns", [("a-main", "b-spare", "a-main"), ("b-spare", "a-main", "b-spare")])
 def test_main_and_failover_collector_take_turns_on_one_queue(
     forebay: Forebay, broker: Broker, turns: tuple[str, ...]

@@ -18,7 +18,6 @@ from tests.support.process.harness import gateway_root
 from tests.unit.gateway.cli.conftest import forebay as forebay
 
 
-@pytest.mark.exhaustive  # test_tally.py::test_one_bad_value_fails judges a loss
 @pytest.mark.slow
 def test_demo_fails_if_the_store_loses_one_message(
     forebay: Forebay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -52,7 +51,6 @@ def test_demo_fails_if_the_store_loses_one_message(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.sample("2")
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_signal_ends_the_gateway_and_removes_its_folder(tmp_path: Path, number: signal.Signals) -> None:

@@ -148,7 +148,6 @@ def test_data_format_change_requires_the_option_that_disables_rollback(
     assert "cannot read the data on this gateway" in refused(forebay, root, "install", str(old), "--no-rollback")
 
 
-@pytest.mark.exhaustive  # test_rauc.py and test_update_steps.py fail installations in the fast tier
 def test_failed_installation_reports_its_cause(forebay: Forebay, root: Path, tmp_path: Path) -> None:
     file = bundle(tmp_path / "u.raucb", tmp_path / "keys", NEW)
     (root / "stop-while-writing").touch()

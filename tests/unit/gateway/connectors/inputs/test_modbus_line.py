@@ -117,7 +117,6 @@ async def test_a_unit_whose_answers_are_all_damaged_fails_alone(line):
     assert right_values(run) == 40 and "damaged" in run.device.failures["2000"]
 
 
-@pytest.mark.sample("10-False", "60-True")
 @pytest.mark.parametrize("also_after_own", [False, True])
 @pytest.mark.parametrize("silence_ms", [10, 60])
 @in_virtual_time
@@ -203,7 +202,6 @@ async def test_a_passing_device_failure_leaves_no_block_halved(line, refused, af
     assert right_values(run) == len(run.samples)
 
 
-@pytest.mark.sample("0")
 @pytest.mark.parametrize("seed", range(3))
 @in_virtual_time
 async def test_a_unit_that_often_answers_late_gives_no_wrong_value_and_is_no_second_master(line, seed):

@@ -16,7 +16,6 @@ from tests.support.mqtt import wire_format as mqtt
 SEEDS = range(int(os.environ.get("FOREBAY_SEEDS", "40")))
 
 
-@pytest.mark.sample(*map(str, range(12)))
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_new_declaration_gets_everything_in_order_despite_mistakes_outages_and_crashes(seed):

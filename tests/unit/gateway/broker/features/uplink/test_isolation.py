@@ -251,9 +251,6 @@ def test_disconnect_after_a_refusal_does_not_block_the_last_message() -> None:
     assert (remote.numbers(), row(remote.b)["dead_letters"]) == ([1], 1)
 
 
-@pytest.mark.sample(
-    "1-False-('nack', 149)", "1-True-('disconnect', 149)", "2-False-('close', 0)", "2-True-('nack', 149)"
-)
 @pytest.mark.parametrize("how", [("nack", 0x95), ("disconnect", 0x95), CLOSE], ids=str)
 @pytest.mark.parametrize("closes_late", [False, True])
 @pytest.mark.parametrize("qos", [1, 2])
@@ -309,7 +306,6 @@ def test_unacknowledged_message_that_blocks_all_others_is_not_dead_lettered() ->
     assert row(remote.b)["dead_letters"] == 0
 
 
-@pytest.mark.sample("1-1-128", "10-1-135", "1-2-151")
 @pytest.mark.parametrize("code", [0x80, 0x87, 0x97])
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("burst", [1, 10])

@@ -98,7 +98,6 @@ def random_batch(number: int, chance: random.Random, model: DictStore) -> Batch:
     return batch
 
 
-@pytest.mark.sample("0")
 @pytest.mark.parametrize("seed", range(3))
 def test_every_way_to_read_the_store_returns_the_committed_data(store: Opened, path: Path, seed: int) -> None:
     chance, model, first = random.Random(seed), DictStore(), Batch(0)

@@ -149,7 +149,6 @@ def test_truncated_file_keeps_the_rows_before_the_truncation(opened: Open, path:
     assert any("segment" in line for line in after.damage)
 
 
-@pytest.mark.sample("session", "retained", "segment")
 @pytest.mark.parametrize("table", ["session", "cursor", "subscription", "retained", "will", "counter", "segment"])
 def test_damaged_leaf_page_loses_only_its_rows(opened: Open, path: Path, table: str) -> None:
     before = filled(opened)
@@ -181,7 +180,6 @@ def test_three_separate_damaged_leaf_pages_lose_only_their_rows(opened: Open, pa
     assert any("table subscription: 3 unreadable" in line for line in after.damage)
 
 
-@pytest.mark.sample("segment")  # test_no_rows_are_lost_if_the_first_page_and_roots_are_damaged has all three
 @pytest.mark.parametrize("table", ["session", "cursor", "segment"])
 def test_damaged_root_page_loses_no_rows_if_the_leaves_are_intact(opened: Open, path: Path, table: str) -> None:
     before = filled(opened)
@@ -193,7 +191,6 @@ def test_damaged_root_page_loses_no_rows_if_the_leaves_are_intact(opened: Open, 
     assert all(records for _, records in one.read(*[segment for segment, _, _ in before.segments]))
 
 
-@pytest.mark.sample("retained", "will")
 @pytest.mark.parametrize("table", ["subscription", "retained", "will", "counter"])
 def test_damaged_root_of_a_without_rowid_table_loses_only_the_rows_in_that_page(
     opened: Open, path: Path, table: str
@@ -239,7 +236,6 @@ def test_salvage_does_not_bring_back_deleted_rows(opened: Open, path: Path) -> N
     assert [segment for segment, _, _ in after.segments] == [*range(10, 500, 10), *range(1500, 2001, 10)]
 
 
-@pytest.mark.sample("0")
 @pytest.mark.parametrize("seed", range(6))
 def test_store_starts_after_random_pages_are_overwritten(opened: Open, path: Path, seed: int) -> None:
     before = filled(opened)
