@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from gateway.common.settings.plc import s7_tags
+from gateway.common.settings.plc.protocols import ENIP
 from gateway.common.settings.plc.tag_table import Tag, TagError, plain
 from gateway.manage.tag_import.account import NOTE, Account
 from gateway.manage.tag_import.answers import Answers, Meanings, parse_types
@@ -69,13 +70,21 @@ def read(grid: Grid, answers: Answers, account: Account) -> None:
             continue
         row = dict(zip(columns, line.cells, strict=False))
         with account.reading(line.number, row.get("tagname", "")):
-            account.add(line.number, _scaled(_tag_or_array(row, meanings), row))
+            tag = _logix_tag(row) if answers.scheme == ENIP else _tag_or_array(row, meanings)
+            account.add(line.number, _scaled(tag, row))
     types = {tag.type.partition("[")[0] for _, tag in account.entries}
     if types.intersection(_MODBUS_TYPES.values()).difference(_ONE_REGISTER) and not answers.has_word_order:
         account.ask(
             "Kepware's export lacks the word order: give --word-order low-first if the device's property "
             "First Word Low is enabled, and otherwise --word-order high-first"
         )
+
+
+def _logix_tag(row: dict[str, str]) -> Tag:
+    """Here, brackets hold an index. Kepware reads a text as its member DATA, with a length."""
+    if not row.get("tagname") or not row.get("address"):
+        raise TagError("the name or the address is missing")
+    return Tag(row["tagname"], re.sub(r"(?i)\.DATA/[0-9]+$", "", row["address"]), unit=row.get("engunits", ""))
 
 
 def _tag_or_array(row: dict[str, str], meanings: Meanings) -> Tag:

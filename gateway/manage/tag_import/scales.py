@@ -31,7 +31,7 @@ def large_number_of(column: str, cell: str) -> Decimal:
 
 def question_scales(header: Header, rows: Sequence[Row], account: Account, is_own_layout: bool = False) -> None:
     """Ask whether a column of scales multiplies, divides or has powers of ten, unless that is evident."""
-    _question_thousands(rows, is_own_layout or header.is_named("scale"), account)
+    question_thousands(rows, is_own_layout or header.is_named("scale"), account)
     _question_directions(header.heading_of("scale"), rows, account)
     if header.is_named("scale"):
         return
@@ -67,7 +67,7 @@ def _question_directions(heading: str, rows: Sequence[Row], account: Account) ->
         )
 
 
-def _question_thousands(rows: Sequence[Row], is_named: bool, account: Account) -> None:
+def question_thousands(rows: Sequence[Row], is_named: bool, account: Account) -> None:
     """Ask about a scale such as 1.000, unless its column shows that the point is a decimal one."""
     doubtful = [row for row in rows if re.fullmatch(r"[1-9][0-9]{0,2}\.000", row["scale"])]
     has_decimal_points = sum("." in row["scale"] for row in rows) > len(doubtful)

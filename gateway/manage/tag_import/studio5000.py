@@ -4,7 +4,7 @@ Each array and structure gives a tag for each of its values. The CSV list lacks 
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element, ParseError
 
@@ -13,13 +13,17 @@ from defusedxml import ElementTree
 from gateway.common.settings.plc import enip_tags
 from gateway.common.settings.plc.enip_tags import PROGRAM
 from gateway.common.settings.plc.logix_types import BOOL, UNSTATED, Declaration, Types, UnknownTypeError
-from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError, plain, rows_of
+from gateway.common.settings.plc.tag_table import TAGS_MAX, Tag, TagError, column_of, plain, rows_of
 from gateway.manage.tag_import.account import NOTE, ROWS_MAX, UNREADABLE, Account, LimitError, require_room
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.grid import HeaderPlace, locate_header
+from gateway.manage.tag_import.rows import Row
+from gateway.manage.tag_import.scales import question_thousands
 
 _L5X_ROOT: Final = "RSLogix5000Content"
-_CSV_HEADINGS: Final = {"type", "scope", "name", "datatype"}
+_CSV_HEADINGS: Final = ("type", "scope", "name", "datatype", "specifier")  # beside a description and attributes
+_ADDED_COLUMNS: Final = ("scale", "offset", "unit", "deadband", "no_value")  # that a user may add to the CSV list
+_OTHER_ROWS: Final = ("TYPE", "REMARK", "COMMENT", "RCOMMENT", "TEXTBOX")
 _ALIAS_STEPS_MAX: Final = 8  # an alias may name another alias
 _TYPE: Final = re.compile(r"(?P<name>[^\[\]]*?) *(?:\[(?P<dimensions>[0-9, ]{1,40})\])?")
 _WITHOUT_VALUES: Final = ("MESSAGE", "MOTION_GROUP", "MOTION_INSTRUCTION")  # in the CSV list; nobody collects them
@@ -32,6 +36,7 @@ class _Exported(NamedTuple):
     alias_for: str = ""
     has_radix: bool = False  # it is a number or a BOOL, or an array of them
     is_accessible: bool = True
+    added: Mapping[str, str] | None = None  # the cells of ``_ADDED_COLUMNS``
 
 
 def is_l5x(text: str) -> bool:
@@ -39,9 +44,7 @@ def is_l5x(text: str) -> bool:
 
 
 def csv_header(text: str) -> HeaderPlace | None:
-    return locate_header(
-        text, lambda cells: _CSV_HEADINGS <= set(map(plain, cells)) and "specifier" in map(plain, cells)
-    )
+    return locate_header(text, lambda cells: set(_CSV_HEADINGS) <= set(map(plain, cells)))
 
 
 def read_l5x(text: str, answers: Answers, account: Account) -> None:
@@ -63,16 +66,28 @@ def read_csv(text: str, header: HeaderPlace, answers: Answers, account: Account)
     exported: list[_Exported] = []
     for line, cells in rows_of(text, header.separator):
         if line == header.line:
-            headings = [plain(cell) for cell in cells]
-        row = dict.fromkeys(("type", "scope", "name", "datatype", "specifier", "attributes"), "")
-        row |= dict(zip(headings, cells, strict=False))
-        if row["type"].upper() not in ("TAG", "ALIAS") or row["scope"].upper().endswith(":AOI"):
-            continue  # a comment, or a part of an Add-On Instruction's definition
+            headings = [_csv_column(heading, account) for heading in cells]
+        row = dict.fromkeys((*_CSV_HEADINGS, "attributes"), "") | dict(zip(headings, cells, strict=False))
+        if line <= header.line or row["type"].upper() in _OTHER_ROWS or row["scope"].upper().endswith(":AOI"):
+            continue  # the last is a part of an Add-On Instruction's definition
+        if row["type"].upper() not in ("TAG", "ALIAS"):
+            account.remark_on_line(NOTE, line, row["name"], "left out, as its TYPE is neither TAG nor ALIAS")
+            continue
         if len(exported) == ROWS_MAX:
             raise LimitError(f"it has more than {ROWS_MAX} rows")
         with account.reading(line, row["name"]):
             exported.append(_csv_tag(line, row))
+    question_thousands([Row(one.line, dict(one.added or {})) for one in exported], False, account)
     _add_all(exported, _given_types(answers), account, is_l5x=False)
+
+
+def _csv_column(heading: str, account: Account) -> str:
+    if (column := column_of(heading)) in _ADDED_COLUMNS:
+        return column
+    if heading and column != "" and plain(heading) not in (*_CSV_HEADINGS, "attributes"):
+        cause = f"the heading is unknown: you can add the columns {', '.join(_ADDED_COLUMNS)} and comment"
+        account.remark(UNREADABLE, f"column {heading!r}", cause)
+    return plain(heading)
 
 
 def expand(answers: Answers, account: Account) -> None:
@@ -81,7 +96,7 @@ def expand(answers: Answers, account: Account) -> None:
     for at, (line, tag) in enumerate(entries, 1):
         with account.reading(line, tag.name):
             declared = _declaration(tag.address, tag.type)
-            if not types.knows(declared.type) or types.is_value(declared):
+            if not declared.dimensions and (not types.knows(declared.type) or types.is_value(declared)):
                 account.add(line, tag)
                 continue
             require_room(types.count(declared), TAGS_MAX - len(account.entries) - (len(entries) - at))
@@ -114,6 +129,7 @@ def _csv_tag(line: int, row: dict[str, str]) -> _Exported:
         alias_for=row["specifier"] if is_alias else "",
         has_radix="radix:=" in attributes,
         is_accessible="externalaccess:=none" not in attributes and "usage:=inout" not in attributes,
+        added={column: row[column] for column in _ADDED_COLUMNS if column in row},
     )
 
 
@@ -192,7 +208,7 @@ def _add_all(exported: list[_Exported], types: Types, account: Account, is_l5x: 
             _remark(account, UNREADABLE, one, f"with its values, the input would have more than {TAGS_MAX} tags")
     for at, (one, _) in enumerate(counted):
         for value in types.values(one.declared) if at in fitting else ():
-            account.add(one.line, Tag(value.name, value.name, type=value.type))
+            account.add(one.line, Tag(value.name, value.name, type=value.type, **one.added or {}))
 
 
 def _remark(account: Account, kind: str, one: _Exported, cause: str) -> None:

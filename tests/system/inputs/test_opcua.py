@@ -159,3 +159,15 @@ def test_an_input_publishes_only_on_its_topic_whatever_the_acl(plant, modbus):
         wire.publish("inputs/other", b"1", qos=1)
         wire.expect(mqtt.PUBACK, code=0x87)
         assert wire.subscribe("inputs/plc") == [0x87]
+
+
+def test_a_scale_and_a_deadband_apply_to_a_subscription(plant, node_opcua):
+    server = node_opcua(period_ms=50)
+    tags = "--tag 'Half=ns=1;s=v0,scale=0.5,offset=0.25,deadband=300' --tag 'Raw=ns=1;s=v0'"
+    plant.run(f"input add plc {server.address} {tags} --sampling 0 --trust {server.fingerprint()} {PATIENT}")
+    plant.until(lambda: len(plant.received()) > 60, "values arrive")
+    raw, half = (
+        {one["timestamp"]: one["value"] for one in plant.values if one["name"] == name} for name in ("Raw", "Half")
+    )
+    assert 1 < len(half) < len(raw) and all(value == raw[time] / 2 + 0.25 for time, value in half.items())
+    assert all(abs(half[max(at for at in half if at <= time)] - value / 2 - 0.25) <= 300 for time, value in raw.items())

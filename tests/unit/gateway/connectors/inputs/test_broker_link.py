@@ -3,6 +3,7 @@
 import json
 from unittest.mock import AsyncMock, Mock, create_autospec
 
+from gateway.broker.net.control_path import LINE_BYTES_MAX
 from gateway.broker.net.control_stream import ControlStream
 from gateway.broker.net.small_client import RejectedError
 from gateway.connectors.inputs import broker_link
@@ -25,6 +26,18 @@ async def test_the_elements_of_arrays_count_as_values(monkeypatch):
     await BrokerLink(row_of("plc", "opc.tcp://plc", "")).publish(samples)
     assert [size for message in sent for size in message] == sizes
     assert [message for message in sent if sum(message) > VALUES_MAX] == [[VALUES_MAX + 1]]
+
+
+def test_the_values_for_tag_topics_fit_the_control_socket_and_keep_their_order():
+    samples = [Sample(f"Größe {at % 700}", '"ä' * 20, at, GOOD, "°C") for at in range(2000)]
+    samples += [Sample("curve", [0.5] * 20_000, 1, GOOD, ""), Sample("curve", [1], 2, GOOD, "")]
+    parts = list(broker_link._tag_payloads(samples))
+    assert (
+        max(len(json.dumps({"cmd": "input", "name": "x" * 48, "tag_values": part})) for part in parts) < LINE_BYTES_MAX
+    )
+    *texts, large, small = [json.loads(payload) for part in parts for payload in part.values()]
+    assert [text["timestamp"] for text in texts] == list(range(2000))
+    assert (large["value"], large["quality"], small["value"]) == (None, 0, [1])
 
 
 async def opened(monkeypatch, clock_unset_until=0):

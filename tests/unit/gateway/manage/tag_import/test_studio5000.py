@@ -88,6 +88,15 @@ def test_the_csv_list_gives_each_value_however_it_was_saved(separator, encoding)
     assert [remark.place for remark in result.remarks] == ["line 5 (Local:1:I)", "line 9 (Hidden)"]
 
 
+def test_columns_that_are_added_to_the_csv_list_apply_or_stop_the_import():
+    text = "TYPE;SCOPE;NAME;DESCRIPTION;DATATYPE;SPECIFIER;ATTRIBUTES;{};Deadband\nTAG;;Heat;;INT[2];;;{};2\nTGA;;Typo"
+    result = imported(text.format("Scale", "0,1"))
+    assert [(tag.scale, tag.deadband) for tag in result.tags] == [("0,1", "2")] * 2
+    assert "line 3 (Typo)" in result.report()[0]
+    assert "column 'Scle'" in imported(text.format("Scle", "0,1")).report()[-1]
+    assert "thousands" in imported(text.format("Scale", "1.000")).report()[-1]
+
+
 def test_a_structure_in_the_csv_list_needs_its_type():
     text = CSV + 'TAG,,Pump,"","Motor","",""\n'
     assert "export the controller as L5X" in imported(text).report()[-1]
@@ -145,3 +154,13 @@ def test_an_ordinary_table_may_have_arrays_and_names_that_other_protocols_reserv
         ("Zone[1]", "Program:Oven.T[1]", "0.5"),
         ("Timer", "T4", ""),
     ]
+
+
+def test_an_array_of_an_unknown_type_is_not_read_as_its_first_element():
+    assert "members of Motor" in imported("name,address,type\nPumps,Pumps,Motor[3]").report()[0]
+
+
+def test_kepwares_export_keeps_an_index_and_names_a_text():
+    lines = ["Tag Name,Address,Data Type,Respect Data Type", "a,Zones[3],Float,1", "b,Recipe.DATA/82,String,1"]
+    assert [tag.address for tag in imported("\n".join(lines)).tags] == ["Zones[3]", "Recipe"]
+    assert imported("\n".join([*lines, "c,Zones[0]{4},Float Array,1"])).error
