@@ -44,7 +44,9 @@ def configured(root: Path) -> Configured:
 
 
 def links(root: Path) -> list[Link]:
-    folder, ips = root / _LINKS, {name: ip for ip, name in reversed(addresses())}
+    """List the interfaces. The link-local address that a port takes while DHCP fails does not count as an address."""
+    folder, static_ips = root / _LINKS, configured(root).static_ips
+    ips = {name: ip for ip, name in reversed(addresses()) if ip in static_ips or not ip.startswith("169.254.")}
     return [
         Link(name, _read(folder / name / "address"), _read(folder / name / "carrier") == "1", ips.get(name, ""))
         for name in interfaces(folder)

@@ -110,3 +110,12 @@ def test_check_waits_for_the_state_of_the_installing_boot_and_needs_the_firewall
     assert "wlan0 had" in reason("boot", [UP], [UP])
     (tmp_path / "usr/sbin/nft").mkdir(parents=True)
     assert reason("boot") == "the firewall was not loaded"
+
+
+def test_a_link_local_address_counts_only_if_it_is_static(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(network_check, "addresses", lambda: [Address("169.254.7.7", "eth0")])
+    (tmp_path / "sys/class/net/eth0").mkdir(parents=True)
+    assert [link.ip for link in network_check.links(tmp_path)] == [""]
+    host = Host("line-4").changed({"network": {"address": "169.254.7.7/16"}})
+    write_host(tmp_path / "data/appliance", host, lambda: ["eth0"])
+    assert [link.ip for link in network_check.links(tmp_path)] == ["169.254.7.7"]
