@@ -8,7 +8,9 @@ from itertools import groupby
 
 import pytest
 
+from gateway.cli.common.target import gateway_at
 from gateway.common.util.times import utc_ms
+from gateway.manage.operations import trend
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.peers.plc import Cpppo
 from tests.support.peers.required import require
@@ -115,6 +117,15 @@ def test_a_destination_stores_each_value_once_with_a_deadband_and_tag_topics(sit
     assert {reason["code"] for reason in site.json("status")["health"]["reasons"]}.isdisjoint(
         {"input_uncollected", "input_silent", "input_shortfall", "nothing_collected"}
     )
+
+    def drawn():
+        *_, result = gateway_at(site.config, None).call(trend.points, "both", "1h", "", "Level").chunks
+        return json.loads(result)
+
+    site.until(lambda: {value for _, value, _ in drawn()["points"]} == {20, 20.8}, "the trend has both values")
+    chart = drawn()
+    assert all(is_good for _, _, is_good in chart["points"])
+    assert all(end <= chart["points"][0][0] for _, end, _ in chart["holes"])
 
     def retained(client_id):
         dashboard = site.wire(client_id)

@@ -21,7 +21,9 @@ SYMBOL: Final = 0x6B
 TEMPLATE: Final = 0x6C
 # General statuses
 SUCCESS: Final = 0x00
+CONNECTION_FAILED: Final = 0x01
 PARTIAL: Final = 0x06
+CONNECTION_LOST: Final = 0x07
 UNSUPPORTED: Final = 0x08
 TOO_LARGE: Final = 0x11
 EMBEDDED_ERROR: Final = 0x1E

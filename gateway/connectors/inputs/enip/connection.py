@@ -136,7 +136,10 @@ class Connection:
     def _ask(self, request: bytes) -> cip.Reply:
         if self._link is None:
             raise ConnectionError
-        return self._link.ask(request)
+        reply = self._link.ask(request)
+        if reply.status in (cip.CONNECTION_FAILED, cip.CONNECTION_LOST):  # its network module still answers
+            raise ConnectionError("the connection to the controller's slot was lost")
+        return reply
 
     def _new_link(self) -> _Link:
         self._close()

@@ -37,6 +37,7 @@ class Poller:
         self._connection, self._points, self._encoding = connection, points, encoding
         self._shapes = Shapes()
         self._is_text = {decoding.STRING_HANDLE: True}  # by the handle of a structure
+        self._first_types: dict[Levels, int | None] = {}  # of the arrays that were asked for in this round
         self._takes_batches = not connection.is_micro800
         self._batches: list[Batch] | None = None  # None if something was learnt since they were planned
 
@@ -44,6 +45,7 @@ class Poller:
         samples: dict[str, Sample] = {}
         batches = self._batches = self._batches or self._plan(self._points)
         for _ in range(ROUNDS_MAX):
+            self._first_types.clear()
             for batch in batches:
                 await self._read_batch(batch, samples)
             if len(samples) == len(self._points):
@@ -97,7 +99,9 @@ class Poller:
             is_bool_array = read.is_bool_array if code is None else code == DWORD
             if code is None and not is_bool_array and read.levels[-1].indexes != (0,):
                 # The controller counts an array of BOOL in words, so the index may have been beyond its end.
-                is_bool_array = await self._type_at(element_of(read.array, 0)) == DWORD
+                if read.array not in self._first_types:
+                    self._first_types[read.array] = await self._type_at(element_of(read.array, 0))
+                is_bool_array = self._first_types[read.array] == DWORD
             if is_bool_array != read.is_bool_array:
                 if is_bool_array:
                     self._shapes.bool_arrays.add(read.array)

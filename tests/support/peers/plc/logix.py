@@ -58,6 +58,7 @@ class Logix:
     def __init__(self, tags, name="1756-L83E/B", slot=0):
         self.tags, self.name, self.slot = tags, name, slot
         self.status, self.takes_large_connections, self.cuts_next_reply = RUN, True, False
+        self.is_pulled = False  # out of its chassis, so that only the network module answers
         self.services, self.requests, self.connections = set(), 0, 0
         self._templates, self._writers = {}, []
 
@@ -89,7 +90,7 @@ class Logix:
             elif header[0] == 0x70:
                 assert len(body) - 20 <= size
                 self.requests += 1
-                reply = self._answer(body[22:], size - 2)
+                reply = _reply(body[22], 0x01) if self.is_pulled else self._answer(body[22:], size - 2)
                 assert len(reply) + 2 <= size
                 body = body[:18] + struct.pack("<H", 2 + len(reply)) + body[20:22] + reply
             frame = header[:2] + struct.pack("<HI", len(body), 1) + header[8:] + body

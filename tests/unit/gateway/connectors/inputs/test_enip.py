@@ -139,6 +139,21 @@ async def test_an_unreadable_tag_goes_bad_alone(plc, address, reason):
     assert reason in error and [first, *others] == [12, 21.3, True]
 
 
+async def test_a_missing_array_costs_few_requests(plc):
+    async with polls(plc, *(f"Gone[{at}]" for at in range(500))) as poll:
+        await poll()
+        before = plc.requests
+        assert all("no such tag" in error for error in await poll())
+        assert plc.requests - before < 10
+
+
+async def test_a_controller_that_is_lost_behind_its_network_module_ends_the_poll(plc):
+    async with polls(plc, "Count", "Level") as poll:
+        plc.is_pulled = True
+        with pytest.raises(InputError, match="slot was lost"):
+            await poll()
+
+
 async def test_a_new_program_gives_no_value_another_name_or_type(plc):
     async with polls(plc, "Level", "Count", "Flags[37]", "Zones[1]", "Zones[2]", "Recipe", "New") as poll:
         assert (await poll())[:6] == [21.3, -2, True, 11, 12, "Öl 40"]
