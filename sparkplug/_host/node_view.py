@@ -219,6 +219,8 @@ class NodeView:
         source = self.node if topic.device is None else self.devices.get(topic.device)
         payload = decode(data, types=None if source is None else source.types)
         seq, at = payload.seq, payload.timestamp
+        if seq is None and self.order.expected == 0:
+            seq = 0  # a proto3 encoder omits a zero
         if seq is None:
             return self._apply(topic, payload, now)  # it cannot be put in order
         if seq >= SEQ_COUNT:

@@ -16,6 +16,7 @@ from gateway.broker.features.source_port import SourcePort
 from gateway.broker.net.connection import MqttProtocol, Turn
 from gateway.broker.net.control_path import ShortPath
 from gateway.broker.net.pending import Pending
+from gateway.broker.net.tls_accept import accept_tls
 from gateway.common.base.acl import DEFAULT_REALM
 from gateway.common.base.token_bucket import Bucket
 from gateway.common.system.container import is_container
@@ -245,14 +246,16 @@ class Listener:
 
     async def _begin(self, sock: socket.socket, peer: str, mqtt: MqttProtocol) -> None:
         tls = self.tls
-        timeout = self.handshake_s if tls is not None else None
         try:
             connection = cast(asyncio.Protocol, mqtt)  # a compiled class cannot inherit from asyncio.Protocol
             if self.kind in (WS, WSS):
                 connection = self._over_websocket(mqtt, peer)
             elif tls is None:
                 mqtt.descriptor = sock.fileno()
-            await self._loop.connect_accepted_socket(lambda: connection, sock, ssl=tls, ssl_handshake_timeout=timeout)
+            if tls is None:
+                await self._loop.connect_accepted_socket(lambda: connection, sock)
+            else:
+                await accept_tls(sock, connection, tls, self.handshake_s)
         except (OSError, TimeoutError) as e:  # ssl.SSLError is an OSError
             sock.close()
             self._log.noise("no connection", f"{peer} handshake failed: {_why(e)}")

@@ -29,7 +29,7 @@ from gateway.broker.core.outbound.permissions import application_rule_of, permis
 from gateway.broker.core.outbound.scheduler import send_queued
 from gateway.broker.core.session.stored_state import check_acl_at_delivery
 from gateway.broker.core.sparkplug.birth_repeats import missing_births
-from gateway.broker.core.sparkplug.primary_host import identify_host
+from gateway.broker.core.sparkplug.primary_host import choose_host, identify_host, on_candidate_connected
 from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.identity import CERTIFICATE, PASSWORD, UNVERIFIED
 from gateway.common.base.limits import NEVER, UNSET, Collector, Limits
@@ -257,6 +257,8 @@ class ClientPolicy(Policy):
         session = self.session
         self._choose_source()
         identify_host(core, session)
+        if self.primary_host:
+            on_candidate_connected(core, session)
         if self._window is not None and session.connection is not None:
             self._window.connected(session.connection)
         if self._redelivery is not None:
@@ -281,12 +283,16 @@ class ClientPolicy(Policy):
                 engine_of(core).add_event(ENDED, session.client_id, [], fresh=True)
 
     def on_subscriptions_changed(self) -> None:
+        if self.primary_host:
+            choose_host(self.core)
         if self._queue is not None:
             self._queue.changed()
         if self.reader is not None:
             self._notify_engine(FILTERS, engine_reader.filters_of(self.core, self.session))
 
     def on_disconnected(self, connection: BaseConnection, now: i64) -> None:
+        if self.primary_host:
+            choose_host(self.core)
         if self.reader is not None:
             engine_reader.withdraw(self.core, self.session, self.reader)
             self.reader.targets = {}

@@ -150,7 +150,10 @@ def on_birth(core: Core, connection: Connection | None, source: Source, qos: i64
         precedes_will = node.wills_match and steps_between(bd_seq, will_bd_seq) < SEQ_COUNT // 2
         if dup or (precedes_will and not node.rebirth_requested):
             return on_old_birth(core, source, seq, timestamp, may_be_current=False, now=now)
-    repeats_dead_bd_seq = not node.born and bd_seq >= 0 and bd_seq == node.dead_bd_seq
+    # Only a birth that a client has kept for a later connection can be from before the death. Many nodes never
+    # change their bdSeq.
+    may_be_kept = qos > 0 and not same_connection
+    repeats_dead_bd_seq = may_be_kept and not node.born and bd_seq >= 0 and bd_seq == node.dead_bd_seq
     end_sequence(core, node, now)
     if node.late_sequence.origin == UNSEEN:
         node.late_sequence.origin = UNSURE
@@ -250,6 +253,8 @@ def on_data(core: Core, connection: Connection | None, source: Source, qos: i64,
     """Classify any message other than NBIRTH and NDEATH."""
     node = source.node
     scan = core.nodes.scan
+    if scan.seq < 0 and expects_zero(node, dup):
+        scan.seq = 0  # a proto3 encoder omits a zero
     timestamp, seq = scan.timestamp, scan.seq
     if not node.born or node.connection is None:
         await_birth(core, connection, source, now)
@@ -276,6 +281,14 @@ def on_data(core: Core, connection: Connection | None, source: Source, qos: i64,
     if seq == node.expected_seq:
         return on_expected(core, source, qos, now)
     return on_unexpected(core, source, qos, now)
+
+
+def expects_zero(node: Node, dup: bool) -> bool:
+    """Tell whether 0 is the next seq of the current birth, or of a backlog to which the message may belong."""
+    if node.expected_seq == 0:
+        return True
+    late_sequence = node.late_sequence
+    return late_sequence.expected_seq == 0 and (dup or late_sequence.is_arriving or not node.in_sequence)
 
 
 def await_birth(core: Core, connection: Connection | None, source: Source, now: i64) -> None:

@@ -331,8 +331,10 @@ def test_birth_with_the_bdseq_of_the_last_death_is_flagged_as_ambiguous() -> Non
     plant = SparkplugRig()
     plant.born(0)
     plant.say("NDEATH", ndeath(0), 1)
+    plant.come(0)
+    plant.collector.take(payload=ndeath(0), qos=1)
     plant.events()
-    plant.say("NBIRTH", nbirth(0, 0, T + 5))
+    plant.say("NBIRTH", nbirth(0, 0, T + 5), 1)
     assert plant.events() == [(sparkplug_nodes.BORN, {"repeats_dead_bd_seq": True})]
     plant.say("NBIRTH", nbirth(0, 0, T + 6))  # the rebirth
     assert plant.events() == [(sparkplug_nodes.BORN, {})]

@@ -10,6 +10,8 @@ from gateway.broker.core.sparkplug import order
 from gateway.broker.core.sparkplug.order import JITTER_MS, PACE_MS, RESUME_MS, is_ahead, is_resuming
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.common.base.ingest_properties import UNSURE
+from sparkplug.model import Payload
+from sparkplug.payload import encode
 from tests.support.core.core_rig import core_of
 from tests.support.core.memory import UTC_OFFSET_MS
 from tests.support.sparkplug.memory_plant import TOPIC, SparkplugRig, T, late
@@ -234,14 +236,30 @@ def test_death_counts_unless_it_is_of_another_session_or_retransmitted(death, du
     assert (plant.events(), plant.node.born) == ([(kind, {})], kind == STALE_DEATH)
 
 
-@pytest.mark.parametrize(("bd_seq", "details"), [(0, {"repeats_dead_bd_seq": True}), (1, {})])
-def test_only_the_first_birth_after_a_death_can_repeat_its_session_number(bd_seq, details):
+@pytest.mark.parametrize(
+    ("bd_seq", "qos", "reconnects", "is_suspect"),
+    [(0, 1, True, True), (1, 1, True, False), (0, 0, True, False), (0, 1, False, False)],
+)
+def test_only_a_birth_that_a_client_may_have_kept_can_be_from_before_its_death(bd_seq, qos, reconnects, is_suspect):
     plant = SparkplugRig()
     plant.born()
     plant.say("NDEATH", ndeath(0))
+    if reconnects:
+        plant.edge.disconnect()
+        plant.come(bd_seq)
+    plant.events()
     for time in (T + 10, T + 20):
-        plant.say("NBIRTH", nbirth(bd_seq, 0, time))
-    assert plant.events() == [(DIED, {}), (BORN, details), (BORN, {})]
+        plant.say("NBIRTH", nbirth(bd_seq, 0, time), qos)
+    assert plant.events() == [(BORN, {"repeats_dead_bd_seq": True} if is_suspect else {}), (BORN, {})]
+
+
+@pytest.mark.parametrize("qos", [0, 1])
+def test_omitted_seq_counts_as_zero_where_zero_is_next(qos):
+    plant = SparkplugRig()
+    plant.born()
+    for count in range(1, 520):
+        plant.say("NDATA", encode(Payload(T + count, [], seq=count % 256 or None)), qos)
+    assert (plant.events(), plant.node.expected_seq) == ([], 520 % 256)
 
 
 def test_doubt_is_reported_once_and_ends_when_the_data_proves_live():

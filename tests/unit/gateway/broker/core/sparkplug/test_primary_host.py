@@ -44,3 +44,35 @@ def test_state_of_the_host_is_retained_unless_the_gateway_stands_in(stands_in, r
     node = connect(b, "node")
     node.subscribe(STATE)
     assert numbers(node) == retained
+
+
+@pytest.mark.parametrize("second_at", [0, 1, 2], ids=["before", "before_its_subscription", "after"])
+def test_host_is_the_connection_that_subscribes_to_nodes(second_at):
+    b = broker(host_topics=[STATE, "STATE/scada"])
+
+    def connect_second(at):
+        if at == second_at:
+            second = connect(b, "second", will=("STATE/scada", b"OFFLINE", 1, True))
+            second.subscribe("spBv1.0/STATE/#")
+
+    connect_second(0)
+    main = connect(b, "main", will=(STATE, b"0", 1, True))
+    connect_second(1)
+    main.subscribe("spBv1.0/Plant/#")
+    main.put(STATE, b"1", 0)
+    connect_second(2)
+    assert (core_of(b).nodes.host, core_of(b).nodes.host_states) == (main.link.client, {STATE: b"1"})
+
+
+def test_subscribed_host_gives_way_only_while_a_newer_one_subscribes():
+    b = broker(host_topics=[STATE])
+    nodes = core_of(b).nodes
+    old = connect(b, "old", will=(STATE, b"0", 1, True))
+    old.subscribe("spBv1.0/Plant/#")
+    old.put(STATE, b"1", 0)
+    new = connect(b, "new", will=(STATE, b"0", 1, True))
+    assert nodes.host is old.link.client
+    new.subscribe("spBv1.0/Plant/#")
+    assert (nodes.host, nodes.host_states) == (new.link.client, {})  # it has not said yet that it is online
+    new.disconnect()
+    assert nodes.host is old.link.client

@@ -157,13 +157,31 @@ def test_data_without_a_birth_triggers_rebirth_requests_with_backoff() -> None:
     assert plant.commands() <= 6
 
 
+def reconnect(plant: Asked) -> None:
+    plant.edge.disconnect()
+    plant.come(0).subscribe(TOPIC.format("NCMD"))
+
+
+def test_node_that_keeps_its_bdseq_and_answers_twice_is_not_asked_again() -> None:
+    plant = Asked()
+    plant.say("NBIRTH", nbirth(0))
+    plant.pass_on()
+    assert plant.asking.ask("g/e", plant.broker.now)
+    for time in (T + 5, T + 6):
+        plant.say("NDEATH", ndeath(0))
+        plant.say("NBIRTH", nbirth(0, 0, time))
+    plant.pass_on(400)
+    assert plant.facts()["rebirths_asked"] == 1
+
+
 def test_ambiguous_birth_triggers_a_rebirth_request() -> None:
     """The birth is ambiguous because an NBIRTH follows an NDEATH with the same bdSeq."""
     plant = Asked()
     plant.say("NBIRTH", nbirth(0))
     plant.say("NDEATH", ndeath(0), 1)
     plant.pass_on()
-    plant.say("NBIRTH", nbirth(0, 0, T + 5))
+    reconnect(plant)
+    plant.say("NBIRTH", nbirth(0, 0, T + 5), 1)
     plant.pass_on(1)
     assert plant.commands() == 1
     plant.say("NBIRTH", nbirth(0, 0, T + 6))
@@ -329,7 +347,8 @@ def test_ambiguous_birth_counts_as_an_answer_only_within_a_minute(after_ms: int,
     plant.commands()
     plant.say("NDEATH", ndeath(0))
     plant.broker.advance(asked_at + after_ms - plant.broker.now)
-    plant.edge.publish(TOPIC.format("NBIRTH"), nbirth(0, 0, T + 9))
+    reconnect(plant)
+    plant.edge.publish(TOPIC.format("NBIRTH"), nbirth(0, 0, T + 9), 1)
     plant.pass_on(1)
     assert plant.facts()["rebirths_asked"] == requests
 
