@@ -80,6 +80,7 @@ class PageState:
         self._values: dict[str, NodeValues] = {}
         self._profiles: dict[str, Profile] = {}
         self._profiles_until = 0.0
+        self._profiles_changed_at = 0
         self._judged: Examination | None = None
         self.health_error = ""
         self.is_being_set_up = False  # it has no destination, and has never had one
@@ -234,9 +235,11 @@ class PageState:
 
     def known(self) -> dict[str, Profile]:
         """Return the built-in and custom device profiles."""
-        if time.monotonic() >= self._profiles_until:
-            self._profiles, _ = profiles.load(self.settings.data_dir / "profiles")
-            self._profiles_until = time.monotonic() + PROFILES_S
+        folder = self.settings.data_dir / "profiles"
+        changed_at = folder.stat().st_mtime_ns if folder.is_dir() else 0  # a probe's result shows at once
+        if time.monotonic() >= self._profiles_until or changed_at != self._profiles_changed_at:
+            self._profiles, _ = profiles.load(folder)
+            self._profiles_until, self._profiles_changed_at = time.monotonic() + PROFILES_S, changed_at
         return self._profiles
 
 

@@ -20,7 +20,8 @@ from gateway.broker.server.announcement import sources_of
 from gateway.broker.server.diagnostics import topics_at_limit, value_samples, with_stream_rates
 from gateway.broker.server.status import Reporter
 from gateway.broker.services.base import Request
-from gateway.broker.services.nodes.bridge import Bridge, BridgeError
+from gateway.broker.services.nodes.bridge import Bridge
+from gateway.broker.services.nodes.qos_upgrades import BridgeError
 from gateway.broker.services.registry import Services
 from gateway.common.base.identity import VOUCHED
 from gateway.common.settings.table import Settings, as_toml
@@ -32,6 +33,7 @@ _NODE_COMMANDS: Final = (
     "sparkplug_values",
     "sparkplug_rebirth",
     "sparkplug_write",
+    "sparkplug_note",
 )
 
 
@@ -138,6 +140,8 @@ class Commands:
                 return self._bridge.values(node, after if type(after) is int else 0, now)
             if name == "sparkplug_rebirth":
                 self._bridge.rebirth(node, now)
+            elif name == "sparkplug_note":
+                self._bridge.note(node, request, now)
             else:
                 self._bridge.write(node, request.get("metric"), request.get("datatype"), request.get("value"), now)
         except BridgeError as e:

@@ -59,8 +59,9 @@ class Node(TypedDict):
     client_id: str
     data_qos: int | None
     step: str
-    remains: str  # the data that can still be lost
-    advice: list[str]
+    answer: str  # what it loses if its link fails
+    next_step: str
+    is_measured: bool  # by a probe
 
 
 @final

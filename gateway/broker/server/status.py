@@ -116,6 +116,7 @@ class Reporter:
             **services,
             "version": __version__,
             "compiled": compiled(),
+            "sparkplug_qos": self._bridge.upgrades.status(),
             "uptime_s": (now - self._started_ms) // 1000,
             "exact": self._driver.exact,
             "clock": {"gateway_ms": now, "synchronised": ntp_synchronised()},

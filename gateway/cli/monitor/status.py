@@ -25,7 +25,7 @@ from gateway.common.status.history import HistoryStatus
 from gateway.common.status.inputs import input_text
 from gateway.common.status.outputs import output_text
 from gateway.common.status.process import SafeModeStatus
-from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, ReplayRow
+from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, QosStatus, ReplayRow
 from gateway.common.status.store import WearStatus
 from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus, uplink_state
 from gateway.common.util.units import size, span
@@ -189,6 +189,7 @@ def _rows(answer: Status) -> list[tuple[str, str]]:
         *((f"input {row['name']}", input_text(row)) for row in answer.get("inputs", ())),
         *((f"output {row['name']}", output_text(row)) for row in answer.get("outputs", ())),
         *((f"uplink {row['name']}", _uplink(row)) for row in answer["uplinks"]),
+        *_sparkplug_qos(answer.get("sparkplug_qos")),
         *map(_replay, answer.get("replays", ())),
         *([("decoded topics", _decoded(decoded))] if decoded else ()),
         *([("mappings", mapping_summary(mapping))] if (mapping := answer.get("mapping")) else ()),
@@ -257,6 +258,14 @@ def _uplink(row: UplinkStatus) -> str:
     waits = f"{row['queue_messages'] + row['inflight']} messages queued"
     error = f", {row['error']}" if row["error"] else ""
     return f"{uplink_state(row)}, {waits}{error}"
+
+
+def _sparkplug_qos(qos: QosStatus | None) -> list[tuple[str, str]]:
+    if qos is None or not qos["nodes"]:
+        return []
+    upgraded = f", {qos['upgraded']} upgraded by the gateway" if qos["upgraded"] else ""
+    more = for_target("what each loses if its link fails: forebay sparkplug ladder")
+    return [("Sparkplug nodes", f"{qos['at_qos1']} of {qos['nodes']} at QoS 1{upgraded}; {more}")]
 
 
 def _replay(row: ReplayRow) -> tuple[str, str]:

@@ -21,13 +21,25 @@ POLL_S = 1.0
 def ladder(
     cli: Invocation, node: Annotated[str, typer.Argument(help="Show details of one node: GROUP/EDGE_NODE.")] = ""
 ) -> None:
-    """Show each node's level of protection against data loss, and how to improve it."""
+    """Show what each node loses if its link fails, and how to improve that."""
     rows = cli.call(nodes.ladder, node)
     if cli.printed_json(rows):
         return
-    lines = [(row["node"], row["step"], row["verdict"], row["source"], row["profile"], row["remains"]) for row in rows]
-    headings = ("node", "step", "verdict", "from", "profile", "may still be lost")
-    stdout().print(table(None, _full(rows[0])) if node else table(headings, lines))
+    lines = [(row["node"], row["step"], _qos(row), _answer(row), _next_step(row)) for row in rows]
+    stdout().print(table(None, _full(rows[0])) if node else table(("node", "step", "QoS", "loss", "next"), lines))
+
+
+def _answer(row: nodes.LadderRow) -> str:
+    return row.get("answer") or f"It may lose {row['remains']}."  # a gateway of an earlier release has no answer
+
+
+def _next_step(row: nodes.LadderRow) -> str:
+    return for_target(row.get("next_step", ""))
+
+
+def _qos(row: nodes.LadderRow) -> str:
+    qos = row.get("data_qos")
+    return ("-" if qos is None else str(qos)) + (" (upgrade agreed)" if row.get("is_upgraded") else "")
 
 
 @command()
@@ -39,12 +51,19 @@ def upgrade(
         int, typer.Option("--messages", min=1, help="Data messages that must arrive at QoS 1 or 2.")
     ] = 10,
     wait: Annotated[float, typer.Option("--wait", metavar="SECONDS", min=1, help="Timeout in seconds.")] = 120.0,
+    withdraw: Annotated[
+        bool, typer.Option("--withdraw", help="Stop writing to the device, and accept its data at QoS 0.")
+    ] = False,
 ) -> None:
-    """Switch a node to QoS 1 with the command from its profile and verify it, or print manual instructions.
+    """Switch a node to QoS 1 and keep it there, or print manual instructions.
 
     Exit code 0: data arrives at QoS 1. 1: it does not, or the node needs manual configuration.
     """
     gateway = cli.gateway
+    if withdraw:
+        gateway.call(nodes.withdraw, node)
+        cli.say(f"{node}: the gateway writes nothing more to it, and accepts QoS 0", node=node, withdrawn=True)
+        return
     planned = gateway.call(nodes.upgrade, node, dry_run=True)
     write, why = planned["command"], planned["why"]
     if write is None:
@@ -52,7 +71,7 @@ def upgrade(
         raise typer.Exit(1)
     proposal = f"{shown(node)}: write {json.dumps(write['value'])} to its metric {shown(write['metric'])}"
     if not yes:
-        confirm(f"{proposal}?")
+        confirm(f"{proposal}, now and after each restart of the device?")
     before = _facts(gateway, node)
     gateway.call(nodes.upgrade, node)
     typer.echo(proposal, err=cli.as_json)
@@ -68,7 +87,7 @@ def upgrade(
             continue
         break
     (after,) = gateway.call(nodes.ladder, node)
-    rest = for_target(f"to test retransmission, run: forebay sparkplug probe {node}")
+    rest = for_target(f"to test whether it keeps its data while offline, run: forebay sparkplug probe {node}")
     if not done:
         rest = f"stays at {after['step']}: {'; '.join(after['why'])}"
     cli.say(f"{node}: {why}\n{node}: {rest}", node=node, done=bool(done), why=why, step=after["step"])
@@ -88,9 +107,9 @@ def _facts(gateway: Target, node: str) -> NodeFacts:
 
 
 def _full(row: nodes.LadderRow) -> list[tuple[str, str]]:
-    lines = [("node", row["node"]), ("step", row["step"]), ("verdict", row["verdict"])]
+    lines = [("node", row["node"]), ("loss", _answer(row)), ("next", _next_step(row)), ("data at QoS", _qos(row))]
+    lines += [("step", row["step"]), ("verdict", row["verdict"])]
     lines += [("from", row["source"]), ("profile", row["profile"])]
     lines += [("why", reason) for reason in row["why"]]
-    lines.append(("may still be lost", row["remains"]))
     lines += [(f"for {advice['to']}", advice["text"]) for advice in row["advice"]]
     return lines

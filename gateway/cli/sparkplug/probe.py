@@ -1,29 +1,25 @@
 """``forebay sparkplug probe``: how a live node behaves when its link fails."""
 
-import contextlib
 import dataclasses
 import sys
-import threading
-import time
 import zlib
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from gateway.cli.common.options import ConfigOption, DataDirOption, UsageError
-from gateway.cli.common.target import Target, gateway_at
+from gateway.cli.common.target import for_target, gateway_at
 from gateway.cli.common.terminal import json_text, shown
-from gateway.common.errors import NoBrokerError, RefusedError
+from gateway.common.errors import RefusedError
 from gateway.common.util.json_schema import check
-from gateway.manage.commission.probe import STEPS, ConnectionAction, OutputLine, Plan, Probe, Question
-from gateway.manage.commission.probe_events import ProbeEventReader
-from gateway.manage.commission.probe_verdict import draft, judge, name_of
+from gateway.manage.commission.probe import Question
+from gateway.manage.commission.probe_plan import STEPS, Plan
+from gateway.manage.commission.probe_verdict import name_of
 from gateway.manage.commission.profiles import as_toml, schema
-from gateway.manage.operations import probes, profiles
+from gateway.manage.operations import nodes, probe_runs
+from gateway.manage.operations.probe_runs import run_probe
 
-POLL_S = 0.2
 SECONDS_MAX = 604_800  # a week; nan and inf are rejected too
 
 
@@ -34,7 +30,7 @@ def _seconds(name: str, minimum: float, help: str) -> Any:
 OverflowOption = Annotated[float, _seconds("--overflow", 0, "Also test its buffer capacity with an outage this long.")]
 ReconnectOption = Annotated[float, _seconds("--reconnect", 1, "Time allowed for the node to reconnect.")]
 SettleOption = Annotated[float, _seconds("--settle", 0.1, "Time without late data after which a replay is complete.")]
-OutageOption = Annotated[float, _seconds("--outage", 0, "Length of the outage, if not 1.5 x keep alive.")]
+OutageOption = Annotated[float, _seconds("--outage", 0, "Length of the outage.")]
 
 
 def probe(
@@ -67,7 +63,8 @@ def probe(
 ) -> None:
     """Test what a live node retransmits after link failures, and install the result as its profile.
 
-    Asks before disrupting the device. All injected faults are removed on exit, even after an error.
+    It first says how long it takes and how much data it may cost, and asks.
+    All injected faults are removed on exit, even after an error.
     """
     plan = _plan(step, counter, overflow, reconnect, settle, outage)
     if node.count("/") != 1 or not all(node.split("/")):
@@ -76,13 +73,8 @@ def probe(
     if target.exists() and not force and not _is_unedited(target):
         raise UsageError(f"{target}: already exists; use --force to overwrite")
     gateway = gateway_at(config, data_dir)
-    with _probing(gateway, node, client_id) as opened:
-        typer.echo(f"{shown(node)}: client {shown(opened['client_id'])} from {opened['peer']}", err=True)
-        eyes = ProbeEventReader()
-        machine = Probe(node, plan, opened["now"])
-        _run(gateway, opened["id"], machine, eyes, yes)
-    findings = machine.findings
-    judged = judge(findings)
+    result = run_probe(gateway.call, node, client_id, plan, _tell, lambda question: _ask(question, yes))
+    findings, judged = result.findings, result.judged
     if as_json:
         seen = dataclasses.asdict(findings) | {"client_ids": sorted(findings.client_ids)}
         typer.echo(json_text({"node": node, **dataclasses.asdict(judged), "findings": seen}, indent=2))
@@ -90,15 +82,21 @@ def probe(
         typer.echo(f"{shown(node)}: {judged.verdict}, confidence {judged.confidence}")
         for line in judged.evidence:
             typer.echo(f"  {shown(line)}")
-    if judged.verdict == "unknown":
+    if result.profile is None:
         raise typer.Exit(1)
-    values = draft(node, findings, judged, eyes.properties, eyes.aliases, time.strftime("%Y-%m-%d"), eyes.qos_metric)
     try:
         if install:
-            installed = gateway.call(profiles.record_probe, node, as_toml(values))
-            typer.echo(f"installed on the gateway as the profile {installed['name']}", err=True)
+            _tell(f"installed on the gateway as the profile {probe_runs.install(gateway.call, node, result)}")
     finally:
-        _write(values | ({} if out is None else {"name": out.stem}), target)
+        _write(result.profile | ({} if out is None else {"name": out.stem}), target)
+    if install and not as_json:
+        (row,) = gateway.call(nodes.ladder, node)
+        if row.get("answer"):  # a gateway of an earlier release has none
+            typer.echo(f"{shown(row['answer'])}\nnext: {shown(for_target(row['next_step']))}")
+
+
+def _tell(line: str) -> None:
+    typer.echo(shown(line), err=True)
 
 
 def _plan(
@@ -122,60 +120,11 @@ def _plan(
     )
 
 
-@contextlib.contextmanager
-def _probing(gateway: Target, node: str, client_id: str) -> Iterator[probes.StartedProbe]:
-    """Keep a probe session alive, even while waiting for the operator's answer."""
-    opened = gateway.call(probes.start, node, client_id)
-    ended = threading.Event()
-
-    def keep() -> None:
-        while not ended.wait(probes.IDLE_S / 3):
-            with contextlib.suppress(NoBrokerError, RefusedError):
-                gateway.call(probes.keep, opened["id"])
-
-    threading.Thread(target=keep, daemon=True).start()
-    try:
-        yield opened
-    finally:
-        ended.set()
-        with contextlib.suppress(NoBrokerError, RefusedError):  # it then ends by itself
-            gateway.call(probes.stop, opened["id"])
-
-
-def _run(gateway: Target, id: str, machine: Probe, eyes: ProbeEventReader, yes: bool) -> None:
-    missed = 0
-    while not machine.done:
-        response = gateway.call(probes.events, id)
-        for event in response["events"]:
-            sighting = eyes.see(event)
-            if sighting is not None:
-                machine.feed(sighting)
-        if response["missed"] > missed:
-            missed = response["missed"]
-            typer.echo(f"{missed} messages were missed: they arrived faster than the probe could read them", err=True)
-        machine.tick(response["now"])
-        for output in machine.take():
-            if isinstance(output, ConnectionAction):
-                _do(gateway, id, output)
-            elif isinstance(output, OutputLine):
-                typer.echo(shown(output.text), err=True)
-            else:
-                machine.answer(_ask(output, yes))
-        time.sleep(POLL_S)
-
-
-def _do(gateway: Target, id: str, do: ConnectionAction) -> None:
-    try:
-        gateway.call(probes.act, id, do.action)
-    except RefusedError:
-        # the node may just have disconnected, which makes these actions unnecessary
-        if do.action not in ("cut", "withhold", "release", "deaden"):
-            raise
-
-
 def _ask(question: Question, yes: bool) -> bool:
     if yes:
-        return not question.by_hand
+        if not question.is_extra:
+            _tell(f"{question.text} yes")
+        return not question.is_extra
     typer.echo(f"{shown(question.text)} [y/N] ", err=True, nl=False)  # stdout is for the result
     line = sys.stdin.readline()
     if not line:

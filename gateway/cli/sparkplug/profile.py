@@ -7,10 +7,13 @@ import typer
 
 from gateway.cli.common.command import Invocation, command
 from gateway.cli.common.options import UsageError
+from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import JsonOption, json_text, stdout, table
+from gateway.common.problems.problem import argument
 from gateway.common.util import typed_toml
 from gateway.manage.commission import profiles
 from gateway.manage.commission.profiles import ProfileError
+from gateway.manage.operations import nodes
 from gateway.manage.operations import profiles as operations
 
 app = typer.Typer(help="Look up, add and validate Sparkplug device profiles.", no_args_is_help=True)
@@ -55,6 +58,26 @@ def add(
         raise UsageError("; ".join(faults))
     stored = cli.call(operations.add, file.stem, typed_toml.repaired(file.read_bytes()))
     cli.say(f"{stored['name']}: added", **stored)
+
+
+@command(app)
+def use(
+    cli: Invocation,
+    node: Annotated[str, typer.Argument(metavar="GROUP/NODE", show_default=False)],
+    name: Annotated[str, typer.Argument(help="A profile, or none. Without it, the choices are listed.")] = "",
+) -> None:
+    """Choose the profile of a node's product, and show its advice."""
+    if not name:
+        choices = cli.call(operations.list_)
+        if not cli.printed_json(choices):
+            stdout().print(table(("name", "product"), [(row["name"], row["title"]) for row in choices]))
+            typer.echo(for_target(f"next: forebay profile use {argument(node)} NAME"))
+        return
+    chosen = cli.call(operations.use, node, "" if name == "none" else name)
+    (row,) = cli.call(nodes.ladder, node)
+    cli.say(
+        f"{node}: has the profile {row['profile']}\n{row['answer']}\nnext: {for_target(row['next_step'])}", **chosen
+    )
 
 
 @command(app)

@@ -1039,6 +1039,29 @@ REPLAY_ERROR: Final = _surveyed(
     ends="when it can read every node",
     diagnosis=Diagnosis("the data of nodes that are declared for it waits on disk; that of others may be lost"),
 )
+REPLAY_STALLED: Final = Problem(
+    name="replay_stalled",
+    message="the Sparkplug host {subject} is online, but gets none of the messages that wait for it{cause}",
+    step="let the host publish its online STATE with the retain flag, and check the permissions and connection "
+    "limits of its broker",
+    begins="a Sparkplug host is online, and its backlog has not moved for a minute",
+    ends="when the backlog moves",
+    recovery="the Sparkplug host {subject} gets its messages again",
+    link=_destinations(""),
+)
+NODE_QOS_LOWERED: Final = Problem(
+    name="node_qos_lowered",
+    message="the Sparkplug node {subject} no longer publishes at QoS 1, so it can lose data when its link fails",
+    step="set QoS 1 on the device, or run `forebay sparkplug upgrade {arg}`. To accept QoS 0, run "
+    "`forebay sparkplug upgrade --withdraw {arg}`",
+    begins="a node that published its data at QoS 1 is back at QoS 0, and an [upgrade](../how-to/upgrade-qos.md) is "
+    "not agreed or has no effect",
+    ends="when its data arrives at QoS 1, or the upgrade is withdrawn",
+    recovery="the QoS of the Sparkplug node {subject} is no longer a problem",
+    link=Link(
+        "Show the nodes", "/sparkplug", "Set QoS 1 on the device, or open the node to upgrade it or accept QoS 0."
+    ),
+)
 
 # Limits that an outage would reach
 

@@ -13,7 +13,7 @@ from gateway.common.status.inputs import InputStatus
 from gateway.common.status.outputs import OutputStatus
 from gateway.common.status.process import ProcessStatus
 from gateway.common.status.sessions import SessionRow
-from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, NodeTotals, ReplayRow
+from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, NodeTotals, QosStatus, ReplayRow
 from gateway.common.status.store import LogStatus, StoreStatus
 from gateway.common.status.uplinks import UplinkStatus
 
@@ -93,6 +93,7 @@ class BrokerStatus(TrafficStatus, ProcessStatus, ServicesStatus):
     first_limit: NotRequired[FirstLimit | None]  # None while no queue gets traffic
     version: str
     compiled: bool
+    sparkplug_qos: NotRequired[QosStatus]
     uptime_s: int
     exact: bool  # False if the counters may be incomplete after an unclean shutdown
     clock: ClockStatus

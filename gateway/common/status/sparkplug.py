@@ -11,6 +11,33 @@ class NodeTotals(TypedDict):
     rebirths_answered: int
 
 
+class QosStatus(TypedDict):
+    """How many Sparkplug nodes publish their data at QoS 1 or 2."""
+
+    nodes: int
+    at_qos1: int
+    upgraded: int  # the gateway keeps them at QoS 1
+    lowered: list[str]  # the first nodes that were at QoS 1, and now stay at QoS 0
+
+
+class NodeCommand(TypedDict):
+    metric: str
+    datatype: str
+    value: int | bool | str
+
+
+class Measured(TypedDict):
+    """The figures of a probe. None means that a figure was not measured."""
+
+    outage_s: int | None
+    made: int | None  # values that the node made during that outage
+    lost: int | None  # of those
+    dead_link_s: int | None  # until the node left a dead link
+    dead_link_lost: int | None  # values that were lost meanwhile
+    unnoticed_s: int | None  # for so long, the node did not notice a dead link
+    historical: int  # ``NodeFacts.historical`` at the end of the probe
+
+
 class OpenLoss(TypedDict):
     from_ms: int
     why: str
@@ -47,6 +74,14 @@ class NodeFactsRow(TypedDict):
     doubts: int
     upgrade_written: list[int]
     loss_windows: list[LossWindowRow]
+    controls: list[str]
+    qos_setting: NodeCommand | None
+    raised: list[str]
+    upgrade_attempts: int
+    upgrade: NodeCommand | None
+    accepts_qos0: bool
+    chosen_profile: str
+    measured: Measured | None
 
 
 class NodeIdentity(TypedDict):
@@ -110,6 +145,7 @@ class ReplayRow(DestinationFields):
     rate: int | None
     unlimited: bool
     history_age_s: int
+    stalled_s: NotRequired[int]  # for so long, the host has been online and has got nothing of the backlog
     queued: int
     dropped: int
     sent_live: int

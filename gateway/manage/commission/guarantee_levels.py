@@ -2,8 +2,8 @@
 
 From best to worst: the device retransmits (DEVICE); it has its own store-and-forward (NATIVE); QoS 0 data is stored on
 arrival (INGEST, which applies at every level); a rebirth restores current values but no history (REBIRTH); a dead link
-is only detected sooner (KEEP_ALIVE). A level counts only if a probe or the traffic has shown it; a profile or a QoS
-flag is not proof.
+is only detected sooner (KEEP_ALIVE). A level counts only if a probe or the traffic has shown it; a profile, a QoS
+flag or a retransmission is no proof of a buffer.
 """
 
 import dataclasses
@@ -12,9 +12,11 @@ from typing import Final, final
 
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.common.problems.problem import argument
-from gateway.manage.commission.profiles import Ncmd, Profile
+from gateway.manage.commission import link_loss
+from gateway.manage.commission.profiles import Ncmd, Profile, Upgrade
 
 RESENT: Final = ("qos1_persistent", "qos1_ram")
+LOSSY: Final = ("qos1_no_retry", "qos0_lossy")
 VERDICTS: Final = (*RESENT, "qos1_no_retry", "qos0_native_sf", "qos0_lossy", "unknown")
 
 
@@ -36,6 +38,7 @@ class Probed:
     verdict: str
     date: str
     firmware: str = ""
+    is_sure: bool = True  # it has counted the values of an outage
 
 
 @final
@@ -86,7 +89,8 @@ def stand(profile: Profile | None, facts: NodeFacts | None, probed: Probed | Non
     if source in ("profile", "nothing"):
         node = argument(facts.node) if facts is not None else "GROUP/NODE"
         advice.append(Advice(Step.DEVICE, f"run the probe: forebay sparkplug probe {node}"))
-    return NodeLevel(step, verdict, source, tuple(why), _remains(step, verdict, profile, facts), tuple(advice))
+    remains = _remains(step, verdict, source, profile, facts)
+    return NodeLevel(step, verdict, source, tuple(why), remains, tuple(advice))
 
 
 def _verdict(
@@ -99,16 +103,15 @@ def _verdict(
             why.append(f"the probe of {probed.date} was on firmware {probed.firmware}, now it is {firmware}")
         elif probed.verdict == "qos0_lossy" and facts is not None and facts.data_qos():
             why.append(f"the probe of {probed.date} was at QoS 0")
-            if not facts.resends:
-                return "unknown", "nothing"
+            return "unknown", "nothing"
+        elif probed.verdict in RESENT and not probed.is_sure:
+            why.append(f"the probe of {probed.date} saw retransmissions, but could not count the values of an outage")
+        elif probed.verdict == "qos0_lossy" and _has_buffered(facts):
+            why.append(f"the device has sent history since the probe of {probed.date}")
         else:
             return probed.verdict, "probe"
-    if facts is not None:
-        qos = facts.data_qos()
-        if qos and facts.resends:
-            return "qos1_ram", "wire"
-        if qos == 0 and facts.historical:
-            return "qos0_native_sf", "wire"
+    if facts is not None and facts.data_qos() == 0 and _has_buffered(facts):
+        return "qos0_native_sf", "wire"
     if profile is None:
         why.append("no profile matches and the node has not been probed")
         return "unknown", "nothing"
@@ -126,16 +129,26 @@ def _device(verdict: str, source: str, facts: NodeFacts | None, why: list[str]) 
         why.append("data arrives at QoS 0, so the device does not retransmit")
         return False
     if verdict not in RESENT:
-        if qos:
+        if qos and verdict == "qos1_no_retry" and source == "probe":
+            why.append(f"data arrives at QoS {qos}, but the probe has shown a loss")
+        elif qos and facts is not None and facts.resends:
+            why.append("the device retransmits unacknowledged messages, but may publish nothing while it is offline")
+        elif qos:
             why.append(f"data arrives at QoS {qos}, but no retransmission was observed")
         return False
     if source == "profile":
         why.append("the profile claims retransmission, but this is unverified")
         return False
-    why.append(
-        "the device retransmits unacknowledged messages: " + ("probed" if source == "probe" else "seen on the wire")
-    )
+    why.append("the device retransmits unacknowledged messages, and keeps its data while offline: probed")
     return True
+
+
+def _has_buffered(facts: NodeFacts | None) -> bool:
+    """Tell whether the node has sent historical data. What came before a probe that measured a loss does not count."""
+    if facts is None:
+        return False
+    measured = facts.measured
+    return facts.historical > (measured["historical"] if measured is not None and measured["lost"] else 0)
 
 
 def _native(verdict: str, source: str, facts: NodeFacts | None, why: list[str]) -> bool:
@@ -145,7 +158,7 @@ def _native(verdict: str, source: str, facts: NodeFacts | None, why: list[str]) 
             "the device has its own store-and-forward: " + ("probed" if source == "probe" else "seen on the wire")
         )
         return True
-    if facts is not None and facts.historical:
+    if _has_buffered(facts):
         why.append("the device has its own store-and-forward: seen on the wire")
         return True
     if verdict == "qos0_native_sf":
@@ -171,15 +184,19 @@ def _below(profile: Profile | None, facts: NodeFacts | None, why: list[str]) -> 
 def _advise_device(
     profile: Profile | None, facts: NodeFacts | None, verdict: str, source: str, advice: list[Advice]
 ) -> None:
-    if profile is None or not profile.upgrade.possible:
-        return
+    upgrade = profile.upgrade if profile is not None and profile.upgrade.possible else None
+    offered = None if facts is None else facts.upgrade or facts.qos_setting
+    if offered is not None and (upgrade is None or upgrade.ncmd is None):
+        upgrade = Upgrade(possible=True, text=f"Write {offered['value']} to {offered['metric']}.", ncmd=Ncmd(**offered))
     qos = facts.data_qos() if facts is not None else None
-    if qos or verdict == "qos1_no_retry" or (source == "probe" and verdict in RESENT and qos is None):
+    if upgrade is None:
+        return
+    if qos or (qos is None and (verdict == "qos1_no_retry" or (source == "probe" and verdict in RESENT))):
         return  # it is set already
-    text = profile.upgrade.text
+    text = upgrade.text
     if facts is not None and facts.upgrade_failed():
         text = "the upgrade was written and had no effect: set the QoS on the device itself, or correct its profile"
-    advice.append(Advice(Step.DEVICE, text, profile.upgrade.ncmd, True))
+    advice.append(Advice(Step.DEVICE, text, upgrade.ncmd, True))
 
 
 def _advise_native(profile: Profile | None, host_id: str, advice: list[Advice]) -> None:
@@ -196,29 +213,22 @@ def _advise_keep_alive(profile: Profile | None, facts: NodeFacts | None, advice:
     least = profile.transport.keep_alive_min_s if profile is not None else None
     if seconds is None or (seconds and seconds <= max(least or 0, 5)):
         return
-    window = f"up to {seconds * 1.5:g} s of data" if seconds else "an unlimited amount of data"
+    window = f"about {seconds * 1.5:g} s of data" if seconds else "an unlimited amount of data"
     goal = f"{max(least or 5, 5)} s"
     advice.append(
         Advice(Step.KEEP_ALIVE, f"set its keep alive to {goal}: now {window} can be lost before a failure is detected")
     )
 
 
-def _remains(step: Step, verdict: str, profile: Profile | None, facts: NodeFacts | None) -> str:
+def _remains(step: Step, verdict: str, source: str, profile: Profile | None, facts: NodeFacts | None) -> str:
+    measured = facts.measured if facts is not None else None
+    if measured is not None and source != "probe":  # the node has changed, but it watches its link as before
+        measured = measured | {"lost": None, "dead_link_lost": None}
     if step is Step.DEVICE:
-        reboot = ", plus the whole buffer if the device reboots during an outage" if verdict == "qos1_ram" else ""
-        return f"data that overflows the device's buffer{reboot}"
-    seconds = facts.keep_alive_s if facts is not None else None
-    window = f"up to {seconds * 1.5:g} s (1.5 x keep alive) of data" if seconds else "data sent"
+        return link_loss.of_device(verdict == "qos1_persistent", facts, measured)
     if step is Step.NATIVE:
-        lost = "data that overflows the device's buffer"
-        store = profile.native.store if profile is not None else None
-        if store != "disk":
-            part = "the whole buffer" if store == "ram" else "anything buffered in RAM"
-            lost += f", plus {part} if the device reboots during an outage"
-        if profile is not None and profile.native.covers_keep_alive:
-            return lost
-        return f"{window} before a link failure is detected, plus {lost}"
-    return f"{window} before a link failure is detected, plus all data produced offline"
+        return link_loss.of_native(profile, facts, measured)
+    return link_loss.of_unbuffered(facts, measured)
 
 
 def outcome(before: NodeFacts, after: NodeFacts, least: int = 1) -> tuple[bool | None, str]:

@@ -36,6 +36,7 @@ class Outage:
     away_ms: int = 0
     made: int | None = None  # data made from the cut to the last that came
     missing: int | None = None  # of them
+    made_away: int | None = None  # of ``made``, those of the outage itself
     late: int = 0  # counts, or messages where nothing counts, that came afterwards and were made within the outage
     dropped: str | None = None  # of what is missing: "oldest" or "newest" were given up
     historical: int = 0  # messages after the reconnect that are marked is_historical
@@ -129,6 +130,7 @@ def _by_counter(
     early = {count for message in link for count in message.integers.get(counter, ())}
     missing = set(range(last + 1, highest + 1)) - made - early
     outage.made, outage.missing = highest - last, len(missing)
+    outage.made_away = len(missing | delivered_counts)
     if missing and delivered_counts:
         if max(missing) < min(delivered_counts):
             outage.dropped = "oldest"

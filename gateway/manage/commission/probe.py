@@ -12,28 +12,10 @@ from typing import Final, final
 
 from gateway.manage.commission.outage_analysis import Outage, Window, account
 from gateway.manage.commission.probe_events import DATA, Closed, Connected, Message, Refused, Sighting
+from gateway.manage.commission.probe_plan import Plan, announcement, dead_link_ms, limit_ms
 
-STEPS: Final = ("acknowledge", "outage", "half_open", "reboot", "overflow")
 RISING: Final = 5  # values in a row that make a counter
 UNACKED: Final = 3  # messages that must wait for their PUBACK before the link is cut
-
-
-@final
-@dataclass(frozen=True, slots=True)
-class Plan:
-    """The timeouts of a probe in ms, and its ``steps``, a subset of STEPS."""
-
-    steps: tuple[str, ...] = ("acknowledge", "outage", "half_open", "reboot")
-    counter: str | None = None  # a metric that counts up; None = found among the whole-number metrics
-    samples: int = 6  # data messages that tell the usual interval
-    patience: int = 20  # times as many until it is said that no metric counts up
-    samples_ms: int = 120_000
-    settle_ms: int = 10_000  # without news after which a replay is over
-    replay_ms: int = 600_000
-    reconnect_ms: int = 180_000
-    outage_ms: int = 20_000  # at least; longer than 1.5 x keep alive in any case
-    margin_ms: int = 5_000
-    overflow_ms: int = 3_600_000
 
 
 @final
@@ -54,7 +36,7 @@ class Question:
     """A question to the operator. The probe pauses until ``answer`` is called."""
 
     text: str
-    by_hand: bool = False  # somebody must do something at the device
+    is_extra: bool = False  # it needs somebody at the device, or goes beyond the announcement
 
 
 @final
@@ -85,6 +67,7 @@ class Findings:
     replay_order: str | None = None  # of what was sent again against the new birth
     outage: Outage | None = None
     noticed_ms: int | None = None  # how long it took the device to leave a dead link
+    unnoticed_ms: int | None = None  # for so long, it did not leave a dead link
     half_open: Outage | None = None
     reboot: Outage | None = None
     overflow: Outage | None = None
@@ -116,6 +99,8 @@ class Probe:
         self._output: list[Output] = []
         self._asking = False
         self._last_answer = False
+        self._dead_link_ms = 0  # as announced
+        self._ends_at: int | None = None  # the announced limit, while it applies
         self._script = self._run()
 
     def feed(self, sighting: Sighting) -> None:
@@ -137,6 +122,11 @@ class Probe:
         """Advance the probe's clock. Call ``feed`` for all earlier events first."""
         self._now = max(self._now, now)
         if self._asking or self.done:
+            return
+        if self._ends_at is not None and self._now >= self._ends_at:
+            self.findings.failed = "it reached its time limit"
+            self._do("revive", "admit", "release")
+            self.done = True
             return
         try:
             next(self._script)
@@ -174,8 +164,8 @@ class Probe:
             yield
         return True
 
-    def _ask(self, text: str, by_hand: bool = False) -> Generator[None, None, bool]:
-        self._output.append(Question(text, by_hand))
+    def _ask(self, text: str, is_extra: bool = False) -> Generator[None, None, bool]:
+        self._output.append(Question(text, is_extra))
         self._asking = True
         yield  # tick() goes on when it is answered
         return self._last_answer
@@ -193,6 +183,9 @@ class Probe:
         if not came:
             self.findings.failed = f"the node did not reconnect within {self._plan.reconnect_ms // 1000} s"
         return came
+
+    def _keep_alive_s(self) -> int:
+        return self.findings.connect.keep_alive_s if self.findings.connect is not None else 0
 
     def _data(self, start: int = 0) -> list[Message]:
         return [message for message in self._messages[start:] if message.type in DATA]
@@ -226,13 +219,12 @@ class Probe:
     # the steps
 
     def _run(self) -> Script:
-        go = yield from self._ask(
-            f"{self._node} will be disconnected several times and kept offline for a while; hosts will see its death "
-            "and birth, and data may be lost. Continue?"
-        )
-        if not go:
+        keep_alive_s = self._keep_alive_s()
+        if not (yield from self._ask(f"{self._node}: {announcement(self._plan, keep_alive_s)} Continue?")):
             self.findings.failed = "declined by the user"
             return
+        self._ends_at = self._now + limit_ms(self._plan, keep_alive_s)
+        self._dead_link_ms = dead_link_ms(self._plan, keep_alive_s)
         steps: dict[str, Callable[[], Script]] = {
             "acknowledge": self._acknowledge,
             "outage": self._long_outage,
@@ -354,8 +346,16 @@ class Probe:
         return "after_birth" if all(is_after) else "mixed"
 
     def _long_outage(self) -> Script:
-        alive = self.findings.connect.keep_alive_s if self.findings.connect is not None else 0
-        away = max(alive * 1500 + self._plan.margin_ms, self._plan.outage_ms, 3 * self.findings.interval_ms)
+        away = self._plan.outage_ms
+        if (needed := 3 * self.findings.interval_ms) > away:
+            seconds = needed // 1000 + 1
+            asked_at = self._now
+            if not (yield from self._ask(f"The node sends seldom. Keep it offline for {seconds} s?", is_extra=True)):
+                self.findings.skipped["outage"] = f"the node sends seldom, so it needs --outage {seconds}"
+                return
+            assert self._ends_at is not None
+            self._ends_at += self._now - asked_at + 3 * needed
+            away = needed
         self._tell(f"refusing the node's connections for {away // 1000} s")
         self.findings.outage = yield from self._outage(lambda: self._sleep(away))
 
@@ -387,25 +387,31 @@ class Probe:
 
     def _half_open(self) -> Script:
         """Simulate a half-open connection, to measure when the node notices it and what it loses."""
-        findings, plan = self.findings, self._plan
-        alive = findings.connect.keep_alive_s if findings.connect is not None else 0
-        self._tell("simulating a half-open connection")
+        findings, outage = self.findings, self.findings.outage
+        if outage is not None and outage.missing and not outage.late and not findings.data_qos():
+            findings.skipped["half_open"] = "the node has no buffer, so this would only lose more data"
+            return
+        self._tell(f"simulating a dead link for up to {self._dead_link_ms // 1000} s")
         start, dead_at = len(self._messages), self._now
         count = len(self._connections)
         self._do("deaden")
-        wait = 2500 * alive + plan.margin_ms + plan.reconnect_ms
-        came = yield from self._until(lambda: len(self._connections) > count, wait)
+        came = yield from self._until(lambda: len(self._connections) > count, self._dead_link_ms)
         self._do("revive")
-        if not came:
-            findings.skipped["half_open"] = f"the node did not detect the link failure within {wait // 1000} s"
-            yield from self._reconnected()
-            return
-        findings.noticed_ms = self._connections[-1].at - dead_at
-        findings.half_open = yield from self._judge(start, dead_at)
+        if came:
+            findings.noticed_ms = self._connections[-1].at - dead_at
+        elif self._dead_link_ms > 2000 * self._keep_alive_s():
+            findings.unnoticed_ms = self._dead_link_ms
+        if came or (yield from self._reconnected()):
+            findings.half_open = yield from self._judge(start, dead_at)
 
     def _reboot(self) -> Script:
         findings = self.findings
         gather = max(10 * findings.interval_ms, self._plan.margin_ms)
+        question = "Also test a restart? The node then stays offline until you have power-cycled it."
+        self._ends_at = None  # the operator sets the pace from here
+        if not (yield from self._ask(question, is_extra=True)):
+            findings.skipped["reboot"] = "the device was not restarted"
+            return
 
         def wait() -> Generator[None, None, bool]:
             yield from self._sleep(gather)
@@ -413,7 +419,7 @@ class Probe:
                 yield from self._ask(
                     "The device's connections are being refused. Power-cycle it now, and answer yes once it is "
                     "running (no = skip this step)",
-                    by_hand=True,
+                    is_extra=True,
                 )
             )
 
@@ -423,6 +429,7 @@ class Probe:
 
     def _overflow(self) -> Script:
         seconds = self._plan.overflow_ms // 1000
+        self._ends_at = None  # the question names its own time
         if not (yield from self._ask(f"Keep the node offline for {seconds} s to measure its buffer?")):
             self.findings.skipped["overflow"] = "declined by the user"
             return

@@ -2,20 +2,18 @@
 
 import base64
 import hashlib
-import re
 from dataclasses import dataclass, field
 from typing import Final, final
 
 from gateway.broker.net.probes import ProbeEvent
+from gateway.broker.services.nodes.birth_facts import is_qos_setting
 from gateway.broker.services.nodes.compressed_payloads import inflated
-from sparkplug.datatypes import INTEGERS, type_name
+from sparkplug.datatypes import type_name
 from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode
 
 BIRTHS: Final = ("NBIRTH", "DBIRTH")
 DATA: Final = ("NDATA", "DDATA")
-
-_QOS_SETTING: Final = re.compile(r"(?i)(node control|config\w*|settings?)/(\w+/)*((mqtt|publish|data)[ _]?)*qos")
 
 
 @final
@@ -147,7 +145,7 @@ class ProbeEventReader:
             if isinstance(metric.value, str):
                 if not device or name not in self.properties:  # the node's own has precedence
                     self.properties[name] = metric.value
-            elif not device and metric.datatype in INTEGERS and _QOS_SETTING.fullmatch(name):
+            elif not device and is_qos_setting(metric):
                 self.qos_metric = name, type_name(metric.datatype)
 
     def _integers(self, device: str, payload: Payload) -> dict[str, tuple[int, ...]]:

@@ -45,12 +45,27 @@ def judge(findings: Findings) -> ProbeVerdict:
     return ProbeVerdict("qos1_persistent" if survived else "qos1_ram", sure, evidence)
 
 
+def figures(findings: Findings) -> dict[str, int | None]:
+    """Return the figures that the gateway keeps with the node; see ``Measured``."""
+    outage, dead_link = findings.outage or Outage(), findings.half_open or Outage()
+    return {
+        "outage_s": _seconds(outage.away_ms),
+        "made": outage.made_away or outage.made,
+        "lost": outage.missing,
+        "dead_link_s": _seconds(findings.noticed_ms),
+        "dead_link_lost": dead_link.missing,
+        "unnoticed_s": _seconds(findings.unnoticed_ms),
+    }
+
+
+def _seconds(ms: int | None) -> int | None:
+    return round(ms / 1000) if ms else None
+
+
 def _stores(outage: Outage | None) -> bool | None:
     """Tell whether the node buffers its data while offline."""
     if outage is None:
         return None
-    if outage.before_birth and not outage.historical:
-        return False  # the MQTT library's queue: a host discards data that precedes the birth
     if outage.made is not None and outage.missing is not None:
         return outage.late > 0 and outage.made - outage.missing >= BUFFERED_SHARE * outage.made
     return True if outage.late and outage.historical else None
@@ -78,11 +93,13 @@ def _evidence(findings: Findings) -> tuple[str, ...]:
             place = (findings.replay_order or "without a birth").replace("_", " ")
             again += f", {'with' if findings.resent_dup else 'without'} DUP, {place}"
         lines.append(again)
-    for name, outage in (("outage", findings.outage), ("half-open link", findings.half_open)):
+    for name, outage in (("outage", findings.outage), ("dead link", findings.half_open)):
         if outage is not None:
             lines.append(f"{name} of {outage.away_ms / 1000:.1f} s: {_outage_result(outage)}")
     if findings.noticed_ms is not None:
         lines.append(f"link failure detected after {findings.noticed_ms / 1000:.1f} s")
+    if findings.unnoticed_ms is not None:
+        lines.append(f"the node had not noticed the dead link after {findings.unnoticed_ms // 1000} s")
     if findings.reboot is not None:
         survived = {True: "buffered data", False: "no buffered data", None: ("an unknown part of the buffered data")}
         lines.append(f"restart in an outage: {survived[_survived(findings)]} arrived afterwards")
@@ -100,7 +117,7 @@ def _outage_result(outage: Outage) -> str:
         return "inconclusive, the counter did not advance: choose one that keeps counting offline"
     if outage.made is None or outage.missing is None:
         return f"{outage.late} messages arrived afterwards, of an unknown total"
-    text = f"{outage.missing} of {outage.made} lost"
+    text = f"{outage.missing} of its {outage.made_away or outage.made} values lost"
     if outage.historical:
         text += f", {outage.historical} marked is_historical"
     if outage.late and outage.before_birth:

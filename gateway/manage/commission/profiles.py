@@ -59,6 +59,15 @@ class Rules:
 
 @final
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class Habits:
+    """What a product does by default, by which it is suggested for a node that names no make or model."""
+
+    client_id: tuple[str, ...] = ()  # patterns
+    controls: tuple[str, ...] | None = None  # "Node Control/" and "Node Info/" metrics of its NBIRTH
+
+
+@final
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Transport:
     qos: dict[str, int] = dataclasses.field(default_factory=dict)  # by message type
     qos_set_by: str | None = None
@@ -162,6 +171,7 @@ class Profile:
     match: Rules
     evidence: Evidence
     upgrade: Upgrade
+    suggest: Habits = Habits()
     transport: Transport = Transport()
     retry: Retry = Retry()
     native: Native = Native()
@@ -173,6 +183,10 @@ class Profile:
     def own(self) -> bool:
         """Return whether the operator supplied this profile."""
         return self.path is not None and self.path.parent != DEVICES
+
+    def is_probe_of(self, node: str) -> bool:
+        """Return whether this profile is the result of a probe that applies to the node."""
+        return self.evidence.method == "probe" and fits(self.match.topic, node)
 
     def expired(self, firmware: str) -> bool:
         """Return whether the evidence is known to come from a different firmware version."""
@@ -188,6 +202,7 @@ class Profile:
 _SECTIONS: Final[dict[str, type]] = {
     "identity": Identity,
     "match": Rules,
+    "suggest": Habits,
     "transport": Transport,
     "retry": Retry,
     "native": Native,
@@ -282,7 +297,7 @@ def match(
             patterns: tuple[str, ...] = getattr(profile.match, kind)
             if not fact or not patterns:
                 continue
-            if any(_pattern(pattern).match(fact) for pattern in patterns):
+            if fits(patterns, fact):
                 by.append(kind)
             elif kind in DECISIVE:
                 break
@@ -290,6 +305,10 @@ def match(
             if by:
                 found.append(Match(profile, tuple(by)))
     return sorted(found, key=lambda match: (-match.score, not match.profile.own, match.profile.name))
+
+
+def fits(patterns: Iterable[str], text: str) -> bool:
+    return any(_pattern(pattern).match(text) for pattern in patterns)
 
 
 @functools.lru_cache(1024)

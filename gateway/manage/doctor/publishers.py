@@ -25,6 +25,7 @@ from gateway.manage.doctor.products import CLEAN, CLIENT_ID, DROPS, KEEP_ALIVE, 
 from gateway.manage.doctor.snapshot_index import Case, span
 
 TOPICS_SHOWN: Final = 3
+BUFFERING: Final = ("device", "native")  # the steps of a Sparkplug node that keeps its data while offline
 RECENT_MS: Final = 900_000  # a device may connect only to publish
 
 
@@ -110,6 +111,8 @@ def _published(
     data = [route for route in routes if route.sparkplug and route.topic.split("/")[2] in DATA]
     if raised and gateway.bridge and (not data or _has_data_at_qos0(data, nodes)):  # a birth can be asked for again
         yield _sparkplug_qos0(case, client, raised, nodes)
+    else:
+        yield from _sparkplug_unbuffered(case, client, data, nodes)
     if raised and gateway.bridge and gateway.bridge_elide:
         yield Finding(
             "bridge_elide",
@@ -139,17 +142,13 @@ def _node_of(route: Route) -> str:
 def _sparkplug_qos0(case: Case, client: Client, routes: list[Route], known: dict[str, Node]) -> Finding:
     """Report that Sparkplug requires QoS 0, so only the device can protect against link loss."""
     nodes = [known[name] for name in sorted(set(map(_node_of, routes))) if name in known]
-    safe = bool(nodes) and all(node["step"] in ("device", "native") for node in nodes)
-    remains = (
-        nodes[0]["remains"] if nodes else "data sent before a link failure is detected, plus all data produced offline"
-    )
-    advice = next((text for node in nodes for text in node["advice"]), "")
+    safe = bool(nodes) and all(node["step"] in BUFFERING for node in nodes)
     return Finding(
         "sparkplug_qos0",
         NOTE,
         f"{client.client_id} publishes Sparkplug at QoS 0: messages are stored on arrival",
-        f"may still be lost: {remains}",
-        advice or "the device's own store and forward: forebay sparkplug ladder",
+        nodes[0]["answer"] if nodes else "If its link fails, it may lose all data produced offline.",
+        nodes[0]["next_step"] if nodes else "the device's own store and forward: forebay sparkplug ladder",
         PUBLISHER,
         case.machine(client.client_id),
         publisher=client.client_id,
@@ -157,6 +156,25 @@ def _sparkplug_qos0(case: Case, client: Client, routes: list[Route], known: dict
         loses=() if safe else (GATEWAY_DOWN, DEAD_LINK),
         only_while="the publisher is connected",
     )
+
+
+def _sparkplug_unbuffered(case: Case, client: Client, routes: list[Route], known: dict[str, Node]) -> Iterator[Finding]:
+    """Report the nodes at QoS 1 that were not seen to keep their data while offline."""
+    for node in (known[name] for name in sorted(set(map(_node_of, routes))) if name in known):
+        if node["data_qos"] and node["step"] not in BUFFERING:
+            yield Finding(
+                "sparkplug_unbuffered",
+                WARNING if node["is_measured"] else NOTE,
+                f"{client.client_id} publishes the Sparkplug node {node['node']} at QoS 1, which alone is no buffer",
+                node["answer"],
+                node["next_step"],
+                PUBLISHER,
+                case.machine(client.client_id),
+                publisher=client.client_id,
+                topic=_topics([route for route in routes if _node_of(route) == node["node"]]),
+                loses=(GATEWAY_DOWN, DEAD_LINK),
+                only_while="the publisher is connected",
+            )
 
 
 def _offline_buffering(case: Case, client: Client, routes: list[Route]) -> Iterator[Finding]:

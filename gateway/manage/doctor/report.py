@@ -1,7 +1,6 @@
 """Build the doctor's report from the broker's diagnostics, in the CLI or web process."""
 
 import dataclasses
-import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -10,8 +9,8 @@ from gateway.broker.server.snapshot import Ask, Gateway, Node, Snapshot
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.common.settings.groups.collector import OPTIONAL_KEYS, CollectorRule, Collectors
 from gateway.common.status.diagnostics import Client, Route, Session
-from gateway.manage.commission.node_level import standing
 from gateway.manage.commission.profiles import Profile, load
+from gateway.manage.commission.protection import protection_of
 from gateway.manage.destination_names import label_among
 from gateway.manage.doctor import doubts, inputs, outputs
 from gateway.manage.doctor.doctor import examine
@@ -25,8 +24,8 @@ def report(facts: Mapping[str, Any], ask: Ask) -> Report:
     if ask.errors_only:
         nodes = tuple(map(_unrated_node, facts["nodes"]))
     else:
-        probes = _probes(facts.get("profiles"))
-        nodes = tuple(_node(NodeFacts.from_dict(row), facts["host_id"], probes) for row in facts["nodes"])
+        profiles = _profiles(facts.get("profiles")) if facts["nodes"] else []
+        nodes = tuple(_node(NodeFacts.from_dict(row), facts["host_id"], profiles) for row in facts["nodes"])
     snapshot = Snapshot(
         gateway=Gateway(**gateway),
         clients={row["client_id"]: Client(**row) for row in facts["clients"]},
@@ -73,28 +72,26 @@ def _collector(row: Sequence[object], options: Mapping[str, object]) -> Collecto
     return Collectors().row(fixed | {name: options[name] for name in OPTIONAL_KEYS if name in options}, "")
 
 
-def _probes(folder: str | None) -> list[Profile]:
-    """Load the results of device probes."""
-    if folder is None or not os.path.isdir(folder):
-        return []
-    return [profile for profile in load(Path(folder))[0].values() if profile.evidence.method == "probe"]
+def _profiles(folder: str | None) -> list[Profile]:
+    """Load the built-in profiles, and the custom ones if their folder is on this machine."""
+    return list(load(None if folder is None else Path(folder))[0].values())
 
 
 def _unrated_node(row: Mapping[str, Any]) -> Node:
     """No error depends on a node's delivery guarantee."""
-    return Node(node=row["node"], client_id=row["client_id"], data_qos=None, step="", remains="", advice=[])
+    return Node(
+        node=row["node"], client_id=row["client_id"], data_qos=None, step="", answer="", next_step="", is_measured=False
+    )
 
 
-def _node(facts: NodeFacts, host_id: str, probes: Sequence[Profile] = ()) -> Node:
-    """Derive a node's delivery guarantee from probes and traffic. QoS 1 does not conform to Sparkplug, so it is not
-    advised.
-    """
-    _, stands = standing(probes, facts, host_id)
+def _node(facts: NodeFacts, host_id: str, profiles: Sequence[Profile] = ()) -> Node:
+    found = protection_of(profiles, facts, host_id)
     return {
         "node": facts.node,
         "client_id": facts.client_id,
         "data_qos": facts.data_qos(),
-        "step": stands.step.value,
-        "remains": stands.remains,
-        "advice": [advice.text for advice in stands.advice if not advice.upgrade],
+        "step": found.level.step.value,
+        "answer": found.answer,
+        "next_step": str(found.next_step),
+        "is_measured": found.level.source == "probe",
     }

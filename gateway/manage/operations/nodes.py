@@ -6,17 +6,11 @@ from typing import Any, TypedDict, cast
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.common.auth.tokens import OPERATOR, READ_ONLY
 from gateway.common.errors import RefusedError
-from gateway.common.status.sparkplug import NodeRow
-from gateway.manage.commission.node_level import standing
+from gateway.common.status.sparkplug import NodeCommand, NodeRow
+from gateway.manage.commission.protection import protection_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
 from gateway.manage.operations.profiles import known
-
-
-class NodeCommand(TypedDict):
-    metric: str
-    datatype: str
-    value: int | bool | str
 
 
 class AdviceRow(TypedDict):
@@ -27,9 +21,14 @@ class AdviceRow(TypedDict):
 
 
 class LadderRow(TypedDict):
-    """A node and the fields of its ``Standing``."""
+    """A node, its ``Protection``, and the fields of its ``NodeLevel``."""
 
     node: str
+    answer: str
+    next_step: str
+    data_qos: int | None
+    is_upgraded: bool  # the gateway keeps it at QoS 1
+    suggested_profile: str | None
     profile: str
     step: str
     verdict: str
@@ -58,25 +57,34 @@ def rebirth(gateway: Gateway, node: str) -> Any:
 
 @operation("GET", "/sparkplug/ladder", READ_ONLY)
 def ladder(gateway: Gateway, node: str = "") -> list[LadderRow]:
-    """Return the level of protection against data loss of one node or all, and how to improve it."""
+    """Return what one node or each node loses if its link fails, and how to improve that."""
     profiles, rows = known(gateway).values(), []
     for facts in _facts(gateway, node):
-        name, stands = standing(profiles, facts, gateway.settings.bridge_host_id)
-        values = dataclasses.asdict(stands) | {"step": stands.step.value}
+        found = protection_of(profiles, facts, gateway.settings.bridge_host_id)
+        values = dataclasses.asdict(found.level) | {
+            "step": found.level.step.value,
+            "answer": found.answer,
+            "next_step": str(found.next_step),
+            "data_qos": facts.data_qos(),
+            "is_upgraded": facts.upgrade is not None,
+            "suggested_profile": found.suggestion and found.suggestion.name,
+        }
         for advice in values["advice"]:
             advice["to"] = advice["to"].value
-        rows.append(cast(LadderRow, {"node": facts.node, "profile": name or "none", **values}))
+        rows.append(cast(LadderRow, {"node": facts.node, "profile": found.profile_name or "none", **values}))
     return rows
 
 
 @operation("POST", "/sparkplug/upgrade", OPERATOR)
 def upgrade(gateway: Gateway, node: str, dry_run: bool = False) -> Upgrade:
-    """Send a node the command from its profile that switches it to QoS 1.
+    """Send a node the command that switches it to QoS 1, now and whenever the device has forgotten it.
 
     Return the `command`, or null and `why` there is none.
     """
-    (facts,) = _facts(gateway, node or "/")
-    advice = next((advice for advice in standing(known(gateway).values(), facts)[1].advice if advice.upgrade), None)
+    facts = facts_of(gateway, node)
+    advice = next(
+        (advice for advice in protection_of(known(gateway).values(), facts).level.advice if advice.upgrade), None
+    )
     if advice is None and facts.data_qos():
         return {"command": None, "why": f"data already arrives at QoS {facts.data_qos()}"}
     if advice is None or advice.ncmd is None:
@@ -90,8 +98,19 @@ def upgrade(gateway: Gateway, node: str, dry_run: bool = False) -> Upgrade:
     return {"command": command, "why": ""}
 
 
+@operation("DELETE", "/sparkplug/upgrade", OPERATOR)
+def withdraw(gateway: Gateway, node: str) -> None:
+    """Stop keeping a node at QoS 1, and accept its data at QoS 0. Nothing is written to the node."""
+    gateway.ask("sparkplug_note", node=node, withdraw=True)
+
+
+def facts_of(gateway: Gateway, node: str) -> NodeFacts:
+    """Raises RefusedError."""
+    return _facts(gateway, node or "/")[0]
+
+
 def _facts(gateway: Gateway, node: str) -> list[NodeFacts]:
-    found = [NodeFacts.from_dict(row) for row in gateway.ask("sparkplug_nodes") if not node or row["node"] == node]
+    found = [NodeFacts.from_dict(row) for row in gateway.ask("sparkplug_nodes", node=node or None)]
     if node and not found:
         raise RefusedError(f"{node} is not a known node")
     return found

@@ -57,6 +57,12 @@ def stop(gateway: Gateway, id: str) -> None:
     _probes.close(id)
 
 
+@operation("POST", "/sparkplug/probe/figures", OPERATOR)
+def record_figures(gateway: Gateway, node: str, figures: dict[str, int | None]) -> None:
+    """Store the losses and times that a probe has measured, for the node's answer in the ladder."""
+    gateway.ask("sparkplug_note", node=node, measured=figures)
+
+
 def _ask(id: str, command: str, **arguments: str) -> Any:
     with _probes.use(id) as connection:
         return connection.ask({"cmd": command, **arguments})

@@ -109,6 +109,15 @@ def record_probe(gateway: Gateway, node: str, text: str) -> StoredProfile:
     return add.function(gateway, name, profiles.as_toml(values | {"name": name}))
 
 
+@operation("POST", "/sparkplug/profile", OPERATOR)
+def use(gateway: Gateway, node: str, profile: str) -> dict[str, str]:
+    """Choose the profile of a node's product. With an empty `profile`, the node is matched by its birth again."""
+    if profile and profile not in known(gateway):
+        raise UsageError(f"{profile} is not a profile: forebay profile list shows them")
+    gateway.ask("sparkplug_note", node=node, profile=profile)
+    return {"node": node, "profile": profile}
+
+
 @operation("DELETE", "/profile", OPERATOR)
 def remove(gateway: Gateway, name: str) -> dict[str, str | bool]:
     """Remove a custom profile."""

@@ -4,10 +4,11 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from gateway.broker.services.nodes.facts import NodeFacts
-from gateway.common.status.sparkplug import NodeRow, data_qos_levels
+from gateway.common.status.sparkplug import NodeRow
 from gateway.manage.commission.guarantee_levels import Step
-from gateway.manage.commission.node_level import standing
 from gateway.manage.commission.profiles import Profile
+from gateway.manage.commission.protection import protection_of
+from gateway.manage.operations.probe_runs import run_of
 from gateway.web.render import Values
 from gateway.web.views.times import clock_of
 from gateway.web.views.values import NodeValues
@@ -62,7 +63,8 @@ def tree(
 def brief(row: NodeRow, known: dict[str, Profile], host_id: str) -> Values:
     """Return the template values of a node in a list."""
     facts = NodeFacts.from_dict(row)
-    profile, stands = standing(known.values(), facts, host_id)
+    found = protection_of(known.values(), facts, host_id)
+    stands = found.level
     return {
         "node": row["node"],
         "online": _online(row),
@@ -71,25 +73,34 @@ def brief(row: NodeRow, known: dict[str, Profile], host_id: str) -> Values:
         "verdict": VERDICTS.get(stands.verdict, stands.verdict),
         "safe": stands.step in (Step.DEVICE, Step.NATIVE),
         "step": STEPS[stands.step],
-        "qos": data_qos_levels(row),
+        "qos": "-" if facts.data_qos() is None else str(facts.data_qos()),
         "devices": sorted(row["devices"])[:DEVICES_MAX],
         "more_devices": max(0, len(row["devices"]) - DEVICES_MAX),
         "gaps": row["seq_gaps"],
         "losses": len(row["loss_windows"]),
-        "profile": profile,
+        "profile": found.profile_name,
+        "answer": found.answer,
+        "next": found.next_step,
+        "is_upgraded": facts.upgrade is not None,
     }
 
 
 def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValues) -> Values:
     """Return the template values of a node's page."""
     facts = NodeFacts.from_dict(row)
-    _, stands = standing(known.values(), facts, host_id)
+    found = protection_of(known.values(), facts, host_id)
+    stands = found.level
     shown = brief(row, known, host_id)
     return shown | {
         "why": stands.why,
-        "remains": stands.remains,
+        "product": found.product and found.product.title,
+        "product_advice": _product_advice(found.product),
+        "can_upgrade": any(advice.ncmd for advice in stands.advice),
+        "upgrade": facts.upgrade,
+        "has_fallen": facts.has_fallen(),
+        "run": run_of(facts.node),
         "source": SOURCES.get(stands.source, stands.source),
-        "advice": [advice.text for advice in stands.advice],
+        "advice": [advice.text for advice in stands.advice if advice.to is Step.KEEP_ALIVE],
         "made": " ".join(filter(None, (row["make"], row["model"], row["firmware"]))),
         "version": {3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5.0"}.get(row["mqtt_version"] or 0, ""),
         "clean": {None: "not seen", True: "clean", False: "persistent"}[row["clean"]],
@@ -121,6 +132,13 @@ def node(row: NodeRow, known: dict[str, Profile], host_id: str, values: NodeValu
         "left_out": values.left_out,
         "unread": values.unreadable,
     }
+
+
+def _product_advice(product: Profile | None) -> list[str]:
+    if product is None:
+        return []
+    buffer = [f"Its own buffer: {product.native.how}"] if product.native.how else []
+    return [*buffer, f"QoS 1: {product.upgrade.text}"]
 
 
 def _online(row: NodeRow) -> bool:

@@ -123,10 +123,12 @@ def test_sparkplug_client_ignores_a_qos_upgrade_and_the_gateway_stores_its_data(
     with device(gateway, "node", script, port, "plant", "press", 100, 2, "press", PASSWORD):
         result = remote(forebay, "probe", *PROBE)
         assert result["findings"]["outage"]["before_birth"] > 0
-        assert result["verdict"] == profiles.load()[0]["cirruslink-sparkplug-client"].evidence.verdict == "qos0_lossy"
+        assert (
+            result["verdict"] == profiles.load()[0]["cirruslink-sparkplug-client"].evidence.verdict == "qos0_native_sf"
+        )
         upgrade = remote(forebay, "upgrade", "--yes", "--json", code=1)
         assert "still arrived at QoS 0" in upgrade["why"]
-        assert level(forebay)[1:] == ("qos0_lossy", "probe")
+        assert level(forebay) == ("native", "qos0_native_sf", "probe")
         assert is_complete(counts_around(port, contextlib.nullcontext()))
 
 

@@ -19,6 +19,7 @@ from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus, uplink_state
 from gateway.common.util.units import size, span
 
 CLOCK_S_MAX: Final = 300  # between a PLC's clock and the gateway's
+STALLED_S: Final = 60  # without progress of a Sparkplug replay
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
 
 Active = Mapping[Key, Found]
@@ -53,6 +54,7 @@ def find(seen: Observed, settings: AlarmSettings, active: Active) -> Iterator[Fo
         yield from faults.of_uplink_session(uplink)
         yield from _offline_uplink(uplink, after_ms, active)
     yield from _dead_letters(status)
+    yield from _sparkplug(status)
     for row in status["inputs"]:
         yield from _input(row, after_ms, active)
     for output in status["outputs"]:
@@ -130,6 +132,16 @@ def _dead_letters(status: Status) -> Iterator[Found]:
     for session, count in counts.items():
         if count:
             yield faults.of_dead_letters(dead_queue_of(session), count)
+
+
+def _sparkplug(status: Status) -> Iterator[Found]:
+    for row in status["replays"]:
+        is_explained = row.get("error") and not row["uplink"]  # by REPLAY_ERROR
+        if row.get("stalled_s", 0) >= STALLED_S and not is_explained:
+            cause = f": {row['error']}" if row.get("error") else ""
+            yield catalogue.REPLAY_STALLED.found(row["primary_host"] or row["uplink"] or "", cause=cause)
+    if "sparkplug_qos" in status:
+        yield from map(catalogue.NODE_QOS_LOWERED.found, status["sparkplug_qos"]["lowered"])
 
 
 def _output(row: OutputStatus, after_ms: int, active: Active) -> Iterator[Found]:

@@ -2,31 +2,24 @@
 
 import base64
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Final, final
+from typing import Final, cast, final
 
-from gateway.broker.core.model.sparkplug_nodes import DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
+from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node, Tap
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.services.nodes.compressed_payloads import inflated
 from gateway.broker.services.nodes.host_state import KEY as HOST_KEY
 from gateway.broker.services.nodes.host_state import HostState
 from gateway.broker.services.nodes.observer import KEY, Observer
+from gateway.broker.services.nodes.qos_upgrades import BridgeError, QosUpgrades
 from gateway.broker.services.nodes.rebirths import RebirthScheduler, can_rebirth
 from gateway.broker.services.report.recorder import Recorder
 from gateway.broker.services.report.records import Step
 from gateway.common.settings.table import Settings
-from gateway.common.status.sparkplug import NodeIdentity, NodeMessages, NodeRow, NodeTotals
-from sparkplug.datatypes import DataType
-from sparkplug.model import Metric, Payload, PayloadError
-from sparkplug.payload import decode, encode
+from gateway.common.status.sparkplug import Measured, NodeCommand, NodeIdentity, NodeMessages, NodeRow, NodeTotals
 
 COUNTERS_MS: Final = 30_000  # interval at which the nodes' counters are stored
 LOOKING_MS: Final = 30_000  # how long a node's messages are kept after a request for its values
-SWITCH_MS: Final = 1000  # time that a device gets to apply a new QoS
+NAME_MAX: Final = 100  # of a profile
 ROUND_MAX: Final = 200  # nodes whose counters one tick may store
-
-
-class BridgeError(Exception):
-    """A request cannot be carried out. The message is one line."""
 
 
 @final
@@ -53,9 +46,9 @@ class Bridge:
         self._port = port
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
         self._rebirths = RebirthScheduler(port, self.observer)
+        self.upgrades = QosUpgrades(port, self.observer)
         self._counters_at = 0
         self._round: list[Node] = []  # nodes whose counters are still to be stored
-        self._switching: dict[Node, int] = {}  # time until which a node's data may predate a write
         self._looked_at: dict[str, tuple[Node, int]] = {}  # nodes whose values are requested, with the expiry time
 
     def _clock_stepped(self, step: Step) -> None:
@@ -77,7 +70,11 @@ class Bridge:
             if event.kind == FORGOTTEN:
                 self.observer.forget(event.node.key)
                 self._port.keep(KEY + event.node.key, None, now)
+                self.upgrades.forget(event.node.key)
+            is_new_connection = event.kind == BORN and event.connection is not self.observer.of(event.node.key).client
             self.observer.event(event)
+            if is_new_connection:
+                self.upgrades.connected(event.node, now)
             if self._recorder is not None:
                 self._recorder.node_event(event)
             self._rebirths.event(event, now)
@@ -92,9 +89,7 @@ class Bridge:
         self._rebirths.tick(now)
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
             self._looked_at.pop(key)[0].tap = None
-        for node in [node for node, until in self._switching.items() if now >= until]:
-            del self._switching[node]
-            self.observer.upgraded(node)
+        self.upgrades.tick(now)
         if now >= self._counters_at:
             self._counters_at = now + COUNTERS_MS
             self._round = self._port.nodes()
@@ -124,6 +119,7 @@ class Bridge:
                 self._port.keep(KEY + key, self.observer.of(key).as_row(), now)
             else:
                 self._port.keep(KEY + key, self.observer.row(node), now)
+            self.upgrades.review(self.observer.of(key).facts)
         self.observer.changed.clear()
 
     def nodes(self, wanted: Callable[[str], bool] = bool) -> Iterator[NodeRow]:
@@ -220,40 +216,31 @@ class Bridge:
         self.run(now)
 
     def write(self, key: str, name: object, datatype: object, value: object, now: int) -> None:
-        """Write a value to a metric of a node, as its profile specifies. Raises BridgeError."""
-        node = self._known(key)
-        topic = f"spBv1.0/{node.group}/NCMD/{node.edge}"
-        if node.late_sequence.may_have_current_birth:
-            raise BridgeError(f"{key}: its current birth is in doubt; run forebay sparkplug rebirth first")
-        payload = write_command(node, name, datatype, value, self._port.utc_ms(now))
-        if not self._port.listens(node, topic):
-            raise BridgeError(f"{key} is not connected, or not subscribed to commands")
-        self._port.publish(topic, payload, 0, False, now)
-        self.observer.mark(node)
-        self._switching[node] = now + SWITCH_MS
+        """Write the command that switches a node to QoS 1, now and whenever the node needs it. Raises BridgeError."""
+        command = cast(NodeCommand, {"metric": name, "datatype": datatype, "value": value})  # writing checks it
+        self.upgrades.agree(self._known(key), command, now)
+        self.run(now)
+
+    def note(self, key: str, request: Mapping[str, object], now: int) -> None:
+        """Store what the owner has decided or measured: ``withdraw``, ``profile`` or ``measured``.
+
+        Raises BridgeError.
+        """
+        is_only_stored = self._port.node(key) is None and key in self.observer.nodes
+        facts = (self.observer.of(key) if is_only_stored else self.observer.refresh(self._known(key))).facts
+        if "measured" in request:
+            facts.measured = _measured(request["measured"], facts.historical)
+        if "profile" in request:
+            facts.chosen_profile = str(request["profile"])[:NAME_MAX]
+        if request.get("withdraw"):
+            self.upgrades.withdraw(facts)
+        self.observer.changed.add(key)
+        self.run(now)
 
 
-def write_command(node: Node, name: object, datatype: object, value: object, utc_ms: int) -> bytes:
-    """Build an NCMD payload: by alias if the birth gave the metric one, else by name
-    [tck-id-payloads-alias-data-cmd-requirement].
-
-    Raises BridgeError, also when the birth has no such metric.
-    """
-    if not isinstance(name, str) or not isinstance(value, (int, bool, str)):
-        raise BridgeError("expected the name of a metric and a number, boolean or string")
-    if not isinstance(datatype, str) or datatype not in DataType.__members__:
-        raise BridgeError(f"{datatype} is not a datatype: expected a name such as Int32")
-    metric = Metric(name, None, utc_ms, DataType[datatype], value)
-    births = [source.births[-1] for source in node.sources if source.kind == NBIRTH and source.births]
-    try:
-        if births:
-            born = next(
-                (defined for defined in decode(inflated(births[0].payload)).metrics if defined.name == name), None
-            )
-            if born is None:
-                raise BridgeError(f"{node.key} has no metric {name} in its birth")
-            if born.alias is not None:
-                metric.name, metric.alias = None, born.alias
-        return encode(Payload(utc_ms, [metric]))
-    except PayloadError as e:
-        raise BridgeError(f"{node.key}: {e}") from e
+def _measured(given: object, historical: int) -> Measured:
+    """Check a probe's figures, and add how many historical messages the node has sent so far. Raises BridgeError."""
+    names = Measured.__annotations__.keys() - {"historical"}
+    if not isinstance(given, dict) or not all(type(given.get(name)) in (int, type(None)) for name in names):
+        raise BridgeError(f"measured: expected whole numbers or null for {', '.join(sorted(names))}")
+    return cast(Measured, {name: given.get(name) for name in sorted(names)} | {"historical": historical})

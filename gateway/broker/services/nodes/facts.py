@@ -4,8 +4,12 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Self
 
+from gateway.common.status.sparkplug import Measured, NodeCommand
+
 DATA: Final = ("NDATA", "DDATA")
 LOSS_WINDOWS_MAX: Final = 100  # kept for each node; the oldest go first
+ATTEMPTS_MAX: Final = 3  # upgrade commands in a row that have no effect
+RAISED_MIN: Final = 5  # messages of one connection, all at QoS 1 or 2, that show a node to be set so
 
 
 @dataclass(slots=True)
@@ -46,6 +50,15 @@ class NodeFacts:
     doubts: int = 0  # times that the evidence for its current birth or sequence conflicted
     upgrade_written: list[int] = field(default_factory=list)  # data at QoS 0, 1, 2 when an upgrade had taken its time
     loss_windows: list[LossWindow] = field(default_factory=list)
+    controls: list[str] = field(default_factory=list)  # the "Node Control/" and "Node Info/" metrics of the last NBIRTH
+    qos_setting: NodeCommand | None = None  # the command for a metric of that birth that looks like a QoS setting
+    raised: list[str] = field(default_factory=list)  # those of DATA that it has published at QoS 1 or 2
+    upgrade_attempts: int = 0  # upgrade commands since the last that had an effect; above ATTEMPTS_MAX = given up
+    # What the owner has decided or measured:
+    upgrade: NodeCommand | None = None  # the command that the gateway may write
+    accepts_qos0: bool = False  # the upgrade was withdrawn, so QoS 0 is no problem
+    chosen_profile: str = ""
+    measured: Measured | None = None  # by the last probe
 
     def lost(self, window: LossWindow) -> None:
         """Record a loss window. Beyond the limit, the oldest are removed."""
@@ -70,15 +83,39 @@ class NodeFacts:
 
         It determines what is lost in an outage between the node and the gateway. None if no data has arrived yet.
         """
-        now = _lowest([_since(self.qos[name], self.since.get(name)) for name in DATA if name in self.qos])
-        return now if now is not None else _lowest([self.qos[name] for name in DATA if name in self.qos])
+        recent = self.recent_qos()
+        if recent is not None:
+            return recent
+        overall = {name: counts for name, counts in self.qos.items() if name in DATA}
+        if self.upgrade_attempts or self.accepts_qos0:
+            return _lowest(list(overall.values()))
+        return _lowest([[0, *counts[1:]] if name in self.raised else counts for name, counts in overall.items()])
+
+    def recent_qos(self) -> int | None:
+        """Return the lowest QoS of NDATA and DDATA since ``mark``; None if none has arrived since."""
+        return _lowest([self._recent(name) for name in DATA])
+
+    def _recent(self, name: str) -> list[int]:
+        return _since(self.qos.get(name, [0, 0, 0]), self.since.get(name))
+
+    def note_raised(self, messages_min: int = RAISED_MIN) -> None:
+        """Remember the kinds of data that have arrived only at QoS 1 or 2 since ``mark``."""
+        for name in DATA:
+            at_qos0, *higher = self._recent(name)
+            if not at_qos0 and sum(higher) >= messages_min and name not in self.raised:
+                self.raised.append(name)
+
+    def has_fallen(self) -> bool:
+        """Tell whether data that used to arrive at QoS 1 or 2 now arrives at QoS 0, against the owner's wish."""
+        return not self.accepts_qos0 and any(self._recent(name)[0] for name in self.raised)
 
     def as_dict(self) -> dict[str, Any]:
         """Convert to plain values, for JSON and the store."""
         values = {name: getattr(self, name) for name in self.__dataclass_fields__}  # ``asdict`` takes ten times as long
         for name in ("qos", "since"):
             values[name] = {kind: list(counts) for kind, counts in values[name].items()}
-        values["upgrade_written"] = list(self.upgrade_written)
+        for name in ("upgrade_written", "raised"):
+            values[name] = list(values[name])
         return values | {"loss_windows": [asdict(window) for window in self.loss_windows]}
 
     @classmethod

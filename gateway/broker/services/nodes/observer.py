@@ -11,12 +11,10 @@ from typing import Final, NamedTuple, cast, final
 from gateway.broker.core.model.outcomes import JOIN_MS
 from gateway.broker.core.model.session import Connection, full_connection
 from gateway.broker.core.model.sparkplug_nodes import BORN, COMMAND, DIED, LEFT, NBIRTH, TYPES, Event, Node, Source
-from gateway.broker.services.nodes.compressed_payloads import inflated
+from gateway.broker.services.nodes.birth_facts import read_birth
 from gateway.broker.services.nodes.facts import LossWindow, NodeFacts
 from gateway.common.status.sparkplug import NodeFactsRow, NodeIdentity, NodeRow, OpenLoss
 from sparkplug import state
-from sparkplug.model import PayloadError
-from sparkplug.payload import decode
 from sparkplug.scan import Scan
 
 KEY: Final = "node "  # a row is "node GROUP/EDGE"
@@ -25,12 +23,6 @@ HOST_OFFLINE: Final = "host_offline"
 _STATE_PREFIXES: Final = ("spBv1.0/STATE/", "STATE/")
 _JOINED_WINDOWS: Final = 4  # the latest, one of which a drop may extend
 _CLIENT_IDS_MAX: Final = 100
-_PROPERTIES: Final = {
-    "Properties/Hardware Make": "make",
-    "Properties/Hardware Model": "model",
-    "Properties/FW": "firmware",
-    "Properties/Firmware Version": "firmware",
-}
 
 Counts = dict[str, dict[str, list[int]]]  # device ("" = the node) -> message type -> how many at QoS 0, 1, 2
 
@@ -179,11 +171,12 @@ class Observer:
             facts.rebirths_answered = facts.rebirths_asked
         if event.source is not None and event.source.births:
             former_firmware = facts.firmware
-            _read_properties(facts, event.source.births[-1].payload)
+            read_birth(facts, event.source.births[-1].payload)
             if former_firmware and facts.firmware != former_firmware:
                 self._forget_evidence(event.node)
         if fresh:
-            self.mark(event.node)
+            self.refresh(event.node).facts.note_raised()
+            facts.mark()
         self.changed.add(event.node.key)
 
     def _forget_evidence(self, node: Node) -> None:
@@ -369,16 +362,3 @@ def _uses_qos_0(facts: NodeFacts) -> bool:
 
 def _total(node: Node) -> int:
     return sum(source.qos0 + source.qos1 + source.qos2 for source in node.sources)
-
-
-def _read_properties(facts: NodeFacts, payload: bytes) -> None:
-    """Read make, model and firmware from a birth, without decoding its other metrics."""
-    try:
-        payload = inflated(payload)
-        metrics = decode(payload).metrics if b"Properties/" in payload else []
-    except PayloadError:
-        return
-    for metric in metrics:
-        name = _PROPERTIES.get(metric.name or "")
-        if name is not None and isinstance(metric.value, str):
-            setattr(facts, name, metric.value)

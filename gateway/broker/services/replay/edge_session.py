@@ -1,9 +1,12 @@
 """Run one upstream connection of one edge node, with its own will and bdSeq.
 
 ``Upstream`` creates it, and calls ``serve`` and ``tick``. It subscribes to commands before the NBIRTH, and starts only
-when this connection has seen the host online. Data is sent at QoS 0 and confirmed by a ping, one at a time, since the
-node remembers only one offset for it. Unless the final ping was answered, the end of the connection rewinds the node,
-so that its next session repeats what may be lost.
+when this connection has seen the host online. If the host does not retain its STATE, the view of the control
+connection counts instead.
+
+Data is sent at QoS 0 and confirmed by a ping, one at a time, since the node remembers only one offset for it. Unless
+the final ping was answered, the end of the connection rewinds the node, so that its next session repeats what may be
+lost.
 """
 
 import asyncio
@@ -24,6 +27,7 @@ from sparkplug._republish.device_names import own_device
 
 CONFIRM_MS: Final = 1000  # interval between confirmations of live data
 BUFFER_BYTES_MAX: Final = 262_144  # unsent; beyond it, live data becomes backlog
+STATE_WAIT_MS: Final = 3000  # after subscribing, for a retained STATE
 STORE_WAIT_S: Final = 2.0  # longest wait for the bdSeq to be stored
 
 
@@ -61,6 +65,7 @@ class EdgeSession:
         self._upstream = upstream
         self._host = view_of(upstream.sparkplug)  # the STATE as this connection has seen it
         self._subscribed = False
+        self._subscribed_at = 0
         self._started = False  # the node's Sparkplug session has begun on this connection
         self._is_finishing = False  # the session has ended in order, and waits for the last confirmation
         self._awaits_confirmation = False  # a ping for a confirmation is unanswered
@@ -102,6 +107,8 @@ class EdgeSession:
             if self._upstream.context.turn.now() - link.pinged_at >= self._upstream.ping_ms(link):
                 link.ping()
             link.check()
+            if self._host.state is None and self._upstream.context.turn.now() - self._subscribed_at >= STATE_WAIT_MS:
+                self._host.state = self._upstream.watch.host.state
 
     def close(self, host_lost: bool) -> None:
         """Publish the node's death and disconnect.
@@ -153,7 +160,7 @@ class EdgeSession:
         for name in refused:
             text = f"uplink {upstream.row.name}: the subscription to {name} is refused, so its commands cannot arrive"
             upstream.context.log.noise(f"commands {upstream.row.name}", text, "warning")
-        self._subscribed = True
+        self._subscribed, self._subscribed_at = True, upstream.context.turn.now()
 
     def _request_confirmation(self) -> None:
         """Ping the broker. Its answer confirms all that was sent before."""

@@ -77,3 +77,20 @@ class Forecast:
         if now - began < SPAN_MS_MIN or backlog >= before:
             return None
         return -(-backlog * (now - began) // (1000 * (before - backlog)))
+
+
+@final
+class StallWatch:
+    """Measures for how long a backlog has not moved, although the host could receive it. Times are monotonic ms."""
+
+    def __init__(self) -> None:
+        self._position: object = None
+        self._moved_at = 0
+
+    def note(self, position: object, now: int) -> None:
+        """``position`` changes with any progress. It is None while there is no backlog, or no host."""
+        if position != self._position:
+            self._position, self._moved_at = position, now
+
+    def seconds(self, now: int) -> int:
+        return 0 if self._position is None else (now - self._moved_at) // 1000

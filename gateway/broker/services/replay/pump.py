@@ -27,7 +27,7 @@ from gateway.broker.services.base import Context
 from gateway.broker.services.nodes.filters import node_filters
 from gateway.broker.services.nodes.next_birth import with_next_birth
 from gateway.broker.services.replay.checkpoint import INTERVAL_MS, Checkpoints
-from gateway.broker.services.replay.progress import Forecast, Progress
+from gateway.broker.services.replay.progress import Forecast, Progress, StallWatch
 from gateway.broker.services.replay.rate_limit import RateLimit
 from gateway.broker.services.stream import Batch
 from gateway.broker.services.worker import Worker
@@ -112,6 +112,7 @@ class Pump(Worker):
         self.destination: Destination | None = None
         self._rate_limit = RateLimit(0, 0)
         self._forecast = Forecast()
+        self._stall = StallWatch()
         self._missed_births: deque[Record] = deque()  # stored births that the stream may have lost
         self._checked_lost: int | None = None  # the count of lost messages at the last check for lost births
         self._stored_at = context.turn.now()  # when the store last worked
@@ -204,6 +205,7 @@ class Pump(Worker):
             "history_age_s": max(self.context.utc() - self._history_at, 0) // 1000
             if sending and self._history_at
             else 0,
+            "stalled_s": self._stall.seconds(turn.now()),
             "queued": queued,
             "dropped": max(self._port.lost(self.stream.name), 0),
             "sent_live": self.replay.sent_live,
@@ -429,8 +431,15 @@ class Pump(Worker):
             self.destination.tick()
         self.replay.touched.update(self.replay.nodes.values())
         self._count_backlog(now)
+        self._stall.note(self._backlog_position(), now)
         self.checkpoints.tick(now)
         self.stream.release(min(self.replay.floor(), self.checkpoints.head))
+
+    def _backlog_position(self) -> tuple[int, int] | None:
+        """Return how far the backlog has come, if there is one that the host could receive."""
+        nodes = self.replay.nodes.values()
+        behind = [node.progress.sent_offset for node in nodes if node.progress.sent_offset < node.backlog_end]
+        return (min(behind), self.replay.sent_history) if behind and self._available() else None
 
     def _source_lost(self, node: NodeReplay, now: int, utc: int, has_disconnected: bool) -> None:
         """Treat a node as dead without an NDEATH. ``has_disconnected`` is False if the cause is the failing store."""

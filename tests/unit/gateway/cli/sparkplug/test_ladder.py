@@ -66,7 +66,7 @@ def test_guarantee_level_follows_the_observed_traffic(forebay: Forebay, edge: Wi
     assert (row["advice"][0]["to"], row["advice"][0]["text"]) == ("device", "Set QoS to 1.")
     assert forebay("sparkplug", "ladder", *folder).out.splitlines()[1].split()[:2] == ["g/e", "ingest"]
     shown = forebay("sparkplug", "ladder", "g/e", *folder).out
-    assert "may still be lost" in shown
+    assert "If its link fails" in shown
     assert "Set QoS to 1." in shown
     assert "forebay sparkplug probe g/e" in shown
     assert forebay("sparkplug", "ladder", "g/none", *folder).code == 1
@@ -108,7 +108,7 @@ def test_qos_upgrade_is_sent_to_the_device_and_observed_in_its_traffic(
     assert out.splitlines() == [
         "g/e: write 1 to its metric QoS",
         "g/e: all 4 messages arrived at QoS 1 or 2",
-        "g/e: to test retransmission, run: forebay sparkplug probe g/e",
+        "g/e: to test whether it keeps its data while offline, run: forebay sparkplug probe g/e",
     ]
     (row,) = json.loads(forebay("sparkplug", "ladder", "--data-dir", str(data_dir), "--json").out)
     assert row["why"][0] == "data arrives at QoS 1, but no retransmission was observed"

@@ -85,7 +85,7 @@ def test_probe_does_nothing_without_confirmation(
         code, out, err = forebay("sparkplug", "probe", "plant/press", *data, stdin=b"n\n")
         assert code == 1
         assert "plant/press: client press-1 from 127.0.0.1:" in err
-        assert "will be disconnected several times" in err
+        assert "at most 10 min. It disconnects the node up to 4 times" in err
         assert out == "plant/press: unknown, confidence none\n  ended early: declined by the user\n"
         press.ping()
     assert list(tmp_path.glob("*.toml")) == []

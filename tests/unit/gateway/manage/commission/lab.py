@@ -259,6 +259,6 @@ class Lab:
                 else:
                     self.asked.append(output)
                     yes = answer(output)
-                    if yes and output.by_hand:
+                    if yes and "Power-cycle" in output.text:
                         self.device.restart(self.now)
                     self.probe.answer(yes)

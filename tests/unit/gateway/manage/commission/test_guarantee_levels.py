@@ -64,9 +64,9 @@ def test_retransmission_seen_in_a_probe_gives_the_device_guarantee_level(verdict
     assert "overflows the device's buffer" in standing.remains
 
 
-def test_retransmission_seen_in_traffic_gives_the_device_guarantee_level() -> None:
+def test_retransmission_seen_in_traffic_is_no_proof_of_a_buffer() -> None:
     standing = stand(None, facts(1, resends=2), None)
-    assert (standing.step, standing.verdict, standing.source) == (Step.DEVICE, "qos1_ram", "wire")
+    assert (standing.step, standing.verdict, standing.remains) == (Step.INGEST, "unknown", "all data produced offline")
 
 
 def test_qos_1_without_an_observed_retransmission_does_not_raise_the_level() -> None:
@@ -106,7 +106,7 @@ def test_native_store_and_forward_counts_only_once_observed() -> None:
     seen = stand(profile("qos0_native_sf", native=native), facts(0, historical=9, keep_alive_s=30), None)
     assert (seen.step, seen.source) == (Step.NATIVE, "wire")
     assert Step.NATIVE not in steps(seen)
-    assert "45 s (1.5 x keep alive) of data" in seen.remains
+    assert "about 45 s if it watches its keep alive" in seen.remains
     probed = stand(None, facts(0), Probed("qos0_native_sf", "2026-11-30"))
     assert (probed.step, probed.source) == (Step.NATIVE, "probe")
     covered = profile(native={**native, "covers_keep_alive": True, "store": "disk"})
@@ -187,8 +187,8 @@ def test_an_upgrade_that_had_no_effect_is_not_advised_again() -> None:
     ("seen", "probed", "expected"),
     [
         (facts(1), "qos0_lossy", (Step.INGEST, "unknown", "nothing")),
-        (facts(1, resends=1), "qos0_lossy", (Step.DEVICE, "qos1_ram", "wire")),
-        (facts(1, resends=1), "unknown", (Step.DEVICE, "qos1_ram", "wire")),
+        (facts(1, resends=1), "qos0_lossy", (Step.INGEST, "unknown", "nothing")),
+        (facts(1, resends=1), "unknown", (Step.INGEST, "qos0_lossy", "profile")),
         (facts(0, resends=1), "unknown", (Step.INGEST, "qos0_lossy", "profile")),
         (facts(1, historical=1), "qos1_no_retry", (Step.NATIVE, "qos1_no_retry", "probe")),
         (facts(1, firmware="2.0"), "qos1_ram", (Step.DEVICE, "qos1_ram", "probe")),

@@ -5,8 +5,9 @@ from typing import Any
 
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.manage.commission.guarantee_levels import Probed, Step
-from gateway.manage.commission.node_level import known, standing
+from gateway.manage.commission.node_level import known
 from gateway.manage.commission.profiles import Native, Ncmd, Profile, Upgrade, parse
+from gateway.manage.commission.protection import protection_of
 
 
 def profile(name: str, match: dict[str, Any], method: str = "documentation", verdict: str = "unknown") -> Profile:
@@ -38,26 +39,26 @@ FACTS = NodeFacts("plant/press", make="Acme", qos={"NDATA": [0, 5, 0]})
 
 def test_advice_comes_from_the_family_profile_and_the_level_from_the_probe() -> None:
     assert known([FAMILY, PROBED], FACTS) == (FAMILY, Probed("qos1_ram", "2026-11-30", "1.0"))
-    name, stands = standing([FAMILY, PROBED], FACTS)
-    assert (name, stands.step, stands.source) == ("acme-press", Step.DEVICE, "probe")
+    found = protection_of([FAMILY, PROBED], FACTS)
+    assert (found.profile_name, found.level.step, found.level.source) == ("acme-press", Step.DEVICE, "probe")
 
 
 def test_node_is_rated_from_only_a_profile_or_only_a_probe_result() -> None:
     assert known([PROBED], FACTS)[0] is PROBED
     assert known([FAMILY], FACTS) == (FAMILY, None)
     assert known([], FACTS) == (None, None)
-    assert standing([], FACTS)[0] == ""
+    assert protection_of([], FACTS).profile_name == ""
 
 
 def test_a_probe_of_another_node_does_not_count() -> None:
     other = profile("plant-lathe", {"topic": ["plant/lathe"], "make": ["acme"]}, "probe", "qos1_ram")
     assert known([other], FACTS) == (other, None)
-    assert standing([other], FACTS)[1].step is Step.INGEST
+    assert protection_of([other], FACTS).level.step is Step.INGEST
 
 
 def test_advice_includes_the_host_id_of_the_gateway() -> None:
     stores = dataclasses.replace(FAMILY, native=Native(available=True, trigger=("primary_host",), how="Switch it on."))
-    advice = standing([stores], FACTS, "gateway-1")[1].advice
+    advice = protection_of([stores], FACTS, "gateway-1").level.advice
     assert "Switch it on. The gateway's id is gateway-1." in [one.text for one in advice]
 
 

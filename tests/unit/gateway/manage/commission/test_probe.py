@@ -4,9 +4,10 @@ import dataclasses
 
 import pytest
 
-from gateway.manage.commission.probe import STEPS, ConnectionAction, Probe, Question
+from gateway.manage.commission.probe import ConnectionAction, Probe, Question
 from gateway.manage.commission.probe_events import Connected, Message
-from gateway.manage.commission.probe_verdict import ProbeVerdict, judge
+from gateway.manage.commission.probe_plan import STEPS, limit_ms, offline_ms
+from gateway.manage.commission.probe_verdict import ProbeVerdict, figures, judge
 from tests.unit.gateway.manage.commission.lab import SHORT, Device, Lab, Policy
 
 NATIVE = Policy(qos=0, historical=True)
@@ -59,8 +60,8 @@ def test_probe_does_nothing_without_confirmation() -> None:
 
 
 def test_reboot_step_is_skipped_if_the_user_declines_it() -> None:
-    lab = Lab(Policy(queue="disk"), answer=lambda question: not question.by_hand)
-    assert [question.by_hand for question in lab.asked] == [False, True]
+    lab = Lab(Policy(queue="disk"), answer=lambda question: not question.is_extra)
+    assert [question.is_extra for question in lab.asked] == [False, True]
     assert lab.probe.findings.reboot is None
     assert lab.probe.findings.skipped == {"reboot": "the device was not restarted"}
     assert judged(lab).verdict == "qos1_ram"
@@ -89,12 +90,36 @@ def test_no_acknowledgement_is_withheld_at_qos_0() -> None:
     assert "acknowledge" in lab.probe.findings.skipped
 
 
-def test_the_outage_is_longer_than_one_and_a_half_keep_alives() -> None:
-    plan = dataclasses.replace(SHORT, steps=("outage",))
-    for keep_alive_s, least in ((2, 5_000), (10, 16_000)):
-        outage = Lab(Policy(keep_alive_s=keep_alive_s), plan).probe.findings.outage
-        assert outage is not None
-        assert least <= outage.away_ms < least + 1_000
+@pytest.mark.parametrize(
+    "policy",
+    [Policy(), LOSSY, dataclasses.replace(NATIVE, notices=False, keep_alive_s=60), Policy(interval_ms=3000)],
+    ids=str,
+)
+def test_probe_keeps_to_what_it_has_announced(policy: Policy) -> None:
+    lab = Lab(policy, answer=lambda question: not question.is_extra)
+    found, at_risk_ms = lab.probe.findings, offline_ms(SHORT, policy.keep_alive_s)
+    assert f"loses up to {at_risk_ms // 1000} s of data" in lab.asked[0].text
+    away_ms = sum(outage.away_ms for outage in (found.outage, found.half_open) if outage is not None)
+    assert away_ms <= at_risk_ms + 2_000  # two reconnects
+    assert lab.now <= limit_ms(SHORT, policy.keep_alive_s) + 1_000
+
+
+def test_probe_ends_at_its_time_limit_and_removes_its_faults() -> None:
+    plan = dataclasses.replace(SHORT, samples_ms=1_000, reconnect_ms=2_000, steps=("acknowledge", "outage"))
+    probe = Probe("plant/press", plan, 0)
+    probe.tick(0)
+    probe.answer(True)
+    probe.tick(0)
+    probe.tick(limit_ms(plan, 0))
+    assert (probe.done, probe.findings.failed) == (True, "it reached its time limit")
+    assert probe.take()[-3:] == [ConnectionAction(action) for action in ("revive", "admit", "release")]
+
+
+def test_node_without_a_buffer_is_spared_the_dead_link_and_its_loss_is_that_of_the_outage() -> None:
+    lab = Lab(LOSSY, answer=lambda question: not question.is_extra)
+    measured = figures(lab.probe.findings)
+    assert "deaden" not in lab.done
+    assert 24 <= measured["lost"] == measured["made"] <= 30
 
 
 def test_probe_records_whether_the_device_detects_a_dead_link() -> None:
@@ -106,7 +131,7 @@ def test_probe_records_whether_the_device_detects_a_dead_link() -> None:
     assert found.half_open is not None and (found.half_open.missing or 0) > 10
     lab = Lab(Policy(notices=False), plan)
     assert lab.probe.findings.noticed_ms is None
-    assert "did not detect" in lab.probe.findings.skipped["half_open"]
+    assert figures(lab.probe.findings)["unnoticed_s"] == offline_ms(plan, 2) // 1000
     assert lab.device.up
 
 
@@ -122,7 +147,7 @@ def test_overflow_step_measures_buffer_size_and_drop_policy(drops: str) -> None:
 
 
 def test_overflow_step_needs_its_own_confirmation() -> None:
-    lab = Lab(Policy(), dataclasses.replace(SHORT, steps=STEPS), answer=lambda question: "buffer" not in question.text)
+    lab = Lab(Policy(), dataclasses.replace(SHORT, steps=STEPS), answer=lambda question: "measure its buffer" not in question.text)
     assert lab.probe.findings.overflow is None
     assert lab.probe.findings.skipped["overflow"] == "declined by the user"
 

@@ -430,6 +430,8 @@ CASES = {
     "drain_slow": scene(session={"drain_rate": 1, "rate": 2.0}),
     "sparkplug_host_unbuffered": sparkplug_host_unbuffered,
     "replay_error": snapshot(replays=(REPLAY | {"error": "its ACL denies a node"},)),
+    "replay_stalled": status(replays=[REPLAY | {"state": "replaying", "session": "$sparkplug/host", "stalled_s": 60}]),
+    "node_qos_lowered": status(sparkplug_qos={"nodes": 1, "at_qos1": 0, "upgraded": 1, "lowered": ["Plant/press"]}),
     "session_expiry": scene(session={"expiry_s": 60}),
     "session_expiry_capped": scene(
         session={"expiry_s": 60}, collector=V5 | {"expiry_s": 10**6}, gateway={"max_session_expiry_s": 60}

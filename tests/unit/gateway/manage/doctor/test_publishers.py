@@ -53,16 +53,20 @@ def test_node_guarantee_level_is_reported() -> None:
         "node": "g/n",
         "client_id": "n1",
         "step": "ingest",
-        "remains": "up to 45 s",
-        "why": (),
-        "advice": ["run a probe"],
+        "data_qos": 0,
+        "answer": "It may lose 45 s.",
+        "next_step": "run a probe",
+        "is_measured": True,
     }
     found = only(scene(route=route, nodes=(node,)))
-    assert (found.why, found.setting) == ("may still be lost: up to 45 s", "run a probe")
+    assert (found.why, found.setting) == ("It may lose 45 s.", "run a probe")
     stores = only(scene(route=route, nodes=({**node, "step": "native"},)))
     assert stores.loses == ()
     other = only(scene(route=route, nodes=({**node, "node": "g/other"},)))
     assert "ladder" in other.setting
+    at_qos1 = only(scene(route=route | {"qos": (1,)}, nodes=({**node, "data_qos": 1},)))
+    assert (at_qos1.code, at_qos1.severity, at_qos1.why) == ("sparkplug_unbuffered", "warning", "It may lose 45 s.")
+    assert at_qos1.loses
 
 
 @pytest.mark.parametrize(
@@ -165,7 +169,7 @@ def test_denial_is_an_error_if_a_recent_device_loses_all_its_data(publisher, top
         {"publisher": {"connected": False, "keep_alive_s": 0}},
         {
             "route": {"topic": NDATA, "qos": (0, 1), "sparkplug": True},
-            "nodes": [{"node": "g/n", "client_id": "plc", "data_qos": 1}],
+            "nodes": [{"node": "g/n", "client_id": "plc", "data_qos": 1, "step": "device"}],
         },
         {
             "route": {"topic": NDATA, "sparkplug": True},

@@ -11,7 +11,7 @@ from gateway.manage.doctor import sparkplug_flows
 from tests.support.sparkplug.replay_rig import status_row
 from tests.unit.gateway.manage.doctor.scene import HISTORIAN, PLC, case, codes, only, report, scene
 
-NODE = {"node": "g/n", "client_id": PLC, "step": "ingest", "remains": "", "why": (), "advice": []}
+NODE = {"node": "g/n", "client_id": PLC, "step": "ingest", "data_qos": 0, "answer": "", "next_step": ""}
 
 
 def test_edge_node_with_a_clean_session_gives_no_finding() -> None:

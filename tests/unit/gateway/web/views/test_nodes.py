@@ -28,7 +28,7 @@ def test_node_shows_loss_risk_and_connection_facts() -> None:
     found = nodes.node(row(), {}, "", NodeValues("presses/p7"))
     assert found["verdict"] in nodes.VERDICTS.values()
     assert found["step"] in nodes.STEPS.values()
-    assert found["remains"]
+    assert found["answer"].startswith("If its link fails")
     assert (found["version"], found["clean"], found["keep_alive"], found["qos"]) == ("MQTT 3.1.1", "clean", "30 s", "1")
     (window,) = found["windows"]
     assert window["why"] == "connection lost"

@@ -6,7 +6,7 @@ It can write only existing metrics.
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import NBIRTH, Birth, Node, Source
-from gateway.broker.services.nodes.bridge import BridgeError, write_command
+from gateway.broker.services.nodes.qos_upgrades import BridgeError, write_command
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric
 from sparkplug.payload import decode

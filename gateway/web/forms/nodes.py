@@ -1,0 +1,109 @@
+"""The forms of a Sparkplug node: upgrade its QoS, withdraw that, probe it, and choose its profile."""
+
+import json
+from typing import Final
+
+from gateway.manage.operations import nodes, probe_runs, profiles
+from gateway.web.callers import HttpError
+from gateway.web.forms.fields import CHOICE, Field
+from gateway.web.forms.form import Content, Form, Job, Link, Note, link
+from gateway.web.render import Values
+
+
+def _node(job: Job) -> Values:
+    return {"node": job.name}
+
+
+def _to_node(job: Job) -> Link:
+    return link("Show the node", "/node", id=job.name)
+
+
+async def _back(job: Job, _: object) -> Content:
+    return Content(links=[_to_node(job)])
+
+
+async def _command(job: Job) -> Content:
+    planned = await job.run(nodes.upgrade, node=job.name, dry_run=True)
+    if (command := planned["command"]) is None:
+        raise HttpError(409, f"{job.name}: {planned['why']}")
+    text = (
+        f"The gateway writes {json.dumps(command['value'])} to the node's metric {command['metric']}: now, and again "
+        "whenever the device has forgotten it. You can withdraw this on the node's page."
+    )
+    return Content([Note(text)])
+
+
+async def _announcement(job: Job) -> Content:
+    return Content([Note((await job.run(probe_runs.start, node=job.name, dry_run=True))["announcement"], bad=True)])
+
+
+async def _products(job: Job) -> Content:
+    (row,) = await job.run(nodes.ladder, node=job.name)
+    listed = [profile for profile in await job.run(profiles.list_) if not profile["title"].endswith(", as probed")]
+    options = sorted(((profile["name"], profile["title"]) for profile in listed), key=lambda option: option[1].lower())
+    chosen = row["suggested_profile"] or row["profile"]
+    return Content(values={"profile": chosen}, options={"profile": (("", "Recognize it by its birth"), *options)})
+
+
+FORMS: Final = (
+    Form(
+        path="/node/upgrade",
+        title="Upgrade {name} to QoS 1?",
+        lead="At QoS 1, the device keeps each message until the gateway has stored it.",
+        back="/sparkplug",
+        operation=nodes.upgrade,
+        load=_command,
+        arguments=_node,
+        button="Upgrade the node",
+        done="The command was sent to {name}. The node's page shows whether its data arrives at QoS 1.",
+        result=_back,
+    ),
+    Form(
+        path="/node/withdraw",
+        title="Accept QoS 0 from {name}?",
+        lead="The gateway then writes nothing more to the device, which keeps its present setting.",
+        back="/sparkplug",
+        operation=nodes.withdraw,
+        arguments=_node,
+        button="Accept QoS 0",
+        done="The gateway no longer keeps {name} at QoS 1.",
+        result=_back,
+    ),
+    Form(
+        path="/node/probe",
+        title="Test what {name} loses?",
+        lead="A probe interrupts the node's connection on purpose, and counts the values that never arrive.",
+        back="/sparkplug",
+        operation=probe_runs.start,
+        load=_announcement,
+        arguments=_node,
+        destroys=True,
+        button="Start the probe",
+        done="The probe of {name} has started. The node's page shows its progress and its result.",
+        result=_back,
+    ),
+    Form(
+        path="/node/probe/stop",
+        title="Stop the probe of {name}?",
+        lead="The node can then connect again at once.",
+        back="/sparkplug",
+        operation=probe_runs.stop,
+        arguments=_node,
+        button="Stop the probe",
+        done="The probe of {name} is stopped.",
+        result=_back,
+    ),
+    Form(
+        path="/node/profile",
+        title="Which product is {name}?",
+        lead="The node's page then shows that product's advice, such as how to turn on its own buffer.",
+        back="/sparkplug",
+        operation=profiles.use,
+        load=_products,
+        fields=(Field("profile", "Product", CHOICE),),
+        arguments=lambda job: _node(job) | {"profile": job.given["profile"] or ""},
+        button="Use this profile",
+        done="The profile of {name} is saved.",
+        result=_back,
+    ),
+)
