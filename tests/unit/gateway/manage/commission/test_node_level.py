@@ -1,36 +1,13 @@
 """The choice of profile and probe result for a node."""
 
 import dataclasses
-from typing import Any
 
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.manage.commission.guarantee_levels import Probed, Step
 from gateway.manage.commission.node_level import known
-from gateway.manage.commission.profiles import Native, Ncmd, Profile, Upgrade, parse
+from gateway.manage.commission.profiles import Native, Ncmd, Upgrade
 from gateway.manage.commission.protection import protection_of
-
-
-def profile(name: str, match: dict[str, Any], method: str = "documentation", verdict: str = "unknown") -> Profile:
-    return parse(
-        {
-            "name": name,
-            "title": name,
-            "identity": {"vendor": "Acme", "model": "Press", "firmware": "any"},
-            "match": match,
-            "evidence": {
-                "date": "2026-11-30",
-                "method": method,
-                "verdict": verdict,
-                "confidence": "high",
-                "source": [],
-                "expires_on_firmware_change": True,
-                "fallback": "ingest",
-                "firmware_seen": "1.0",
-            },
-            "upgrade": {"possible": True, "text": "Set QoS to 1."},
-        }
-    )
-
+from tests.unit.gateway.manage.commission.made_profiles import profile
 
 FAMILY = profile("acme-press", {"make": ["acme"]})
 PROBED = profile("plant-press", {"topic": ["plant/press"]}, "probe", "qos1_ram")

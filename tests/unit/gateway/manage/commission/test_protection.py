@@ -5,7 +5,7 @@ import pytest
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.manage.commission.profiles import load
 from gateway.manage.commission.protection import protection_of
-from tests.unit.gateway.manage.commission.test_node_level import profile
+from tests.unit.gateway.manage.commission.made_profiles import profile
 
 BUILT_IN = list(load()[0].values())
 SETTING = {"metric": "Node Control/QoS", "datatype": "Int32", "value": 1}

@@ -1,12 +1,11 @@
 """The Sparkplug bridge: stored rows, restarts, reports and requests."""
 
 import base64
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
-from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY, NODES_MAX
+from gateway.broker.core.model.sparkplug_nodes import NODES_MAX
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes import bridge as module
 from gateway.broker.services.nodes.bridge import COUNTERS_MS, LOOKING_MS, Bridge
@@ -17,41 +16,11 @@ from gateway.common.settings.table import Settings
 from sparkplug.payload import decode
 from tests.support.core.core_rig import connect, core_of
 from tests.support.sparkplug import spb_bytes
-from tests.support.sparkplug.memory_plant import TOPIC, SparkplugRig, T, late
+from tests.support.sparkplug.memory_plant import TOPIC, T, late
 from tests.support.sparkplug.spb_bytes import data, metric, nbirth, payload
+from tests.unit.gateway.broker.services.nodes.bridged import Bridged
 
 REBIRTH = metric("Node Control/Rebirth", 0, datatype=11)
-
-
-class Bridged(SparkplugRig):
-    """A broker with a bridge that is driven as in the gateway."""
-
-    def __init__(self, **limits: Any) -> None:
-        super().__init__(**limits)
-        self.bridge = self.made()
-
-    def made(self) -> Bridge:
-        alive = self.broker.store.meta.get(ALIVE_KEY, 0)
-        assert isinstance(alive, int)
-        bridge = Bridge(self.broker.router.port(BridgePort), list(self.broker.store.bridge.items()), alive)
-        bridge.configure(Settings(), self.broker.now)
-        return bridge
-
-    def pass_on(self, seconds: float = 0) -> None:
-        for _ in range(max(1, round(seconds))):
-            self.bridge.tick(self.broker.now)
-            self.broker.pump()
-            self.broker.advance(1000 if seconds else 0)
-        self.bridge.run(self.broker.now)
-
-    def restart(self) -> None:
-        self.broker.crash()
-        self.bridge = self.made()
-        self.collector = connect(self.broker, "collector")
-        self.collector.take_all()
-
-    def rows(self) -> list[str]:
-        return sorted(key for key in self.broker.store.bridge if key.startswith("node "))
 
 
 def test_node_information_is_stored_soon_after_a_change() -> None:

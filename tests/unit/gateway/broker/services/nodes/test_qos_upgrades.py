@@ -6,7 +6,7 @@ from gateway.broker.services.nodes.facts import ATTEMPTS_MAX
 from gateway.broker.services.nodes.qos_upgrades import BridgeError
 from tests.support.sparkplug.memory_plant import TOPIC, T
 from tests.support.sparkplug.spb_bytes import data, metric, nbirth
-from tests.unit.gateway.broker.services.nodes.test_bridge import Bridged
+from tests.unit.gateway.broker.services.nodes.bridged import Bridged
 
 SETTING = "Node Control/QoS"
 
@@ -22,7 +22,9 @@ class Plant(Bridged):
     def boot(self, qos=0):
         self.qos, self.seq, self.time = qos, 0, self.time + 1000
         self.come(0).subscribe(TOPIC.format("NCMD"))
-        self.edge.put(TOPIC.format("NBIRTH"), nbirth(0, 0, self.time, metric("Node Control/Mode", 0), metric(SETTING, qos)), 0)
+        self.edge.put(
+            TOPIC.format("NBIRTH"), nbirth(0, 0, self.time, metric("Node Control/Mode", 0), metric(SETTING, qos)), 0
+        )
         self.pass_on()
 
     def run(self, seconds, sends=True):
