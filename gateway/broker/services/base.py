@@ -69,6 +69,8 @@ class Context:
     request_rebirth: Callable[[str], None] = lambda node: None  # asks a local GROUP/NODE, within the rate limit
     # the same, but only once, for what the node's births lack; each is given with the offset of its message
     request_definitions: Callable[[str, Mapping[str, int]], None] = lambda node, undefined: None
+    # the topics and payloads of a node's births with its current values, if a Sparkplug replay knows them
+    current_births: Callable[[str], list[tuple[str, bytes]]] = lambda node: []
     broker_status: Callable[[], Status] = field(init=False)  # without the totals over all sessions
     expects_rollback: Callable[[], bool] = lambda: False  # an earlier release may yet open the store
     service: Callable[[str], "Service"] = field(init=False)  # loads it if that is needed

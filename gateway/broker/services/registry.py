@@ -108,6 +108,12 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         in_status=False,
     ),
     Registration(
+        "new destinations",
+        "gateway.broker.services.resend.new_destinations:NewDestinations",
+        lambda settings: settings.output or settings.uplink or settings.collector,
+        in_status=False,
+    ),
+    Registration(
         "ties",
         "gateway.broker.services.tie_snapshots:TieSnapshots",
         lambda settings: settings.output or settings.uplink or any(rule.exact_times for rule in settings.collector),
