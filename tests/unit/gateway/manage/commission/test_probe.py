@@ -147,7 +147,11 @@ def test_overflow_step_measures_buffer_size_and_drop_policy(drops: str) -> None:
 
 
 def test_overflow_step_needs_its_own_confirmation() -> None:
-    lab = Lab(Policy(), dataclasses.replace(SHORT, steps=STEPS), answer=lambda question: "measure its buffer" not in question.text)
+    lab = Lab(
+        Policy(),
+        dataclasses.replace(SHORT, steps=STEPS),
+        answer=lambda question: "measure its buffer" not in question.text,
+    )
     assert lab.probe.findings.overflow is None
     assert lab.probe.findings.skipped["overflow"] == "declined by the user"
 
