@@ -5,18 +5,18 @@ from typing import Annotated
 
 import typer
 
-from gateway.broker.services.report.sources import topics_text
+from gateway.broker.services.report.sources import node_of, topics_text
 from gateway.cli.common.command import Invocation, command, with_options
 from gateway.cli.common.key_options import Keys, key_options, without_empty
 from gateway.cli.common.target import for_target
 from gateway.cli.common.terminal import YesOption, confirm, shown, stdout, table, time_of
 from gateway.cli.common.value_options import with_value_options
 from gateway.cli.monitor.source_tables import detail_rows, refusal_table, source_table
-from gateway.common.errors import RefusedError, UsageError
+from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.settings.groups.source import FIELDS, SILENCE
 from gateway.common.settings.groups.values import Given
 from gateway.common.status.sources import SourceOverview
-from gateway.manage.operations import source_changes, sources
+from gateway.manage.operations import nodes, source_changes, sources
 from gateway.manage.source_directory import find_source
 
 app = typer.Typer(help="List, watch, rename and retire the machines that send data.", no_args_is_help=True)
@@ -81,8 +81,21 @@ def list_sources(
         stdout().print(source_table(everything["sources"], {row["name"]: _silence(row) for row in found["sources"]}))
     else:
         typer.echo(for_target("No source is known; forebay device add and forebay input add create one."))
+    if answers := _node_answers(cli, everything):
+        stdout().print("", table(("Sparkplug node", "loss", "next"), answers))
     if everything["refusals"]:
         stdout().print("", refusal_table(everything["refusals"]))
+
+
+def _node_answers(cli: Invocation, everything: SourceOverview) -> list[tuple[str, str, str]]:
+    """Return what each Sparkplug node loses if its link fails, and the next step."""
+    if not any(node_of(topic) for source in everything["sources"] for topic in source["topics"]):
+        return []
+    try:
+        rows = cli.call(nodes.ladder)
+    except (NoBrokerError, RefusedError):  # it is stopped, or its bridge is off
+        return []
+    return [(row["node"], row["answer"], for_target(row["next_step"])) for row in rows if "answer" in row]
 
 
 def overview_or_none(cli: Invocation) -> SourceOverview | None:

@@ -17,6 +17,10 @@ WITHOUT_MQTT5: Final = ("telegraf", "ignition", "redpanda")
 CA_COMMAND: Final = "forebay cert ca ca.crt"
 NEEDS_CA: Final = "needs_ca"  # the code of the line that tells how to get the CA certificate
 _SYSTEM_TOPICS: Final = ("$SYS/", "$share/")
+_NO_SPARKPLUG_IN: Final = (
+    "The sparkplug in node cannot use this login: it always has a will and a clean session.",
+    "To get Sparkplug with metric names in an mqtt in node, add the collector with --values.",
+)
 _FACTRY_GENERIC: Final = "generic collector (mqtt-generic)"
 
 
@@ -296,6 +300,7 @@ def _node_red(wanted: CollectorSpec, password: str) -> list[str]:
         "  Auto-unsubscribe   unticked: a redeploy would unsubscribe and drop queued messages",
         f"mqtt in nodes: topics {', '.join(wanted.topics)}; QoS 1",
         *([] if wanted.stamp.place == OFF else ["The function node below puts each value's time into msg.timestamp."]),
+        *(_NO_SPARKPLUG_IN if any(map(is_sparkplug, wanted.topics)) and wanted.values is None else ()),
         *_trust(wanted),
         *_acknowledges_early("Node-RED", wanted),
         "",

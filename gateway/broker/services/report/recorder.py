@@ -165,6 +165,7 @@ class Recorder:
         elif event.kind in (BORN, FORGOTTEN) and source in offline:
             cause, since = offline.pop(source)
             self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, event.at or self._ledger.utc())
+            self._ledger.store_soon()  # with the node's birth, so that a crash cannot hide it
 
     def node_away(self, node: str, since: int) -> None:
         """Note a node that was connected when the previous run ended."""

@@ -1001,3 +1001,15 @@ def test_no_more_sessions_are_ignored_than_the_limit_until_one_counts_again(monk
         site.collector(name)
     answers = [site.recorder.ignore(*asked) for asked in [("a", True), ("b", True), ("a", False), ("b", True)]]
     assert answers == ["", "1 sessions are ignored already", "", ""]
+
+
+def test_a_crash_does_not_hide_the_lost_link_of_a_node_just_before_it():
+    site = ReportRig()
+    site.collector()
+    site.wait(10 * MINUTE + 5000)
+    for happening in (LEFT, BORN):
+        site.recorder.node_event(Event(happening, Node("g", "n"), None, site.utc))
+        site.wait(1000)
+    site.wait(3000)
+    site.restart(MINUTE)
+    assert "connection" in [row["cause"] for row in site.report()["interruptions"]]
